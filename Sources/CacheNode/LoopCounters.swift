@@ -2,7 +2,6 @@
 internal import CIntrinsics
 internal import CLinux
 internal import Glibc
-internal import Primitives
 
 /// The counters of one loop.
 enum LoopCounter: Int, CaseIterable {

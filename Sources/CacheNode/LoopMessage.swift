@@ -1,6 +1,5 @@
 // What other threads of a node tell its loops.
 internal import Coherence
-internal import DataPlane
 internal import NodeControl
 internal import NodeTransport
 internal import NodeViews

@@ -1,6 +1,5 @@
 // What all loops of a node share.
 internal import CLinux
-internal import Coherence
 internal import DataPlane
 internal import Glibc
 internal import Logging
@@ -10,7 +9,6 @@ internal import NodeTransport
 internal import NodeViews
 internal import Placement
 internal import Primitives
-internal import Routing
 internal import Storage
 internal import Synchronization
 internal import TLS

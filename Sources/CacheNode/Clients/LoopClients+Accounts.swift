@@ -3,9 +3,7 @@ internal import CLinux
 internal import DataPlane
 internal import Glibc
 internal import MemcacheProtocol
-internal import NearRegion
 internal import NodeMemory
-internal import NodeTransport
 internal import Primitives
 internal import Synchronization
 

@@ -1,9 +1,7 @@
 // What comes from a socket; where it is encrypted, through a session of OpenSSL.
-internal import DataPlane
 internal import Glibc
 internal import NodeControl
 internal import NodeTransport
-internal import Primitives
 internal import TLS
 
 /// A loop's state for its encrypted connections.

@@ -3,7 +3,6 @@ internal import DataPlane
 internal import Glibc
 internal import Logging
 internal import NodeTransport
-internal import Primitives
 internal import Routing
 internal import Storage
 

@@ -5,7 +5,6 @@ internal import Glibc
 internal import NodeControl
 internal import NodeTransport
 internal import Primitives
-internal import Storage
 
 extension LoopClients {
     /// Bytes of a client's input that are dropped at a time while it is being sent a stream.

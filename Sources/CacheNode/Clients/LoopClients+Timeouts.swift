@@ -1,6 +1,5 @@
 // Clients that let the node wait, or that nobody uses.
 internal import CLinux
-internal import DataPlane
 internal import Glibc
 internal import MemcacheProtocol
 internal import NodeTransport

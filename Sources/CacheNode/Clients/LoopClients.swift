@@ -8,7 +8,6 @@ internal import NodeMemory
 internal import NodeTransport
 internal import Primitives
 internal import Routing
-internal import Storage
 internal import Synchronization
 internal import TLS
 

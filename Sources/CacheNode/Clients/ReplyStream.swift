@@ -1,6 +1,5 @@
 // Replies that are longer than memory should hold: composed a piece at a time, as fast as the
 // client reads.
-internal import NodeTransport
 internal import Primitives
 
 /// The state of a stream after a step.

@@ -1,7 +1,5 @@
 // One loop's part in copies of hot keys: the rules are in Routing, this is what surrounds them.
 internal import Coherence
-internal import NodeControl
-internal import Primitives
 internal import Routing
 
 /// One loop's state for copies of hot keys.

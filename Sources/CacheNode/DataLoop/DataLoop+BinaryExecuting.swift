@@ -1,9 +1,7 @@
 // Binary requests on keys: executed here, or sent to who owns the key.
-internal import Coherence
 internal import DataPlane
 internal import HotKeys
 internal import MemcacheProtocol
-internal import NodeTransport
 internal import Placement
 internal import Primitives
 internal import Routing

@@ -1,6 +1,5 @@
 // Commands that can't be executed now: copies of their key have to end first, or another client
 // fetches the value.
-internal import Coherence
 internal import DataPlane
 internal import MemcacheProtocol
 internal import NodeTransport

@@ -2,8 +2,8 @@
 internal import Coherence
 internal import DataPlane
 internal import Glibc
-internal import Logging
 internal import HotKeys
+internal import Logging
 internal import MemcacheProtocol
 internal import Placement
 internal import Primitives

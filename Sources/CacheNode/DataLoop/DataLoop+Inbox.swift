@@ -1,5 +1,4 @@
 // What other threads tell a loop.
-internal import Coherence
 internal import NodeControl
 internal import NodeTransport
 internal import Placement

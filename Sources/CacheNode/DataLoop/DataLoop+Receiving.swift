@@ -2,7 +2,6 @@
 internal import CLinux
 internal import DataPlane
 internal import Glibc
-internal import MemcacheProtocol
 internal import NodeTransport
 internal import Primitives
 

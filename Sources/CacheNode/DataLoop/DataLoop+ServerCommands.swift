@@ -1,5 +1,4 @@
 // Commands that the node answers itself: no key, no shard.
-internal import ControlPlane
 internal import DataPlane
 internal import MemcacheProtocol
 internal import NodeControl

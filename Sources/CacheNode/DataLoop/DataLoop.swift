@@ -7,13 +7,8 @@ internal import DataPlane
 internal import Glibc
 internal import HotKeys
 internal import MemcacheProtocol
-internal import NodeControl
-internal import NodeMemory
 internal import NodeTransport
-internal import NodeViews
-internal import Placement
 internal import Primitives
-internal import Routing
 internal import Storage
 
 /// An event loop and all it owns; a value on its thread's stack, so that no access pays for

@@ -1,7 +1,6 @@
 // How long a command takes that makes an index grow.
 internal import DataPlane
 internal import NodeTransport
-internal import Primitives
 internal import Storage
 
 /// Times commands that may make an index grow, while some do.

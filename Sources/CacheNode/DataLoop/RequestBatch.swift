@@ -4,7 +4,6 @@
 internal import Glibc
 internal import MemcacheProtocol
 internal import Placement
-internal import Primitives
 internal import Routing
 
 /// The entries of a batch and what they refer to; one per loop, for its whole life.

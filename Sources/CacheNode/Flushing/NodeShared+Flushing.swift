@@ -1,7 +1,6 @@
 // Flushes by prefix: who may ask for them, and what a node does that is alone.
 internal import DataPlane
 internal import NodeTransport
-internal import Primitives
 internal import Synchronization
 
 extension NodeShared {

@@ -2,7 +2,6 @@
 // other nodes, and those of other nodes.
 internal import Coherence
 internal import Glibc
-internal import HotKeys
 internal import NodeControl
 internal import NodeTransport
 internal import NodeViews

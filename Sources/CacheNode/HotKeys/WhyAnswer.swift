@@ -4,7 +4,6 @@ internal import HotKeys
 internal import NodeControl
 internal import NodeTransport
 internal import NodeViews
-internal import Placement
 internal import Primitives
 
 /// A node's view of one key.

@@ -1,5 +1,4 @@
 // From the loops' fine histograms to the coarse ones that are worth storing once a second.
-internal import Primitives
 
 /// Latencies of one kind over all loops, since the node started.
 struct LatencyCounts {

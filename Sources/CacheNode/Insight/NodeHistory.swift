@@ -1,6 +1,5 @@
 // The last minutes of a node: whoever opens its page when something is wrong sees how it began.
 internal import DataPlane
-internal import NodeControl
 internal import NodeTransport
 internal import Primitives
 internal import Storage

@@ -1,7 +1,6 @@
 // Who may look at the admin pages.
 internal import MemcacheProtocol
 internal import NodeTransport
-internal import Primitives
 
 extension NodeView {
     /// True if the pages ask for a user: if clients have to log in, so has everybody.

@@ -1,8 +1,6 @@
 // One answer with what a page needs every second: this node, the cluster as it sees it, and how
 // busy all nodes are.
-internal import Coherence
 internal import DataPlane
-internal import HotKeys
 internal import NodeControl
 internal import NodeMemory
 internal import NodeTransport

@@ -1,7 +1,5 @@
 // What a running node shows to the rest of its process: the admin pages are made of it. Nothing
 // here goes into a shard or waits for a loop.
-internal import Coherence
-internal import HotKeys
 internal import NodeControl
 internal import NodeTransport
 internal import NodeViews

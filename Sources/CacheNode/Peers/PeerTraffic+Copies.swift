@@ -1,14 +1,12 @@
 // Copies of hot keys: which keys of others this node holds, and what it asks their owners.
 internal import Coherence
 internal import DataPlane
-internal import HotKeys
 internal import NodeControl
 internal import NodeTransport
 internal import NodeViews
 internal import Placement
 internal import Primitives
 internal import Routing
-internal import Storage
 
 extension PeerTraffic {
     // MARK: Reads

@@ -4,7 +4,6 @@ internal import DataPlane
 internal import Glibc
 internal import MemcacheProtocol
 internal import NodeTransport
-internal import Placement
 internal import Primitives
 internal import Routing
 internal import Storage

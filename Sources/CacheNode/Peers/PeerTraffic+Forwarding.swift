@@ -2,7 +2,6 @@
 internal import DataPlane
 internal import MemcacheProtocol
 internal import NodeTransport
-internal import Placement
 internal import Primitives
 internal import Routing
 

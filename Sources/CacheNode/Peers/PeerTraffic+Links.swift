@@ -1,6 +1,5 @@
 // The loop's own connections to other nodes.
 internal import Coherence
-internal import DataPlane
 internal import Glibc
 internal import Logging
 internal import NodeControl

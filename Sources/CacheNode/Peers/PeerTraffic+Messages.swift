@@ -3,7 +3,6 @@ internal import Coherence
 internal import DataPlane
 internal import Glibc
 internal import NodeControl
-internal import NodeTransport
 internal import NodeViews
 internal import Placement
 internal import Primitives

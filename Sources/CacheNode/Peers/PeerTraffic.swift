@@ -3,8 +3,6 @@
 //     turn begins ─▶ answers about copies; clients go on that waited for a table or a flush
 //     commands ────▶ requests to owners, with a place among their connection's replies
 //     turn ends ───▶ invalidations, retries, hand-offs, time-outs; then the bytes leave
-internal import Coherence
-internal import DataPlane
 internal import Glibc
 internal import MemcacheProtocol
 internal import NodeControl

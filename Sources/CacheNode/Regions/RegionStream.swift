@@ -1,6 +1,5 @@
 internal import NearRegion
 internal import NodeMemory
-internal import NodeTransport
 internal import Primitives
 
 /// Waits for a region's memory; the line that tells of it brings the descriptors.

@@ -4,7 +4,6 @@ internal import Glibc
 internal import Logging
 internal import NodeControl
 internal import NodeTransport
-internal import Primitives
 internal import Synchronization
 internal import TLS
 internal import TextFiles

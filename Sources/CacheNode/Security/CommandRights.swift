@@ -2,7 +2,6 @@
 internal import DataPlane
 internal import MemcacheProtocol
 internal import NodeTransport
-internal import Primitives
 
 extension Rights {
     /// The rights that a command takes; empty if everybody may use it.

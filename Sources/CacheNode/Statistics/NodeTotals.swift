@@ -1,6 +1,5 @@
 // What a node has done and holds, added up over its loops and shards.
 internal import DataPlane
-internal import Primitives
 internal import Storage
 
 /// A sum over all loops and shards at one moment; not a consistent cut, as nobody is stopped for

@@ -1,7 +1,5 @@
 // Samples that a loop puts down for estimates by prefix.
-internal import HotKeys
 internal import NodeViews
-internal import Primitives
 internal import Storage
 
 /// A loop's part in estimates by prefix.

@@ -2,7 +2,6 @@
 internal import Coherence
 internal import HotKeys
 internal import MemcacheProtocol
-internal import NodeControl
 internal import NodeViews
 internal import Primitives
 
