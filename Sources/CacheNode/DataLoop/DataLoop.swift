@@ -63,6 +63,9 @@ struct DataLoop: ~Copyable {
     var batch = RequestBatch()
     var latencies = TurnLatencies()
     var growth = IndexGrowth()
+    private var pacing = CrowdPacing()
+    /// True if the thread's scheduling is the loop's to change.
+    private let mayWakeGently: Bool
     private var nextTick = Instant(nanoseconds: 0)
     private var hasMaintenance = false
     private var stage = Stage.serving
@@ -96,6 +99,8 @@ struct DataLoop: ~Copyable {
         windows = .allocate(capacity: Self.eventLimit)
         isClustered = shared.cluster != nil
         hasFillRules = !shared.configuration.fillRules.isEmpty
+        // Hashing a password has a long slice, which only a loop that preempts cuts short.
+        mayWakeGently = shared.accounts == nil && sched_getscheduler(0) == SCHED_OTHER
     }
 
     deinit {
@@ -134,8 +139,8 @@ struct DataLoop: ~Copyable {
         // turn then finds more connections ready, and its batch is worth more. Alone, it is one
         // short call.
         if shared.configuration.threads > 1 { sched_yield() }
-        let ready = epoll_wait(
-            clients.epoll, events, Int32(Self.eventLimit), mustGoOn ? 0 : waitMilliseconds)
+        let wait = mustGoOn || pacing.isHolding ? 0 : waitMilliseconds
+        let ready = epoll_wait(clients.epoll, events, Int32(Self.eventLimit), wait)
         let isQuiet = ready <= 0 && clients.yielded.isEmpty
         for position in 0..<Int(max(0, ready)) {
             handle(kiln_epoll_data(events + position), kiln_epoll_events(events + position))
@@ -147,17 +152,29 @@ struct DataLoop: ~Copyable {
         traffic.beginTurn(&clients)
         if clients.hasRunnableStream { clients.runStreams() }
         if !clients.yielded.isEmpty { continueYielded() }
+        let connections = windowCount
         processWindows()
         if now.instant >= nextTick || hasMaintenance { tick() }
         if now.instant >= sampling.subWindowEnd || sampling.detector.isFull {
             sampling.endSubWindow(at: now.instant)
         }
         if !clients.closed.isEmpty { freeClosed() }
-        traffic.finishTurn(&clients)
+        if isClustered { pace(connections, isQuiet: isQuiet) }
+        if !pacing.isHolding { traffic.finishTurn(&clients) }
         if !clients.tap.isEmpty { clients.publishEvents() }
         if isQuiet { letGo() }
         growth.endTurn()
         counters.add(.turns, 1)
+    }
+
+    /// Decides whether the turn's frames wait for more, and how the thread wakes up.
+    private mutating func pace(_ connections: Int, isQuiet: Bool) {
+        let wasGentle = pacing.isGentle
+        pacing.endTurn(
+            connections: connections,
+            hasFrames: traffic.peers?.slots.contains { ($0?.unsent ?? 0) > 0 } ?? false,
+            mayHold: !isQuiet && !mustGoOn && !clients.isStopping, at: now.instant)
+        if mayWakeGently && pacing.isGentle != wasGentle { pacing.tellScheduler() }
     }
 
     /// True if there is something to do, whatever epoll says.
