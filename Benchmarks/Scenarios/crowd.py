@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A crowd on few keys: Kiln's copies beside client-side hashing and beside copies without coherence.
 
-    Benchmarks/Scenarios/crowd.py [--percent 15] [--seconds 4] [--rounds 3] [--markdown FILE]
+    Benchmarks/Scenarios/crowd.py [--percent 15] [--seconds 4] [--rounds 3] [--forwarding] [--markdown FILE]
 
 Five nodes of Kiln and five of memcached, each with a share of one processor of its own (control
 groups, so root is needed), loaded in turn by the same clients: 64, each with its own connection to
@@ -9,6 +9,9 @@ one server, or to a random one for each request; and, for memcached, to the one 
 as clients of a pool do. Kiln's clients, too, go to the owner for once: what forwarding costs is the
 difference to the other two. memcached's sticky clients find every key on every server: the load is
 spread perfectly, and nothing keeps the copies equal. The best of the rounds counts.
+
+With --forwarding it measures only what forwarding costs: uniform keys, nodes that make no copies
+(`--hot-keys observe`), and clients that know nothing of owners, beside the hashed pool.
 """
 
 import argparse
@@ -26,30 +29,29 @@ sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests")]
 from blackbox.cluster import Cluster  # noqa: E402
 from blackbox.servers import Server, kiln_binary  # noqa: E402
 from common.report import cluster_arguments, progress  # noqa: E402
-from common.targets import KnownMiss, Verdict, at_least, conclude, markdown  # noqa: E402
+from common.targets import Verdict, at_least, conclude, markdown  # noqa: E402
 
 NODES = 5
 CLIENTS = "64"
 PERIOD_MICROSECONDS = 20_000
+UNIFORM = "uniform over 20,000 keys"
 # Name, keys, law, pipeline depths.
 LOADS = [
     ("one key", 1, "uniform", (1, 16)),
     ("Zipf 1.3 over 20,000 keys", 20_000, "zipf:1.3", (1,)),
-    ("uniform over 20,000 keys", 20_000, "uniform", (1,)),
+    (UNIFORM, 20_000, "uniform", (1,)),
 ]
-#: Measured, and not mended.
-FORWARDING = KnownMiss(
-    "a node sends four of five reads on to their owner, which costs a second node's processor time", floor=0.45
-)
-# Load, depth, ratio, what it has to be at least, and why it is not.
+# Load, depth, ratio, and what it has to be at least.
 TARGETS = [
-    ("one key", 1, "sticky / hashed", 4.0, None),
-    ("one key", 1, "sticky / sticky", 1.0, None),
-    ("one key", 1, "any / any", 0.9, None),
-    ("one key", 16, "sticky / hashed", 8.0, None),
-    ("Zipf 1.3 over 20,000 keys", 1, "sticky / hashed", 1.2, None),
-    ("uniform over 20,000 keys", 1, "sticky / hashed", 0.6, FORWARDING),
+    ("one key", 1, "sticky / hashed", 4.0),
+    ("one key", 1, "sticky / sticky", 1.0),
+    ("one key", 1, "any / any", 0.9),
+    ("one key", 16, "sticky / hashed", 8.0),
+    ("Zipf 1.3 over 20,000 keys", 1, "sticky / hashed", 1.2),
+    (UNIFORM, 1, "sticky / hashed", 0.62),
 ]
+# Kiln's way, and memcached's that it is divided by.
+RATIOS = [("sticky", "hashed"), ("any", "hashed"), ("sticky", "sticky"), ("any", "sticky"), ("any", "any")]
 LEGEND = """\
 The ratios are Kiln's rate over memcached's. `hashed` are clients that go to the one server that owns the key; `sticky`
 and `any` find a private copy on each server, which nothing keeps equal: always on the same server, or on a random one
@@ -108,9 +110,9 @@ def preload(servers: list[str], keys: int) -> None:
         bench([server], "--key-count", str(keys), "--load", "--requests", "100", "--warmup", "0")
 
 
-def capped(stack: ExitStack, keys: int, percent: int) -> tuple[list[str], list[str]]:
+def capped(stack: ExitStack, keys: int, percent: int, *flags: str) -> tuple[list[str], list[str]]:
     """Kiln's nodes and memcached's, each with the keys and that much of a processor."""
-    cluster = stack.enter_context(Cluster([1] * NODES, "-c", "2000"))
+    cluster = stack.enter_context(Cluster([1] * NODES, "-c", "2000", *flags))
     pool = [
         stack.enter_context(Server("memcached", "-t", "1", "-c", "2000")) for _ in range(NODES)
     ]
@@ -125,15 +127,19 @@ def capped(stack: ExitStack, keys: int, percent: int) -> tuple[list[str], list[s
 
 def measure(options: argparse.Namespace) -> list[tuple[str, int, dict[str, float]]]:
     rows = []
+    loads = [load for load in LOADS if load[0] == UNIFORM or not options.forwarding]
+    flags = ("--hot-keys", "observe") if options.forwarding else ()
     with ExitStack() as stack:
         # Keys of the smaller loads are among those of the largest.
-        ours, theirs = capped(stack, max(keys for _, keys, _, _ in LOADS), options.percent)
+        ours, theirs = capped(stack, max(keys for _, keys, _, _ in loads), options.percent, *flags)
         ways = [
             ("memcached, hashed", theirs, "ketama"), ("memcached, sticky", theirs, "sticky"),
             ("memcached, any", theirs, "any"), ("Kiln, sticky", ours, "sticky"),
             ("Kiln, any", ours, "any"), ("Kiln, owner", ours, "owner"),
         ]
-        for name, keys, law, depths in LOADS:
+        if options.forwarding:
+            ways = [way for way in ways if way[0] in ("memcached, hashed", "Kiln, sticky", "Kiln, any")]
+        for name, keys, law, depths in loads:
             for depth in depths:
                 best = {way: 0.0 for way, _, _ in ways}
                 for _ in range(options.rounds):
@@ -147,12 +153,10 @@ def measure(options: argparse.Namespace) -> list[tuple[str, int, dict[str, float
 
 def ratios(best: dict[str, float]) -> dict[str, float]:
     """Kiln's rates over memcached's: a pool of hashing clients, and private copies asked both ways."""
-    sticky, anywhere = best["Kiln, sticky"], best["Kiln, any"]
     return {
-        "sticky / hashed": sticky / best["memcached, hashed"],
-        "sticky / sticky": sticky / best["memcached, sticky"],
-        "any / sticky": anywhere / best["memcached, sticky"],
-        "any / any": anywhere / best["memcached, any"],
+        f"{ours} / {theirs}": best[f"Kiln, {ours}"] / best[f"memcached, {theirs}"]
+        for ours, theirs in RATIOS
+        if f"memcached, {theirs}" in best
     }
 
 
@@ -160,8 +164,9 @@ def judge(rows: list[tuple[str, int, dict[str, float]]]) -> list[Verdict]:
     """The ratios that have a target."""
     found = {(name, depth): ratios(best) for name, depth, best in rows}
     return [
-        at_least(f"{name}, depth {depth}: {ratio}", found[name, depth][ratio], bound, known)
-        for name, depth, ratio, bound, known in TARGETS
+        at_least(f"{name}, depth {depth}: {ratio}", found[name, depth][ratio], bound)
+        for name, depth, ratio, bound in TARGETS
+        if (name, depth) in found
     ]
 
 
@@ -184,13 +189,15 @@ def main() -> None:
     parser.add_argument("--percent", type=int, default=15, help="of a processor, for each server")
     parser.add_argument("--seconds", type=int, default=4, help="length of a measurement")
     parser.add_argument("--rounds", type=int, default=3, help="measurements of each; the best counts")
+    parser.add_argument("--forwarding", action="store_true", help="only uniform keys, with --hot-keys observe")
     options = parser.parse_args()
     rows = measure(options)
     text, verdicts = table(rows), judge(rows)
     print(text)
     if options.markdown:
+        flag = " --forwarding" if options.forwarding else ""
         options.markdown.write_text(
-            f"# A crowd on few keys\n\nMade by `Benchmarks/Scenarios/crowd.py` on"
+            f"# A crowd on few keys\n\nMade by `Benchmarks/Scenarios/crowd.py{flag}` on"
             f" {time.strftime('%d %B %Y')}: five nodes each, {options.percent} % of a processor"
             f" for each, {CLIENTS} clients, best of {options.rounds} rounds of"
             f" {options.seconds} s.\n\n{text}\n{LEGEND}{markdown(verdicts)}"
