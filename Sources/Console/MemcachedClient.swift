@@ -1,4 +1,4 @@
-import LoadGenerator
+public import LoadGenerator
 
 /// One line of a `stats` reply.
 public struct Statistic: Equatable, Sendable {
@@ -8,19 +8,7 @@ public struct Statistic: Equatable, Sendable {
     public var value: String
 }
 
-/// The item that a `get` found.
-public struct FetchedItem: Equatable, Sendable {
-    /// The requested key.
-    public var key: String
-    /// The client flags stored with the value.
-    public var flags: UInt32
-    /// The CAS unique.
-    public var cas: UInt64
-    /// The value.
-    public var value: [UInt8]
-}
-
-/// A blocking client of the memcached text protocol, for one command at a time.
+/// The console's commands on a `BlockingConnection`, one at a time.
 public struct MemcachedClient: ~Copyable {
     /// The maximum length of a key in the protocol.
     public static let keyLimitBytes = 250
@@ -63,19 +51,7 @@ public struct MemcachedClient: ~Copyable {
     /// Returns the item of `key`, or nil.
     public mutating func fetch(_ key: String) throws(ConsoleError) -> FetchedItem? {
         try Self.check(key)
-        try send(line: "gets \(key)")
-        var found: FetchedItem?
-        while true {
-            let line = try replyLine()
-            if line == "END" { return found }
-            let words = line.split(separator: " ")
-            guard words.count == 5, words[0] == "VALUE", found == nil, words[1] == key,
-                let flags = UInt32(words[2]), let count = Int(words[3]), let cas = UInt64(words[4]),
-                (0...Self.valueLimitBytes).contains(count)
-            else { throw unexpected(line) }
-            let value = try connection.readBlock(count)
-            found = FetchedItem(key: key, flags: flags, cas: cas, value: value)
-        }
+        return try connection.fetch(key)
     }
 
     /// Stores `value` under `key`.
@@ -88,10 +64,7 @@ public struct MemcachedClient: ~Copyable {
         guard value.count <= Self.valueLimitBytes else {
             throw .valueTooLong(limitBytes: Self.valueLimitBytes)
         }
-        var request = Array("set \(key) \(flags) \(ttlSeconds) \(value.count)\r\n".utf8)
-        request += value
-        request += [UInt8(ascii: "\r"), UInt8(ascii: "\n")]
-        try connection.send(request)
+        try connection.send("set \(key) \(flags) \(ttlSeconds) \(value.count)", value: value)
         let line = try replyLine()
         guard line == "STORED" else { throw unexpected(line) }
     }
@@ -125,12 +98,7 @@ public struct MemcachedClient: ~Copyable {
 
     /// Returns one reply line; throws for the protocol's error lines.
     mutating func replyLine() throws(ConsoleError) -> String {
-        let line = try connection.readLine()
-        let isError =
-            line == "ERROR" || line.hasPrefix("ERROR ") || line.hasPrefix("CLIENT_ERROR")
-            || line.hasPrefix("SERVER_ERROR")
-        if isError { throw .refused(server: server, reply: line) }
-        return line
+        try connection.readReply()
     }
 
     /// Returns the next `count` bytes of a reply, and drops the line end after them.

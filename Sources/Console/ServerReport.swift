@@ -1,4 +1,5 @@
 import FoundationEssentials
+public import LoadGenerator
 
 /// The answers of any memcached server.
 public struct ServerReport: Report {

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Console
 import Glibc
+import LoadGenerator
 
 /// `kiln stats`: shows a server's counters.
 struct StatsCommand: ParsableCommand {

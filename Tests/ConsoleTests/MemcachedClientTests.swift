@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Console
+@testable import LoadGenerator
 
 @Suite struct MemcachedClientTests {
     @Test func fetchesAnItem() throws {

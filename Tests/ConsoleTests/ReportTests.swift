@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Console
+@testable import LoadGenerator
 
 @Suite struct ReportTests {
     private let server = ServerAddress.network(host: "::1", port: 11211)

@@ -14,6 +14,8 @@ public protocol ConnectionError: Error {
     static func connectionLost(server: String, reason: String) -> Self
     /// No byte arrived within the time-out.
     static func timedOut(server: String, seconds: Int) -> Self
+    /// The server has answered with one of the protocol's error lines.
+    static func refused(server: String, reply: String) -> Self
     /// The answer violates the protocol.
     static func unexpectedReply(server: String, reply: String) -> Self
 }
@@ -29,6 +31,18 @@ extension ConnectionError {
     }
 }
 
+/// The item that a `get` found.
+public struct FetchedItem: Equatable, Sendable {
+    /// The requested key.
+    public var key: String
+    /// The client flags stored with the value.
+    public var flags: UInt32
+    /// The CAS unique.
+    public var cas: UInt64
+    /// The value.
+    public var value: [UInt8]
+}
+
 /// One blocking connection that sends bytes and reads lines and blocks, with a time-out on every
 /// wait.
 ///
@@ -42,6 +56,8 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
 
     /// The maximum length of a line; memcached's are far shorter.
     private static var lineLimit: Int { 64 << 10 }
+    /// The maximum size of a value on any server: memcached's largest `-I`.
+    private static var valueLimit: Int { 1 << 30 }
     /// The maximum length of a refusal in the binary protocol.
     private static var refusalLimit: Int { 2_048 }
     /// The maximum number of bytes per receive.
@@ -135,6 +151,35 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
         return block
     }
 
+    /// Sends a command of the text protocol: its line, and its value behind it.
+    public func send(_ line: String, value: [UInt8]) throws(Failure) {
+        try send(Array("\(line)\r\n".utf8) + value + [13, 10])
+    }
+
+    /// Returns the next line; throws for the protocol's error lines.
+    public mutating func readReply() throws(Failure) -> String {
+        let line = try readLine()
+        let isError = ["ERROR ", "CLIENT_ERROR", "SERVER_ERROR"].contains { line.hasPrefix($0) }
+        guard !isError, line != "ERROR" else { throw .refused(server: server, reply: line) }
+        return line
+    }
+
+    /// Returns the item of `key` by the text protocol; nil for a miss.
+    public mutating func fetch(_ key: String) throws(Failure) -> FetchedItem? {
+        try send("gets \(key)\r\n")
+        let line = try readReply()
+        if line == "END" { return nil }
+        let words = line.split(separator: " ")
+        guard words.count == 5, words[0] == "VALUE", words[1] == key, let flags = UInt32(words[2]),
+            let count = Int(words[3]), let cas = UInt64(words[4]),
+            (0...Self.valueLimit).contains(count)
+        else { throw .unexpectedReply(server: server, reply: line) }
+        let item = FetchedItem(key: key, flags: flags, cas: cas, value: try readBlock(count))
+        let end = try readReply()
+        guard end == "END" else { throw .unexpectedReply(server: server, reply: end) }
+        return item
+    }
+
     /// Reads the next response of the binary protocol.
     ///
     /// - Returns: The error's text; nil for a success.
@@ -179,6 +224,13 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
         case EAGAIN: return .timedOut(server: server, seconds: ServerEndpoint.connectSeconds)
         default: return .connectionLost(server: server, reason: channel.reason)
         }
+    }
+}
+
+extension LoadError {
+    /// A benchmark expects no error line.
+    public static func refused(server: String, reply: String) -> LoadError {
+        .unexpectedReply(server: server, reply: reply)
     }
 }
 

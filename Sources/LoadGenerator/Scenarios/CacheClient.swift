@@ -1,6 +1,6 @@
 // The few commands that scenarios use, as lines of text or as meta commands.
 
-/// A blocking client of one server that checks its answers.
+/// The scenarios' commands on a ``BlockingConnection``, whose answers are checked.
 struct CacheClient: ~Copyable {
     /// The result of a read.
     struct Found: Equatable {
@@ -41,26 +41,17 @@ struct CacheClient: ~Copyable {
 
     /// Returns the value of `key` with its CAS unique; nil for a miss.
     mutating func get(_ key: String) throws(LoadError) -> Found? {
-        try connection.send(wire == .text ? "gets \(key)\r\n" : "mg \(key) v c\r\n")
-        let line = try reply()
-        let words = line.split(separator: " ")
-        switch wire {
-        case .text:
-            if line == "END" { return nil }
-            guard words.count == 5, words[0] == "VALUE", words[1] == key, let count = Int(words[3]),
-                let cas = UInt64(words[4]), (0...LoadSettings.valueLimitBytes).contains(count)
-            else { throw unexpected(line) }
-            let value = try connection.readBlock(count)
-            let end = try connection.readLine()
-            guard end == "END" else { throw unexpected(end) }
-            return Found(value: value, cas: cas)
-        case .meta, .binary:
-            if line == "EN" { return nil }
-            guard words.count >= 3, words[0] == "VA", let count = Int(words[1]),
-                let cas = number("c", words), (0...LoadSettings.valueLimitBytes).contains(count)
-            else { throw unexpected(line) }
-            return Found(value: try connection.readBlock(count), cas: cas)
+        if wire == .text {
+            return try connection.fetch(key).map { Found(value: $0.value, cas: $0.cas) }
         }
+        try connection.send("mg \(key) v c\r\n")
+        let line = try connection.readReply()
+        if line == "EN" { return nil }
+        let words = line.split(separator: " ")
+        guard words.count >= 3, words[0] == "VA", let count = Int(words[1]),
+            let cas = number("c", words), (0...LoadSettings.valueLimitBytes).contains(count)
+        else { throw unexpected(line) }
+        return Found(value: try connection.readBlock(count), cas: cas)
     }
 
     /// The condition for a write.
@@ -86,15 +77,15 @@ struct CacheClient: ~Copyable {
             wire == .text
             ? "\(verb) \(key) 0 \(ttlSeconds) \(value.count)\(cas)"
             : "ms \(key) \(value.count) T\(ttlSeconds)\(flag)"
-        try connection.send(Array("\(head)\r\n".utf8) + value + [13, 10])
-        let line = try reply(throwingErrors: false)
+        try connection.send(head, value: value)
+        let line = try connection.readLine()
         return line == "STORED" || line == "HD" ? nil : line
     }
 
     /// Deletes `key`; returns nil if it no longer exists, or the server's refusal.
     mutating func delete(_ key: String) throws(LoadError) -> String? {
         try connection.send(wire == .text ? "delete \(key)\r\n" : "md \(key)\r\n")
-        let line = try reply(throwingErrors: false)
+        let line = try connection.readLine()
         return ["DELETED", "NOT_FOUND", "HD", "NF"].contains(line) ? nil : line
     }
 
@@ -107,7 +98,7 @@ struct CacheClient: ~Copyable {
     ) throws(LoadError) -> LeaseReply {
         let hint = waitMilliseconds > 0 ? " P\(waitMilliseconds)" : ""
         try connection.send("mg \(key) v c N\(leaseSeconds)\(hint)\r\n")
-        let line = try reply()
+        let line = try connection.readReply()
         let words = line.split(separator: " ")
         // A server without leases answers with a plain miss, so every client that reads it has to
         // fill the key.
@@ -119,17 +110,6 @@ struct CacheClient: ~Copyable {
         if words.contains("W") { return .won(token: number("c", words) ?? 0) }
         if words.contains("Z") && count == 0 { return .lost }
         return .value(isStale: words.contains("X"))
-    }
-
-    /// Returns one reply line.
-    ///
-    /// The error line of a read is thrown; that of a write means a refusal, and is returned.
-    private mutating func reply(throwingErrors: Bool = true) throws(LoadError) -> String {
-        let line = try connection.readLine()
-        if throwingErrors, line.hasPrefix("ERROR") || line.contains("_ERROR") {
-            throw unexpected(line)
-        }
-        return line
     }
 
     private func number(_ flag: Character, _ words: [Substring]) -> UInt64? {
