@@ -3,6 +3,7 @@
 // Keys of one application tend to start alike. So the common prefix of all boundaries is compared
 // once, and the search compares only the 8 bytes after it, as one number. Boundaries that are equal
 // in those, too, are compared as a whole.
+internal import Algorithms
 
 /// The boundaries between ranges of keys.
 ///
@@ -68,12 +69,7 @@ public struct RangeMap: Equatable, Sendable {
         case .equal: break
         }
         let digest = Self.digest(of: key, from: prefix.count)
-        var (low, high) = (0, digests.count)
-        while low < high {
-            let middle = (low &+ high) &>> 1
-            if isSplit(middle, notAfter: key, digest) { low = middle &+ 1 } else { high = middle }
-        }
-        return low
+        return digests.indices.partitioningIndex { !isSplit($0, notAfter: key, digest) }
     }
 }
 
