@@ -48,7 +48,9 @@ def test_a_write_that_waits_for_a_copy_keeps_no_other_request() -> None:
         assert any(waiting_seconds() > 0.2 for _ in range(8)), "no write had to wait"
 
 
+@pytest.mark.timed
 def test_copies_of_large_values_close_no_link() -> None:
+    """The value has to cross the link within a request's time-out."""
     with Cluster([1, 1], "-I", "32m", "-m", "1024") as cluster:
         home, owner = cluster.nodes
         hot, other = owned_by(cluster, 1, 2)
