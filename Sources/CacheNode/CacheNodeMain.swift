@@ -100,7 +100,7 @@ public enum CacheNodeMain {
         if let reader { pthread_join(reader, nil) }
         shared.saveItems(manager)
         _ = second
-        logger.notice("stopped")
+        logger.notice("node stopped")
         return 0
     }
 
@@ -243,8 +243,8 @@ public enum CacheNodeMain {
         // More than the machine has is a typing error, not a wish for as much as there is.
         shared.logger.warning(
             """
-            the memory limit stays \(shards.pool.limitBytes >> 20) MiB: before the next start it \
-            can be \(shards.highestLimitBytes >> 20) at most, not \(limit >> 20)
+            the memory limit stays \(shards.pool.limitBytes >> 20) MiB: \(limit >> 20) is above \
+            the \(shards.highestLimitBytes >> 20) MiB that are possible until a restart
             """)
     }
 

@@ -80,7 +80,7 @@ public final class HostedNode: Sendable {
             Self.end(node.shared, node.threads)
             node.shared.saveItems(nil)
             Self.giveBack(node.shared)
-            node.shared.logger.notice("stopped")
+            node.shared.logger.notice("node stopped")
             running = nil
         }
     }

@@ -32,7 +32,8 @@ extension NodeShared {
             return logger.notice("no items are saved: other nodes own this one's keys now")
         }
         if let cluster = configuration.cluster, cluster.dataDirectory == nil {
-            return logger.notice("no items are saved: without --data-dir nobody finds them again")
+            return logger.notice(
+                "no items are saved: a node of a cluster needs --data-dir to restore them")
         }
         manager?.tell("EXTEND_TIMEOUT_USEC=\((configuration.saveSeconds + 5) * 1_000_000)")
         // Finding out what was read most is part of the time.

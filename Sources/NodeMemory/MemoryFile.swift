@@ -122,7 +122,7 @@ package final class MemoryFile: Sendable {
             guard descriptor >= 0 else { return nil }
             // The node serves without it: what it has would be old for the next process.
             if isOwn(descriptor), ftruncate(descriptor, 0) != 0 {
-                logger.warning("delete \(path): its items are old from now on")
+                logger.warning("\(path) could not be emptied, and its items are old: delete it")
             }
             close(descriptor)
             return nil

@@ -82,7 +82,7 @@ package final class SavedItems: Sendable {
         defer { close(descriptor) }
         guard !SavedFile.isForeign(descriptor) else { return }
         do throws(SavedFile.Problem) { try remove(path) } catch {
-            logger.warning("delete \(path), its items are old: it \(error.reason)")
+            logger.warning("\(path) has old items, and \(error.reason): delete it")
         }
     }
 

@@ -44,7 +44,7 @@ def test_sigusr1_stops_a_node_in_good_order(tmp_path: Path) -> None:
         server.process.send_signal(signal.SIGUSR1)
         assert server.process.wait(timeout=20) == 0
         assert not (tmp_path / "pid").exists()
-        assert json.loads(server.log().splitlines()[-1])["message"] == "stopped"
+        assert json.loads(server.log().splitlines()[-1])["message"] == "node stopped"
 
 
 @pytest.mark.parametrize(("user", "expected"), [("11211", "11211"), ("0", "0"), ("nobody", "65534")])

@@ -72,11 +72,11 @@ extension NodeShared {
             known.append(kind)
             return true
         }
-        if isNews { logger.warning("peer at \(peer.hostText) refused: \(reason)") }
+        if isNews { logger.warning("a link from \(peer.hostText) is refused: \(reason)") }
     }
 }
 
 extension PeerAddress {
     /// The place that a warning names.
-    fileprivate var placeText: String { isUnix ? "a unix socket" : hostText }
+    var placeText: String { isUnix ? "a unix socket" : hostText }
 }

@@ -41,7 +41,8 @@ struct HTTPSockets {
             let port = isFree ? 0 : (client?.port ?? 0) + HTTPListening.portDistance
             guard let client, !client.isUnix, port <= 65_535 else {
                 logger.notice(
-                    "no admin pages: no port follows from the clients'; see --http-listen")
+                    "admin pages are off: no port follows from the client port; set --http-listen"
+                )
                 return nil
             }
             do throws(NodeError) {

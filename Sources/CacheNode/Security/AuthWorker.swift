@@ -207,6 +207,10 @@ extension NodeShared {
 
     private func reload(_ configuration: NodeConfiguration?) -> String? {
         var problems: [String] = []
+        func failed(_ part: String, _ error: NodeError) {
+            problems.append("\(error)")
+            logger.error("reload of the \(part) failed, the former ones stay in use: \(error)")
+        }
         do throws(NodeError) {
             if let wanted = configuration?.tls {
                 // Who had to show a certificate until now must not be let in without one.
@@ -215,21 +219,20 @@ extension NodeShared {
                 try ProtectedMode.check(next, listeners, nil)
             }
             try tls?.reload(configuration?.tls, at: clock.now)
-        } catch { problems.append("\(error)") }
+        } catch { failed("certificates for clients", error) }
         do throws(NodeError) {
             try accounts?.reload()
-        } catch { problems.append("\(error)") }
+        } catch { failed("accounts", error) }
         nameUsage()
         do throws(NodeError) {
             try cluster?.keyring.reload()
-        } catch { problems.append("\(error)") }
+        } catch { failed("cluster keys", error) }
         do throws(NodeError) {
             // Whether links are encrypted, and by what, is settled when a node starts.
             let wanted = configuration?.cluster
             let isKept = wanted?.linkProof == cluster?.configuration.linkProof
             try cluster?.tls?.reload(isKept ? wanted?.peerTLS : nil)
-        } catch { problems.append("\(error)") }
-        for problem in problems { logger.error("what was read before stays in use: \(problem)") }
+        } catch { failed("certificates for links", error) }
         warnOfOpenKeys()
         return problems.isEmpty ? nil : problems.joined(separator: "; ")
     }

@@ -38,7 +38,9 @@ enum ProtectedMode {
         }
         let isPlain = open.filter { configuration.authFile != nil && !$0.usesTLS }
         if !asksNobody.isEmpty {
-            logger.warning("whoever reaches \(names(asksNobody)) may read and change everything")
+            logger.warning(
+                "\(names(asksNobody)) asks for no login: any client may read and change all items"
+            )
         }
         if !isPlain.isEmpty {
             let places = names(isPlain)

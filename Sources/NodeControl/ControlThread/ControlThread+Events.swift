@@ -80,11 +80,12 @@ extension ControlThread {
         case .memberAdmitted(let epoch, let member, let former, let isDrained):
             "epoch \(epoch): \(member.change(from: former, isDrained: isDrained))"
         case .caughtUp(let epoch): "caught up to epoch \(epoch)"
-        case .tableRestored(let epoch): "epoch \(epoch): the table came whole"
+        case .tableRestored(let epoch):
+            "epoch \(epoch): this node has restored the table from a snapshot"
         case .leaderChanged(let leader, let term):
             leader.map { "\(name(of: $0)) leads in term \(term)" } ?? "no leader in term \(term)"
         case .votersChanged(let voters):
-            "voters: \(voters.map { name(of: $0) }.joined(separator: ", "))"
+            "the voters are now \(voters.map { name(of: $0) }.joined(separator: ", "))"
         case .memberRefused(let member):
             "the ring has no room for \(member.name) with weight \(member.weight): all weights"
                 + " have to be smaller"
@@ -101,14 +102,15 @@ extension ControlThread {
         case .removalsFrozen(let isFrozen):
             isFrozen
                 ? "more than half of the members are in doubt: none is taken out"
-                : "most members are there again"
+                : "most members answer again: dead ones are taken out again"
         case .leaseHeld(let isHeld):
             isHeld ? "this node may serve what it owns" : voterCount.whyNothingIsServed
         case .voteGivenUp: "this node has given up its vote"
         case .pinChanged(let command): describe(command)
         case .steered(let change): describe(change)
         case .flushed(let prefixes):
-            "flushed: " + prefixes.map { node.shownName($0) + "*" }.joined(separator: ", ")
+            "keys were flushed on all nodes: "
+                + prefixes.map { node.shownName($0) + "*" }.joined(separator: ", ")
         case .lockSeized(let name):
             "the lock \(node.shownName(name)) was taken from its holder"
         }
@@ -118,13 +120,14 @@ extension ControlThread {
         switch command {
         case .join(let member), .admit(let member): "\(member.name) joins"
         case .remove(let id, _, let departure): "\(name(of: id)) is out: \(departure)"
-        case .flush: "flush_all"
-        case .flushPrefixes: "prefixes were flushed"
-        case .renew: "versions go on in a new epoch"
-        case .tell: "clients are told where members are"
+        case .flush: "flush_all has ended all items on all nodes"
+        case .flushPrefixes: "keys with some prefixes were flushed on all nodes"
+        case .renew: "a new epoch has begun, as the versions of items ran short"
+        case .tell: "the list of members for clients was updated"
         case .split(let mark): "an arc is cut at \(mark)"
         case .arrange(let change):
-            "ranges are cut at \(change.cuts.count) keys, \(change.overrides.count) lie elsewhere"
+            "key ranges were split at \(change.cuts.count) keys;"
+                + " \(change.overrides.count) have another owner than by the ring"
         case .replicate(let mark, let replicas):
             replicas.isEmpty
                 ? "the arc at \(mark) has no replicas any more"
@@ -141,7 +144,7 @@ extension ControlThread {
             "\(node.shownName(pin.key)) is pinned, copies \(pin.copies)"
         case .unpin(let key): "\(node.shownName(key)) is pinned no longer"
         case .steer(let change): describe(change)
-        case .lock: "a lock has changed hands"
+        case .lock: "a lock was granted or released"
         }
     }
 
@@ -201,7 +204,9 @@ extension Member {
         if former.peer != peer { changes.append("is reached by other nodes at \(peer.text) now") }
         if former.zone != zone { changes.append("is in zone \"\(zone)\" now") }
         return "\(name) "
-            + (changes.isEmpty ? "tells other facts of itself" : changes.joined(separator: ", "))
+            + (changes.isEmpty
+                ? "has registered again, with the same address, weight and zone"
+                : changes.joined(separator: ", "))
     }
 }
 

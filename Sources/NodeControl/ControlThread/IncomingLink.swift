@@ -328,7 +328,7 @@ extension ControlThread {
         guard !refusals.contains(kind) else { return }
         if refusals.count >= Self.refusalLimit { refusals.removeFirst() }
         refusals.append(kind)
-        node.logger.warning("peer at \(link.address) refused: \(reason)")
+        node.logger.warning("a control link from \(link.address) is refused: \(reason)")
     }
 
     /// Refusals remembered: a node that tries again is not news.

@@ -113,7 +113,7 @@ struct ServeStart {
             problems.append(ServeCommand.message(for: error))
         }
         guard problems.isEmpty, let configuration else {
-            for problem in problems { logger.error("not reloaded: \(problem)") }
+            for problem in problems { logger.error("settings not reloaded: \(problem)") }
             return nil
         }
         let changed = after.changes(since: before)
@@ -130,7 +130,7 @@ struct ServeStart {
         let applied = changed.filter(isLive)
         let waiting = changed.filter { !isLive($0) }
         logger.notice(
-            "reloaded",
+            "settings reloaded",
             metadata: [
                 "changed": "\(applied.isEmpty ? "nothing" : applied.joined(separator: " "))",
                 "needs_restart": "\(waiting.isEmpty ? "nothing" : waiting.joined(separator: " "))",
