@@ -74,7 +74,7 @@ public struct RemoteCopies: Sendable {
     /// A budget shared with other shelves, which then counts against the limit.
     public var budget: Budget?
 
-    /// Creates a shelf without copies.
+    /// Creates a table without copies.
     public init(byteLimit: Int = .max) {
         self.byteLimit = byteLimit
     }

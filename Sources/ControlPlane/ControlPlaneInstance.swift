@@ -102,7 +102,7 @@ public struct ControlPlaneInstance: Sendable {
     public internal(set) var state: CoordinatorState
     /// The newest table that all loops use; 0 for none.
     public internal(set) var installedEpoch: UInt64 = 0
-    /// Until when, and how much of what it owns, this node may serve.
+    /// The serve lease: its end, and how much of what this node owns it covers.
     public internal(set) var lease = ServeLease()
     /// The time at which it ran out last, or the node began.
     var leaselessSince: Instant
@@ -173,8 +173,8 @@ public struct ControlPlaneInstance: Sendable {
     var spreading: [SpreadingRequest] = []
     /// Flushes of prefixes that wait for one under way.
     var flushes = FlushDesk()
-    /// Up to which number this node has removed what was flushed by prefixes, and up to which all
-    /// members have.
+    /// The number up to which this node has removed what was flushed by prefixes, and up to which
+    /// all members have.
     var (sweptFlush, sweptEverywhere): (UInt64, UInt64) = (0, 0)
     /// All shards know the flushes of prefixes up to this number.
     var knownFlush: UInt64
@@ -187,9 +187,9 @@ public struct ControlPlaneInstance: Sendable {
     var forgotten: [NodeID] = []
     /// The cluster that this node has founded, until its disk has it.
     var unannounced: UInt64?
-    /// Since when this node has seen all that are to found a cluster, and would do it.
+    /// The time since which this node has seen all that are to found a cluster, and would do it.
     var completeSince: Instant?
-    /// Until when those that founded the cluster with this node come in as founders do.
+    /// The time until which those that founded the cluster with this node come in as founders do.
     var foundingEnd: Instant?
 
     /// Starts a node.

@@ -60,7 +60,8 @@ public struct HandOffPace: Sendable {
         return count * Self.emptySeconds + Double(bytes) * took / moved
     }
 
-    /// By how much the hit ratio of a second falls, at most, when so much of the ring has to move.
+    /// The amount by which the hit ratio of a second falls, at most, when so much of the ring has
+    /// to move.
     ///
     /// From the switch until the new owner has the last changes, reads of what moves are misses.
     /// That is over before the hand-off ends.

@@ -9,20 +9,20 @@ struct LeaderState: Sendable {
     struct Entry: Sendable {
         let id: NodeID
         var life: UInt64
-        /// Since when it has been heard in that life.
+        /// The time since which it has been heard in that life.
         var lifeSince: Instant
         /// The end of its last lease, on the leader's clock.
         var end: Instant
         /// The table it said all its loops use.
         var installedEpoch: UInt64
-        /// Up to which table it has been told that every node uses it.
+        /// The table up to which it has been told that every node uses it.
         var toldEpoch: UInt64 = 0
         var mayVote: Bool
-        /// Since when it has said so, or the contrary, in this life and without a pause.
+        /// The time since which it has said so, or the contrary, in this life and without a pause.
         var mayVoteSince: Instant
         var lastHeard: Instant
-        /// Up to which number its shards know the flushes of prefixes, up to which it has been told
-        /// that every node does, and up to which it has removed what they ended.
+        /// The number up to which its shards know the flushes of prefixes, up to which it has been
+        /// told that every node does, and up to which it has removed what they ended.
         var knownFlush: UInt64
         var toldFlush: UInt64 = 0
         var sweptFlush: UInt64
@@ -243,7 +243,7 @@ struct LeaderState: Sendable {
         arrivals.append((id, now))
     }
 
-    /// Since when a member could have had a lease, and has none.
+    /// The time since which a member could have had a lease, and has none.
     func leaseless(since id: NodeID) -> Instant {
         let granted = entry(id)?.lastGranted ?? beganAt
         let arrived = arrivals.first { $0.id == id }?.at ?? beganAt

@@ -14,7 +14,7 @@ struct LoadBalancer: Sendable {
     /// Somebody has more than this multiple of its fair share: c of consistent hashing with bounded
     /// loads (Mirrokni, Thorup and Zadimoghaddam, SODA 2018).
     static let trigger = 1.25
-    /// For how long it has to last.
+    /// The time for which it has to last.
     static let patience: Duration = .seconds(30)
     /// The part of the ring, and so of all bytes, that moves for it in a minute, at most; beside
     /// what takes ten times as large a part of all load with it.

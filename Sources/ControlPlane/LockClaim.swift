@@ -19,7 +19,7 @@ public struct LockCaller: Equatable, Hashable, Sendable {
 
 /// A claim to a lock: it is held, or waited for, with this.
 public struct LockClaim: Equatable, Sendable {
-    /// For how long a lock may be asked for without being renewed, in seconds.
+    /// The time for which a lock may be asked for without being renewed, in seconds.
     public static let secondsRange = 1...86_400
     /// Bytes of a client's own name for its request, at most: what the meta protocol allows.
     public static let opaqueBytes = 31

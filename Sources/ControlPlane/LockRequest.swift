@@ -55,7 +55,7 @@ public struct LockRenewal: Equatable, Sendable {
     public var name: [UInt8]
     /// The holder's token.
     public var token: UInt64
-    /// For how long it is to last from now on; 0 for as long as before.
+    /// The time for which it is to last from now on; 0 for as long as before.
     public var seconds: Int
 }
 

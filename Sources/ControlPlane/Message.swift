@@ -104,7 +104,7 @@ public struct LeaseResponse: Equatable, Sendable {
     public var spreadEpoch: UInt64
     /// True if the asker is none of the voters, by any of their lists that still counts.
     public var isNoVoter: Bool
-    /// Up to where the log was committed then.
+    /// The index up to which the log was committed then.
     public var commitIndex: UInt64
     /// Every node that may serve knows the flushes of prefixes up to this number.
     public var spreadFlush: UInt64 = 0

@@ -15,10 +15,10 @@ struct LockJob: Sendable {
     let ticket: UInt64
     let request: LockRequest
     let caller: LockCaller
-    /// Until when the client waits for the lock.
+    /// The time until which the client waits for the lock.
     let waitEnd: Instant
     var phase: Phase
-    /// Until when it waits for somebody who decides.
+    /// The time until which it waits for somebody who decides.
     var patienceEnd: Instant
     /// The token it was given while this node was not sure to be up to date: the leader is asked.
     var unconfirmed: UInt64?
@@ -55,7 +55,7 @@ struct PendingLockRequests: Sendable {
     }
 
     /// Remnants remembered, at most; one that is forgotten ends with its time.
-    private static let remnantLimit = 4_096
+    private static let orphanLimit = 4_096
     /// Grants remembered: a client that has gone is noticed within a moment, or by its silence.
     private static let grantLimit = 256
 
@@ -91,7 +91,7 @@ struct PendingLockRequests: Sendable {
     }
 
     mutating func takeBack(_ name: [UInt8], _ caller: LockCaller, at now: Instant) {
-        if orphanedLocks.count >= Self.remnantLimit { orphanedLocks.removeFirst() }
+        if orphanedLocks.count >= Self.orphanLimit { orphanedLocks.removeFirst() }
         orphanedLocks.append(OrphanedLock(name: name, caller: caller, tryAt: now))
     }
 

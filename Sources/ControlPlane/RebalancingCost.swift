@@ -43,7 +43,8 @@ public struct RebalancingCost: Equatable, Sendable {
     /// The bytes that any plan would have to move to bring all members as near to their fair
     /// shares.
     public let leastBytes: UInt64
-    /// By how much the hit ratio falls, at most, in the second in which the largest part moves.
+    /// The amount by which the hit ratio falls, at most, in the second in which the largest part
+    /// moves.
     public let dip: Double
 
     /// Reckons what `plan` costs.

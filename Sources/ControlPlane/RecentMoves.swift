@@ -7,7 +7,7 @@ import Primitives
 
 /// Arcs that followed the load, and who had them before.
 struct RecentMoves: Sendable {
-    /// For how long an arc does not come back to where it was.
+    /// The time for which an arc does not come back to where it was.
     static let length: Duration = .seconds(600)
     /// Moves of an arc in that time, at most: one, and another if the first was too much.
     static let moveLimit = 2

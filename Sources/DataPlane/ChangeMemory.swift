@@ -11,7 +11,7 @@ public struct ChangeMemory: Sendable {
     public var filterBits = KeyFilter.bitCount
 
     private var keys: KeyFilter?
-    /// Since when they are noted, and the last epoch for which that was asked.
+    /// The epoch since which they are noted, and the last epoch for which that was asked.
     private var since: UInt64 = 0
     private var newest: UInt64 = 0
 

@@ -21,7 +21,7 @@ struct HandOffBacklog {
     var large = ChangedKeys()
     /// The mean size of a changed key, by those that were sent of late.
     private var changeBytes = 0
-    /// Since when there has been nothing left but changes.
+    /// The time since which there has been nothing left but changes.
     private var changesSince: Instant?
     /// True while keys are changed faster than they are sent: from too many left until few are
     /// left, as it would otherwise stay at the limit for ever.

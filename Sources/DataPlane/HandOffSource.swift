@@ -74,7 +74,8 @@ public struct HandOffSource: Sendable {
     private var fences: [(hash: UInt64, token: UInt64)]?
     private var fenceFloor: UInt64 = 0
     private var sentFences = 0
-    /// Since when this node has had arcs that the target owned before, whatever it owned later.
+    /// The epoch since which this node has had arcs that the target owned before, whatever it owned
+    /// later.
     private let inheritedSince: UInt64?
     /// True once the target has asked which keys were changed since then.
     private var isAsked = false

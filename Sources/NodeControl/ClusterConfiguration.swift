@@ -33,7 +33,7 @@ public struct ClusterConfiguration: Equatable, Sendable {
     /// (`--drain-timeout`).
     public var drainSeconds = 10
 
-    /// By what nodes prove themselves when they open an encrypted link; nil where links are plain.
+    /// The proof that nodes give when they open an encrypted link; nil where links are plain.
     public var linkProof: PeerTLSSettings.Proof? {
         if peerTLS.mode == .off { return nil }
         if peerTLS.certificates != nil { return .certificates }

@@ -8,7 +8,7 @@ package final class PendingAnswer<Question: Sendable, Answer: Sendable>: Sendabl
     package let loop: Int?
     private let then: (@Sendable (Answer) -> Void)?
     private let answer = Mutex<Answer?>(nil)
-    /// By what the thread that answers knows it; 0 before it does.
+    /// Its number for the thread that answers; 0 until that has given one.
     package let ticket = Atomic<UInt64>(0)
 
     package init(_ question: Question, loop: Int?) {

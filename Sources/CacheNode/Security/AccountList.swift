@@ -13,7 +13,7 @@ struct AccountList: Sendable {
     private let names: [[UInt8]]
     /// True if a password of the list takes long to check.
     let hasHashes: Bool
-    /// Under which plain passwords are kept, as long as the node runs.
+    /// The key under which plain passwords are kept, as long as the node runs.
     let key: [UInt8]
 
     /// Reads the file, `user:password` a line as memcached has it, or what `kiln auth hash`

@@ -26,7 +26,7 @@ final class Accounts: Sendable {
 
     private let path: String
     private let state: Mutex<State>
-    /// Under which logins are remembered.
+    /// The key under which logins are remembered.
     private let key = SecureRandom.bytes(32)
     /// Rises with each reading of the file: loops then look whom they still may serve.
     let generation = Atomic<Int>(0)

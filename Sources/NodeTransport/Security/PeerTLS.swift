@@ -9,7 +9,7 @@ package import TLS
 
 /// The protection of links between nodes.
 public struct PeerTLSSettings: Equatable, Sendable {
-    /// With whom a node speaks TLS.
+    /// The peers with which a node speaks TLS.
     public enum Mode: String, CaseIterable, Sendable {
         /// With every node, or not at all.
         case require
@@ -19,7 +19,7 @@ public struct PeerTLSSettings: Equatable, Sendable {
         case off
     }
 
-    /// By what nodes prove themselves when they open an encrypted link.
+    /// The proof that nodes give when they open an encrypted link.
     public enum Proof: Sendable {
         /// That they belong to the cluster.
         case clusterKey
@@ -46,7 +46,7 @@ public struct PeerTLSSettings: Equatable, Sendable {
 
     /// Nil where nodes have none: then the cluster's key encrypts links, if there is one.
     public var certificates: Certificates?
-    /// With whom (`--peer-tls-mode`).
+    /// The peers with which TLS is spoken (`--peer-tls-mode`).
     public var mode = Mode.require
 
     /// Links by the cluster's key.
