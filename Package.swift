@@ -93,7 +93,8 @@ let package = Package(
         .target(
             name: "Routing",
             dependencies: [
-                "Primitives", "MemcacheProtocol", "Placement", "Coherence", "DataPlane", algorithms,
+                "Primitives", "MemcacheProtocol", "Storage", "Placement", "Coherence", "DataPlane",
+                algorithms,
             ],
             swiftSettings: strict),
         // r5
@@ -119,7 +120,7 @@ let package = Package(
                 "Primitives", "MemcacheProtocol", "Storage", "HotKeys", "Placement", "SWIM",
                 "Raft", "Coherence", "ControlPlane", "Routing", "TLS", "NodeTransport", "CLinux",
                 .product(name: "Logging", package: "swift-log"),
-            ], swiftSettings: strict + sanitized),
+            ], swiftSettings: strict + sanitized + switched),
         .target(
             name: "NodeMemory",
             dependencies: [

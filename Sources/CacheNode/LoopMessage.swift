@@ -20,10 +20,8 @@ enum LoopMessage: Sendable {
     case control(LoopOrder)
     /// These keys of other nodes are hot.
     case hotKeys(HotDirectory)
-    /// Commands of this loop that waited in a shard have been run.
-    case deferredResults([DeferredResult])
-    /// Nobody has the right to fill this key any more.
-    case fillOver(KeyHash)
+    /// Give this to the router, from that of another loop.
+    case router(RouterMail)
     /// Tell all other nodes this.
     case broadcast([UInt8])
     /// Tell each of these nodes its own.

@@ -179,8 +179,8 @@ struct ShardTable: Sendable {
             store: store, epoch: max(loneEpoch, latest >> Version.counterBits), index: shard,
             counter: max(UnsafeSwitches.active.firstCounter, counter))
         instance.checksFences = !UnsafeSwitches.active.contains(.ignoresFences)
-        instance.shelf.byteLimit = shape.limitBytes / copyPart
-        instance.shelf.budget = copies
+        instance.remoteCopies.byteLimit = shape.limitBytes / copyPart
+        instance.remoteCopies.budget = copies
         if configuration.cluster != nil && configuration.fillLimit > 0 {
             // Keys spread evenly: each shard has its part, and none has to ask the others.
             instance.fills.shieldLimit = max(1, configuration.fillLimit / shape.shards)

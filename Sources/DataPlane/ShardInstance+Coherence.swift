@@ -126,7 +126,7 @@ extension ShardInstance {
         _ key: RawSpan, _ hash: KeyHash, lease: Int32, session: UInt64, isOfArc: Bool,
         at now: Instant
     ) -> CoherenceMessage.Fetch? {
-        shelf.register(
+        remoteCopies.register(
             key, hash, owner: lease, session: session, isOfArc: isOfArc, at: now
         ).map { number in
             CoherenceMessage.Fetch(
@@ -162,10 +162,10 @@ extension ShardInstance {
         guard let item = copy.item, !isBeingReceived(copy.key.span.bytes, hash),
             var attributes = attributes(ofCopy: item, copy.key.span.bytes)
         else {
-            return shelf.refuse(hash, fetch: copy.number, at: now.instant)
+            return remoteCopies.refuse(hash, fetch: copy.number, at: now.instant)
         }
         guard
-            let asked = shelf.complete(
+            let asked = remoteCopies.complete(
                 hash, fetch: copy.number, session: copy.session, version: attributes.version,
                 byteCount: copy.key.count + item.value.count, at: now.instant)
         else { return }
@@ -191,7 +191,7 @@ extension ShardInstance {
             {
                 store.remove(item)
             }
-            shelf.giveUp(hash, at: now.instant)
+            remoteCopies.giveUp(hash, at: now.instant)
         }
     }
 
@@ -216,7 +216,7 @@ extension ShardInstance {
     private func mayServeCopy(
         _ key: RawSpan, _ hash: KeyHash, under leases: LeaseCells, at now: Instant
     ) -> Bool {
-        guard let copy = shelf.find(key, hash) else { return false }
+        guard let copy = remoteCopies.find(key, hash) else { return false }
         return leases.covers(copy.owner, copy.session, at: now)
     }
 
@@ -247,25 +247,25 @@ extension ShardInstance {
             reply: &reply)
         if result.outcome == .hit { return true }
         // Storage has let it go, or it has ended.
-        shelf.forget(hash)
+        remoteCopies.forget(hash)
         return false
     }
 
     /// Returns true if there is a copy of the key for a meta get.
     public mutating func hasCopyItem(_ key: RawSpan, _ hash: KeyHash, at now: Instant) -> Bool {
         if store.find(key, hash: hash, at: now, notBefore: .lowest) != nil { return true }
-        shelf.forget(hash)
+        remoteCopies.forget(hash)
         return false
     }
 
     /// Forgets a copy, and any fetch of it.
     public mutating func forgetCopy(_ hash: KeyHash, at now: Instant) {
-        if let copy = shelf.forget(hash) { drop(copy, at: now) }
+        if let copy = remoteCopies.forget(hash) { drop(copy, at: now) }
     }
 
     /// Forgets the copies of sessions that are over.
     public mutating func sweepCopies(at now: Instant, isOver: (Int32, UInt64) -> Bool) {
-        for copy in shelf.sweep(at: now, isOver) { drop(copy, at: now) }
+        for copy in remoteCopies.sweep(at: now, isOver) { drop(copy, at: now) }
     }
 
     /// Removes a copy from storage; not what has been stored there since, by this node's clients.

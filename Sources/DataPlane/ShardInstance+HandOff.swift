@@ -151,7 +151,7 @@ extension ShardInstance {
         guard sink?.id != id, id > lastReceived else { return }
         // Arcs that were to be purged may be the ones that come back.
         cleanings.removeAll { $0.arcs.overlaps(arcs) }
-        shelf.forget { key, hash in arcs.contains(key, hash) }
+        remoteCopies.forget { key, hash in arcs.contains(key, hash) }
         sink = HandOffSink(id, arcs, minVersion: minVersion)
     }
 
@@ -192,7 +192,7 @@ extension ShardInstance {
         sink = nil
         lastReceived = id
         // A copy asked for as long as the arcs were another node's must not come now.
-        shelf.forget { key, hash in ended.arcs.contains(key, hash) }
+        remoteCopies.forget { key, hash in ended.arcs.contains(key, hash) }
         if !isDelivered { clean(ended.arcs) }
     }
 

@@ -44,7 +44,7 @@ public struct ShardInstance: ~Copyable {
     public var rounds = InvalidationRounds()
 
     /// Copies of other nodes' keys.
-    public var shelf = RemoteCopies()
+    public var remoteCopies = RemoteCopies()
 
     /// The clients that fill missing keys.
     public var fills = FillLeases()

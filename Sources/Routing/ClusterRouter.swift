@@ -1,156 +1,233 @@
-// One loop's way to other nodes: what it asks them, in which order its clients are answered, and
-// what becomes of a request whose node is silent, or refuses.
+// One loop's side of the cluster. A node's loops and the simulator's drive this same value.
 //
-//     client ─▶ forward ─▶ a place among the connection's replies ─▶ a frame to the key's owner
-//     owner  ─▶ receive ─▶ a reply: it takes that place, and leaves once all before it have left
-//                      └─▶ a refusal: the request is sent again, to whom the next table names
-//     time   ─▶ tick ────▶ no answer in a second: nobody knows, and nothing is sent again
+//     frames of links ─▶ answers to requests; those about copies are kept for the turn
+//     turn begins ─────▶ clock and lease are read; copies come and end; nodes that waited go on
+//     commands ────────▶ `route`: here, from a copy, to the owner, or not at all
+//     turn ends ───────▶ invalidations, fills, retries, hand-offs; then each link's time-outs
 //
-// The rules. `checkInvariants` looks at what the router's state can show of them; that nothing is
-// executed twice, or out of order, the simulator judges by what nodes execute.
-//
-// 1. Replies of a connection leave in the order of its commands, each once.
-// 2. A request is sent again only where a node has said that it did not execute it.
-// 3. An answer goes to the request whose number it has. Numbers are not used twice.
-// 4. What changes a key, and what came behind it, are executed in their order.
-// 5. No reply is waited for that nobody will give, and a connection that is paused will go on.
+//     Forwarder         requests to other nodes, retries, time-outs; `ReplyOrder` within
+//     GatheredLine      a line whose keys have several owners
+//     CopyKeeper        copies of other nodes' keys
+//     DeferredCommands  changes that wait until copies of this node's keys have ended
+//     LoopFills         rights to fill missing keys, and reads that wait for them
+//     LoopHandOffs      arcs that come or go; `SlowedClients` that change them too fast
+public import Coherence
+internal import DataPlane
 public import MemcacheProtocol
-internal import Placement
+public import Placement
 public import Primitives
+internal import Storage
 
-/// One loop's requests to other nodes, and the replies of its clients' connections.
+/// Everything that one loop does between its clients and other nodes.
 ///
-/// It is a value without clock and sockets. Its caller tells it of commands to forward, of frames
-/// that other nodes have sent, of links that have opened or closed, of tables and of time. It
-/// appends bytes to buffers that the caller passes, and ``Effect`` values, which the caller carries
-/// out in their order before it reads further commands.
+/// It is a value without sockets. Its loop tells it of commands, frames, links, tables and time. It
+/// appends bytes to the links' buffers, and ``RouterEffect`` values for the loop to carry out. What
+/// the loops of a node share it reaches through a ``RouterHost``.
 public struct ClusterRouter: ~Copyable {
-    /// A request of the router to its caller.
-    public enum Effect: Equatable, Sendable {
-        /// Read no further commands of a connection until it is resumed; those that were read
-        /// before may still be executed.
-        case pause(ConnectionNumber)
-        /// Read on, if the connection is paused.
-        case resume(ConnectionNumber)
-        /// Look at the replies of a connection: there are some, or it may have to end.
-        case reply(ConnectionNumber)
-        /// Count a request that is over.
-        case finished(FinishedRequest)
-        /// Ask that node for no copy of the key for a moment: it had none.
-        case refusedByHolder(link: Int, KeyHash)
-        /// Open a link of that number to the member with that place in the table.
-        case connect(link: Int, member: Int)
-        /// Close a link: its node is no member any more. Its number is free.
-        case disconnect(link: Int)
-        /// Tell the control plane that a node has let a request wait for too long.
-        case suspect(link: Int)
-        /// Close a link that has let all its requests wait, and open it again.
-        case hangUp(link: Int)
-    }
-
-    /// Keys of one line gathered for other nodes at a time, at most.
-    @inlinable
-    public static var gatheredLimit: Int { 64 }
-    /// The time for which a node with a newer table waits: the table comes within a heartbeat or
-    /// two, unless this node can't be told of it.
-    static let tablePatience: Int64 = 300_000_000
-
-    var connections = ConnectionTable()
-    var links = LinkTable()
-    /// The numbers of links by their members' places in the table; -1 for this node itself.
-    var linkNumbers: [Int] = []
-    /// The link to this node itself, for requests that came here in a roundabout way.
-    var ownLink: Int?
-    /// The loop's table; nil before the node belongs to a cluster.
-    var table: RoutingTable?
-    /// The epoch of the table; 0 without one.
-    public private(set) var epoch: UInt64 = 0
-    /// Members that others doubt.
-    var suspects: [NodeID] = []
-    /// The end of the shortest wait for a newer table.
-    var tableDeadline: Instant?
-    /// Requests that wait to be sent again.
-    var retries = RetryList() { didSet { hasRetries = !retries.isEmpty } }
-    /// Connections whose replies the caller has yet to look at.
-    var dirty: [ConnectionNumber] = [] { didSet { hasReplies = !dirty.isEmpty } }
-    /// True if requests wait to be sent again: they are looked at every few milliseconds.
-    ///
-    /// Stored, as is ``hasReplies``: loops ask each turn, and a computed property of another module
-    /// would be given a copy of the router.
-    public private(set) var hasRetries = false
-    /// True if the caller has connections to look at.
-    public private(set) var hasReplies = false
-    /// The keys of a line that other nodes own.
+    /// Requests to other nodes, and the links that they go by.
+    public var forwarder: Forwarder
     var line = GatheredLine()
-    /// True while keys of a line wait to be sent to other nodes.
-    public internal(set) var isGathering = false
-    /// The time of the present turn.
-    private(set) var now = Instant(nanoseconds: 0)
-    let parser: RequestParser
-    /// Requests sent since the caller asked last, for the first time and again.
-    private var sentCounts = (first: 0, again: 0)
+    var copies: CopyKeeper
+    var deferred: DeferredCommands
+    var fills: LoopFills
+    var handOffs: LoopHandOffs
+    var slowed = SlowedClients()
 
-    /// Creates a router without links and connections.
+    let host: any RouterHost
+    /// The life of the node.
+    private let life: UInt64
+    /// Judges each key; nil on a node that is alone, or belongs to no cluster yet.
     ///
-    /// - Parameter parser: Reads the commands that other nodes give back.
-    public init(parser: RequestParser = RequestParser()) {
-        self.parser = parser.forNodes
+    /// At an address of its own: a key's question must not count references to the table's parts.
+    public private(set) var gate: UnsafeMutablePointer<ServeGate>?
+    /// The time of the turn.
+    private(set) var now = ClockReading(instant: Instant(nanoseconds: 0), unixSeconds: 0)
+    /// The request of another node that is being executed.
+    public internal(set) var served: ServedRequest?
+    /// Answers of owners and holders; taken when the turn's clock has been read.
+    var answers: [CoherenceMessage] = []
+    /// True while keys of a line wait to be sent to other nodes.
+    ///
+    /// Stored, as is ``hasDeferred``: loops ask for each command.
+    public internal(set) var isGathering = false
+    /// True while commands of this loop wait for copies to end.
+    public internal(set) var hasDeferred = false
+    private var effectsDone = 0
+
+    /// Creates the router of a loop, without table, links and connections.
+    ///
+    /// - Parameters:
+    ///   - host: The loop's node.
+    ///   - id: Its name in the cluster.
+    ///   - life: Its life.
+    ///   - balance: The way to choose among the nodes that may answer a read.
+    ///   - parser: Reads the commands that other nodes give back.
+    public init(
+        _ host: any RouterHost, id: NodeID, life: UInt64, balance: ReadBalance = .twoChoices,
+        parser: RequestParser = RequestParser()
+    ) {
+        self.host = host
+        self.life = life
+        forwarder = Forwarder(of: id, parser: parser)
+        copies = CopyKeeper(host, balance)
+        deferred = DeferredCommands(host)
+        fills = LoopFills(host)
+        handOffs = LoopHandOffs(loop: host.loop, of: host.loops)
     }
 
-    /// Begins a turn, or goes on in it: from now on all is judged by this time.
-    public mutating func begin(at now: Instant) {
-        assert(now >= self.now, "time ran backwards: \(self.now) -> \(now)")
+    deinit { gate?.deinitialize(count: 1).deallocate() }
+
+    // MARK: Effects
+
+    /// The replies of connections, in their order.
+    @inlinable
+    public var replies: ReplyOrder {
+        _read { yield forwarder.replies }
+        _modify { yield &forwarder.replies }
+    }
+
+    /// True if the loop has effects to carry out.
+    @inlinable
+    public var hasEffects: Bool { !forwarder.effects.isEmpty }
+
+    /// Takes the next effect; carrying it out may bring more.
+    public mutating func nextEffect() -> RouterEffect? {
+        guard effectsDone < forwarder.effects.count else {
+            forwarder.effects.removeAll(keepingCapacity: true)
+            effectsDone = 0
+            return nil
+        }
+        let effect = forwarder.effects[effectsDone]
+        effectsDone += 1
+        if case .resume(let connection) = effect { fills.reads.forget(connection) }
+        return effect
+    }
+
+    /// Adds an effect for each connection whose replies the loop has to look at; returns false if
+    /// there is none.
+    public mutating func flush() -> Bool {
+        guard !replies.dirty.isEmpty else { return false }
+        forwarder.replies.flush(effects: &forwarder.effects)
+        return true
+    }
+
+    // MARK: Connections
+
+    /// Returns true if a connection that is paused may go on.
+    public mutating func mayResume(_ connection: ConnectionNumber) -> Bool {
+        guard replies.mayResume(connection) else { return false }
+        fills.reads.forget(connection)
+        return true
+    }
+
+    /// Forgets a connection and ends its fill leases; returns the change in bytes that are kept.
+    public mutating func disconnect(_ connection: ConnectionNumber) -> Int {
+        fills.disconnect(connection, &forwarder)
+        return forwarder.disconnect(connection)
+    }
+
+    // MARK: Turns
+
+    /// Judges by this time from now on, and by the lease as it is now.
+    public mutating func readLease(at now: ClockReading) {
         self.now = now
+        gate?.pointee.begin(host.lease, at: now.instant)
+        forwarder.begin(at: now.instant)
     }
 
-    /// Takes the numbers of requests that were sent: for the first time, and again.
-    public mutating func takeSentCounts() -> (first: Int, again: Int) {
-        defer { sentCounts = (0, 0) }
-        return sentCounts
+    /// Begins a turn, after its last `recv`.
+    public mutating func beginTurn(at now: ClockReading) {
+        readLease(at: now)
+        if !answers.isEmpty { takeAnswers() }
+        forwarder.replies.resumeForTable(at: now.instant, effects: &forwarder.effects)
     }
 
-    mutating func countSent(again isAgain: Bool) {
-        if isAgain { sentCounts.again += 1 } else { sentCounts.first += 1 }
+    /// Ends a turn; the loop then ticks each link, sends its bytes, and flushes the replies.
+    ///
+    /// - Parameter hasRoom: False while the loop's clients leave too many replies unread.
+    public mutating func finishTurn(hasRoom: Bool = true) {
+        if deferred.isWaiting {
+            for hash in deferred.step(at: now.instant) { runQueue(hash) }
+            deferred.tellHolders(&forwarder)
+        }
+        if fills.waitMilliseconds != nil { fills.finishTurn(at: now, hasRoom: hasRoom, &forwarder) }
+        guard gate != nil else { return }
+        copies.renewLeases(life: life, &forwarder)
+        forwarder.resend()
+        if slowed.isActive { slowed.release(&forwarder) }
+        if handOffs.isActive { handOffs.drive(host, forwarder) }
     }
 
-    mutating func use(_ table: RoutingTable) {
-        self.table = table
-        epoch = table.epoch
-    }
-}
-
-/// A request to another node that is over.
-public struct FinishedRequest: Equatable, Sendable {
-    /// The way in which it ended.
-    public enum Result: UInt8, Sendable {
-        /// It has been answered.
-        case answered
-        /// It was not executed, and the client was told so.
-        case refused
-        /// Nobody knows: the answer did not come in time, or the link broke.
-        case silent
+    /// Returns the milliseconds until something has to be looked after; `longest` if that is later.
+    public func waitMilliseconds(longest: Int64) -> Int64 {
+        var wait = min(longest, fills.waitMilliseconds ?? longest)
+        // A change of the table is over sooner than the next tick.
+        if !forwarder.retries.isEmpty { wait = min(wait, 3) }
+        if deferred.isWaiting { wait = min(wait, DeferredCommands.stepMilliseconds) }
+        if let due = copies.renewalDue {
+            wait = min(wait, max(0, (due.nanoseconds - now.instant.nanoseconds) / 1_000_000 + 1))
+        }
+        if handOffs.isActive { wait = min(wait, handOffs.waitMilliseconds) }
+        return slowed.isActive ? min(wait, 1) : wait
     }
 
-    /// The times at which its client's command was taken up, and at which it was over.
-    public let beganAt, endedAt: Instant
-    /// The number of reads that it was.
-    public let readCount: Int32
-    /// Its command.
-    public let verb: Verb
-    /// The way in which it ended.
-    public let result: Result
-    /// True if a node with a copy was asked instead of the owner.
-    public let isToHolder: Bool
-    /// True if it was sent more than once.
-    public let wasResent: Bool
+    /// Clears up what is over of copies in the loop's shards, here and elsewhere.
+    public func sweepCopies() {
+        guard let leases = host.leaseCells, case let now = now.instant else { return }
+        host.forEach(of: host.loop, among: host.loops) { shard in
+            if shard.rounds.isActive {
+                host.useSessions(at: now) { shard.rounds.sweep($0, at: now) }
+            }
+            if shard.remoteCopies.count > 0 {
+                shard.sweepCopies(at: now) { !leases.covers($0, $1, at: now) }
+            }
+        }
+    }
 
-    init(_ request: borrowing PendingRequest, _ result: Result, at end: Instant) {
-        beganAt = request.beganAt
-        endedAt = end
-        readCount = request.readCount
-        verb = request.verb
-        self.result = result
-        isToHolder = request.isToHolder
-        wasResent = request.attempts > 0
+    // MARK: Tables
+
+    /// Uses another table from now on, or knows of later flushes under the same one.
+    ///
+    /// Nothing is served under a new table before the lease is read again.
+    public mutating func install(_ next: ServeGate, _ own: OwnHandOffs, _ flushes: ClusterFlushes) {
+        var areCopied = false
+        host.forEach(of: host.loop, among: host.loops) { if $0.learn(flushes) { areCopied = true } }
+        if areCopied { host.tell(.flushedCopies) }
+        guard next.table.epoch != forwarder.epoch else { return }
+        forwarder.install(next.table)
+        line.resize(to: next.table.topology.members.count)
+        isGathering = false
+        gate?.deinitialize(count: 1).deallocate()
+        gate = .allocate(capacity: 1)
+        gate?.initialize(to: next)
+        var effects: [LoopHandOffs.Effect] = []
+        handOffs.install(own, in: host, host, at: host.now, effects: &effects)
+        tell(effects)
+        copies.refresh(forwarder)
+    }
+
+    /// Has the loop's shards mint versions in `epoch`, from `counter` on: no loop uses an older
+    /// table any more, and what this node has given away does not change here again.
+    public mutating func adopt(epoch: UInt64, counter: UInt64 = 0) {
+        // After a flush everything older is of no use in any arc: its memory is free.
+        let (lowest, now) = (forwarder.table?.lowestVersion ?? .lowest, host.now)
+        host.forEach(of: host.loop, among: host.loops) { shard in
+            if shard.store.minVersion < lowest { shard.store.minVersion = lowest }
+            if shard.epoch < epoch { shard.adopt(epoch: epoch, counter: counter) }
+            shard.fills.noteEpoch(epoch, at: now)
+        }
+        var effects: [LoopHandOffs.Effect] = []
+        handOffs.finish(in: host, effects: &effects)
+        tell(effects)
+    }
+
+    /// Uses another list of other nodes' hot keys from now on.
+    public mutating func learn(_ hotKeys: [(owner: NodeID, keys: [CoherenceMessage.HotKey])]) {
+        copies.hotKeys = hotKeys
+        copies.refresh(forwarder)
+    }
+
+    func tell(_ effects: [LoopHandOffs.Effect]) {
+        for effect in effects { host.tell(.handOff(effect)) }
     }
 }

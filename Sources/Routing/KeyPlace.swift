@@ -1,5 +1,4 @@
 // Where a key belongs, as a loop's table and lease say.
-public import Coherence
 public import Placement
 public import Primitives
 
@@ -35,8 +34,7 @@ public enum KeyPlace: Equatable, Sendable {
     }
 
     /// True if another node owns the key.
-    @inlinable
-    public var isElsewhere: Bool {
+    var isElsewhere: Bool {
         switch self {
         case .other, .moved: true
         case .here, .withheld, .stale, .unsettled, .flushing: false
@@ -51,7 +49,7 @@ public enum KeyPlace: Equatable, Sendable {
     }
 
     /// The reason that another node is given for a refusal.
-    public var refusal: ServeGate.Refusal {
+    var refusal: ServeGate.Refusal {
         switch self {
         case .moved: .moved
         case .unsettled: .unsettled
@@ -60,19 +58,13 @@ public enum KeyPlace: Equatable, Sendable {
     }
 }
 
-extension ServeGate {
-    /// Judges a holder's fetch.
-    ///
-    /// - Parameters:
-    ///   - fetch: The holder's question.
-    ///   - epoch: The epoch of the holder's table.
-    /// - Returns: The lowest version that may answer it; nil if this node must not answer, as
-    ///   another one may serve the key by now.
-    public func bound(for fetch: CoherenceMessage.Fetch, epoch: UInt64) -> Version? {
-        let key = fetch.key.span.bytes
-        guard epoch <= table.epoch, case .serve(let bound) = verdict(key, KeyHash(of: key)) else {
-            return nil
-        }
-        return bound
-    }
+/// The way of a command on a key that this node does not serve now.
+public enum KeyRoute: Equatable, Sendable {
+    /// A copy may answer it; if there is none, the owner does.
+    case copy(HeldKey)
+    /// The member with this place in the table is asked: the owner, a node with a copy, or this
+    /// node itself a little later.
+    case member(Int, isToHolder: Bool)
+    /// It is not executed.
+    case refused(ServeGate.Refusal)
 }

@@ -3,6 +3,7 @@ import Coherence
 import NodeControl
 import NodeTransport
 import Primitives
+import Routing
 import Testing
 
 /// The mailbox of a loop that stands still.
@@ -15,7 +16,7 @@ import Testing
             inbox.post(.send([]))
         }
         #expect(inbox.takeAll().count == LoopInbox.newsLimit)
-        for _ in 0..<1_000 { inbox.post(.deferredResults([])) }
+        for _ in 0..<1_000 { inbox.post(.router(.results([]))) }
         inbox.post(.broadcast([1]))
         inbox.post(.stop)
         #expect(inbox.takeAll().count == 1_001)

@@ -22,9 +22,9 @@ extension RandomWalk {
         guard !holders[holder].isStalled, holders[holder].lease.covers(session, at: now) else {
             return
         }
-        let kept = holders[holder].shelf.session(Self.names[key], Self.keys[key])
+        let kept = holders[holder].remoteCopies.session(Self.names[key], Self.keys[key])
         guard kept != session,
-            let number = holders[holder].shelf.register(
+            let number = holders[holder].remoteCopies.register(
                 Self.names[key], Self.keys[key], session: session, at: now)
         else { return }
         send(
@@ -47,18 +47,18 @@ extension RandomWalk {
             holders[holder].lease.take(lease.grant, echo: echo)
             let kept = holders[holder].lease.session
             if roll(2) == 0 && bug != .sessionIsIgnored {
-                _ = holders[holder].shelf.sweep(at: clock(of: holder)) { _, session in
+                _ = holders[holder].remoteCopies.sweep(at: clock(of: holder)) { _, session in
                     session != kept
                 }
             }
         case .invalidation(let order):
             if bug == .orderSparesFetches {
                 for key in 0..<2 where Self.keys[key] == order.hash {
-                    let kept = holders[holder].shelf.session(Self.names[key], order.hash)
-                    if kept != nil { _ = holders[holder].shelf.forget(order.hash) }
+                    let kept = holders[holder].remoteCopies.session(Self.names[key], order.hash)
+                    if kept != nil { _ = holders[holder].remoteCopies.forget(order.hash) }
                 }
             } else {
-                _ = holders[holder].shelf.forget(order.hash)
+                _ = holders[holder].remoteCopies.forget(order.hash)
             }
             send(.acknowledged(order), from: id, to: ann)
         case .recall(let session):
@@ -73,18 +73,18 @@ extension RandomWalk {
         let now = clock(of: holder)
         for key in 0..<2 where Self.names[key] == copy.key {
             guard let item = copy.item else {
-                holders[holder].shelf.refuse(Self.keys[key], fetch: copy.number, at: now)
+                holders[holder].remoteCopies.refuse(Self.keys[key], fetch: copy.number, at: now)
                 continue
             }
             var number = copy.number
             if bug == .answersNeedNoFetch {
                 // As if this answer were what is waited for.
-                _ = holders[holder].shelf.forget(Self.keys[key])
+                _ = holders[holder].remoteCopies.forget(Self.keys[key])
                 number =
-                    holders[holder].shelf.register(
+                    holders[holder].remoteCopies.register(
                         copy.key, Self.keys[key], session: copy.session, at: now) ?? 0
             }
-            let asked = holders[holder].shelf.complete(
+            let asked = holders[holder].remoteCopies.complete(
                 Self.keys[key], fetch: number, session: copy.session, byteCount: 1, at: now)
             guard let asked else { continue }
             holders[holder].stored[key] = Int(item.version.value)

@@ -77,7 +77,7 @@ struct WalkHolder {
     let clock: DriftingClock
     var life: UInt64 = 1
     var lease = ReadLease()
-    var shelf = RemoteCopies()
+    var remoteCopies = RemoteCopies()
     /// Values by key.
     var stored: [Int?] = [nil, nil]
     /// The times at which the items expire, on its clock.
@@ -185,7 +185,7 @@ struct RandomWalk {
         for holder in holders {
             let now = holder.clock.show(time)
             for key in 0..<2 {
-                guard let session = holder.shelf.session(Self.names[key], Self.keys[key]),
+                guard let session = holder.remoteCopies.session(Self.names[key], Self.keys[key]),
                     covers(holder, session, now), let value = holder.stored[key],
                     holder.ends[key].map({ now < $0 }) ?? true
                 else { continue }

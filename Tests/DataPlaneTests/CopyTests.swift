@@ -172,7 +172,7 @@ import Testing
         #expect(holder.hasCopy("k"))
         #expect(holder.readCopy(.get, "k") == nil && !holder.hasCopy("k"))
         #expect(!holder.hasMetaCopy("m") && !holder.hasCopy("m"))
-        #expect(holder.shard.shelf.count == 0 && holder.shard.shelf.byteCount == 0)
+        #expect(holder.shard.remoteCopies.count == 0 && holder.shard.remoteCopies.byteCount == 0)
     }
 
     @Test("a copy that does not fit into storage is none")
@@ -180,7 +180,7 @@ import Testing
         let holder = ShardHarness(itemSizeLimit: 1_000)
         let large = String(repeating: "x", count: 2_000)
         #expect(!holder.store(Self.item(large), key: "k"))
-        #expect(holder.readCopy(.get, "k") == nil && holder.shard.shelf.byteCount == 0)
+        #expect(holder.readCopy(.get, "k") == nil && holder.shard.remoteCopies.byteCount == 0)
     }
 
     @Test("an order removes the copy, from storage, too")
@@ -224,7 +224,7 @@ import Testing
         #expect(holder.store(Self.item("old"), key: "k", session: 7))
         #expect(holder.store(Self.item("newer", version: 80), key: "k", session: 8))
         #expect(holder.readCopy(.gets, "k") == "VALUE k 3 5 80\r\nnewer\r\n")
-        #expect(holder.shard.shelf.byteCount == 6 && holder.shard.shelf.count == 1)
+        #expect(holder.shard.remoteCopies.byteCount == 6 && holder.shard.remoteCopies.count == 1)
     }
 }
 

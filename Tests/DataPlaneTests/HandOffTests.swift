@@ -342,7 +342,7 @@ import Testing
         let link = HandOffLink()
         let key = moving("hot", 1)[0]
         let word = Array(key.utf8)
-        let fetch = link.target.shard.shelf.register(
+        let fetch = link.target.shard.remoteCopies.register(
             word.span.bytes, hash(key), owner: 1, session: 1, at: link.target.now.instant)
         link.begin()
         link.settle()

@@ -92,7 +92,7 @@ extension ShardHarness {
     ) -> Bool {
         let bytes = Array(key.utf8)
         guard
-            let fetch = shard.shelf.register(
+            let fetch = shard.remoteCopies.register(
                 bytes.span.bytes, hash(key), owner: 1, session: session, at: now.instant)
         else { return false }
         now.instant.nanoseconds += nanoseconds
@@ -105,7 +105,7 @@ extension ShardHarness {
     /// Returns true if the list of copies has the key.
     func hasCopy(_ key: String) -> Bool {
         let bytes = Array(key.utf8)
-        return shard.shelf.find(bytes.span.bytes, hash(key)) != nil
+        return shard.remoteCopies.find(bytes.span.bytes, hash(key)) != nil
     }
 
     /// Answers a read from a copy; nil if there is none.

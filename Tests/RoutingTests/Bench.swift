@@ -1,3 +1,5 @@
+import Coherence
+import DataPlane
 import Placement
 import Primitives
 import Testing
@@ -7,12 +9,6 @@ import Testing
 
 /// A router between clients and the other members of a cluster, whose parts the test plays.
 final class Bench {
-    /// Bytes for one member.
-    final class Output {
-        var bytes = ByteWriter(capacity: 64)
-        var read = 0
-    }
-
     /// A request as its member sees it.
     struct Request: Equatable {
         var identifier: UInt64
@@ -20,31 +16,38 @@ final class Bench {
         var isUnordered = false
     }
 
-    var router = ClusterRouter()
-    var effects: [ClusterRouter.Effect] = []
+    let host = ShardBench()
+    var router: ClusterRouter
+    /// The replies that are being composed.
+    var reply = ReplyBuffer(capacity: 64)
     private(set) var table: RoutingTable
-    private(set) var outputs: [Output] = []
+    /// The bytes for the members by their links, and how many of them the test has read.
+    private(set) var outputs: [(buffer: SendBuffer, read: Int)] = []
     private(set) var paused: Set<ConnectionNumber> = []
     private(set) var closed: Set<ConnectionNumber> = []
-    private(set) var replies: [ConnectionNumber: String] = [:]
+    private var replies: [ConnectionNumber: [UInt8]] = [:]
     private(set) var finished: [FinishedRequest.Result] = []
     private(set) var hungUp: [Int] = []
     private(set) var gone: [Int] = []
     private var clients: UInt = 0
-    private(set) var now = Instant(nanoseconds: 5_000_000_000)
+
+    var now: Instant { host.now }
+    var clocks: ClockReading { ClockReading(instant: now, unixSeconds: 1_800_000_000) }
 
     /// Creates a cluster in which the router belongs to `m0`; the links to the others are open.
-    init(members: Int = 3, isOpen: Bool = true) throws {
+    init(members: Int = 3, isOpen: Bool = true, loop: Int = 0, balance: ReadBalance = .twoChoices)
+        throws
+    {
+        (host.loop, host.loops) = (loop, loop + 1)
+        router = ClusterRouter(host, id: Self.member(0).id, life: 1, balance: balance)
         let topology = try Topology(founding: (0..<members).map(Self.member))
         table = try RoutingTable(topology, for: Self.member(0).id)
-        router.begin(at: now)
-        router.install(table, effects: &effects)
-        settle()
+        install()
         guard isOpen else { return }
         for member in 1..<members { open(member) }
     }
 
-    private static func member(_ number: Int) -> Member {
+    static func member(_ number: Int) -> Member {
         let address = NodeAddress(host: "m\(number)", port: 1)
         return Member(name: "m\(number)", client: address, peer: address)
     }
@@ -53,7 +56,12 @@ final class Bench {
     func install(members: [Int]) throws {
         let topology = try table.topology.changing(members: members.map(Self.member))
         table = try RoutingTable(topology, for: Self.member(0).id)
-        router.install(table, effects: &effects)
+        install()
+    }
+
+    private func install() {
+        router.install(ServeGate(table), OwnHandOffs(table, life: 1), ClusterFlushes())
+        router.readLease(at: clocks)
         settle()
     }
 
@@ -70,32 +78,29 @@ final class Bench {
         return Int(table.topology.members[Int(route.owner)].name.dropFirst())
     }
 
-    /// The number of the link to a member; -1 if there is none.
-    func link(_ member: Int) -> Int {
-        let place = table.topology.memberIndex(of: Self.member(member).id)
-        return place.flatMap { router.link(to: $0) } ?? -1
+    /// The place of a member in the table; -1 if it has none.
+    func place(_ member: Int) -> Int {
+        table.topology.memberIndex(of: Self.member(member).id) ?? -1
     }
+
+    /// The number of the link to a member; -1 if there is none.
+    func link(_ member: Int) -> Int { router.forwarder.links.number(at: place(member)) ?? -1 }
 
     // MARK: Time and links
 
     func pass(milliseconds: Int64) {
-        now = now.advanced(by: .milliseconds(milliseconds))
+        host.now = now.advanced(by: .milliseconds(milliseconds))
         turn()
     }
 
     /// Lets the router look at everything that it looks at once a turn.
     func turn(isReceiving: Bool = false) {
-        router.begin(at: now)
-        router.resumeForTable(effects: &effects)
-        let retries = router.takeRetries(effects: &effects)
+        router.beginTurn(at: clocks)
+        router.finishTurn()
         carryOut()
-        for retry in retries {
-            let output = outputs[retry.link]
-            router.send(retry, output: &output.bytes, sent: 0, effects: &effects)
-        }
-        for (link, output) in outputs.enumerated() {
-            router.tick(link, isReceiving: isReceiving, output: &output.bytes, effects: &effects)
-            router.resumeBlocked(on: link, unsent: 0, effects: &effects)
+        for link in outputs.indices {
+            router.forwarder.tick(link, isReceiving: isReceiving)
+            router.forwarder.resumeBlocked(on: link)
         }
         settle()
     }
@@ -111,88 +116,151 @@ final class Bench {
     }
 
     private func open(link: Int, version: UInt16 = PeerVersions.latest) {
-        let output = outputs[link]
-        router.opened(
-            link, version: version, clock: now, heardAt: now, output: &output.bytes,
-            sent: 0, effects: &effects)
+        router.forwarder.opened(link, version: version, clock: now, heardAt: now)
         settle()
     }
 
     func close(_ member: Int) {
-        router.closed(link(member), effects: &effects)
+        router.forwarder.closed(link(member))
         settle()
     }
 
     // MARK: Clients
 
-    func connect() -> ConnectionNumber {
+    func connect(isPeer: Bool = false) -> ConnectionNumber {
         clients += 1
-        return router.connect(clients)
+        return router.replies.connect(clients, isPeer: isPeer)
     }
 
     /// Sends a client's command to a member.
     func forward(
         _ text: String, of connection: ConnectionNumber, to member: Int, isToHolder: Bool = false
     ) {
-        let bytes = Array(text.utf8)
-        var command = Command(verb: .version, lineCount: 0)
-        #expect(router.parser.parse(bytes.span.bytes, from: 0, into: &command) == .complete)
-        let key = router.key(of: bytes) ?? []
-        var sent = PeerCommand(
-            command.verb, KeyHash(of: key.span.bytes), ForwardFailure(command))
+        var sent = peerCommand(text)
         sent.isToHolder = isToHolder
-        sent.echo = command.echo(in: bytes.span.bytes)
-        let output = outputs[max(0, link(member))]
-        bytes.withUnsafeBytes {
-            if member == 0 {
-                return router.postpone(sent, $0, of: connection, effects: &effects)
-            }
-            router.forward(
-                sent, $0, of: connection, over: link(member), output: &output.bytes, sent: 0,
-                effects: &effects)
+        let place = place(member)
+        Array(text.utf8).withUnsafeBytes {
+            router.forwarder.forward(sent, $0, to: place, of: connection)
         }
         settle()
     }
 
     /// Lets a read go with the one before it.
     func join(_ key: String, of connection: ConnectionNumber, to member: Int) -> Bool {
-        let (text, output) = (Array("get \(key)\r\n".utf8), outputs[link(member)])
-        let hash = KeyHash(of: Array(key.utf8).span.bytes)
+        let place = place(member)
         defer { settle() }
-        return text.withUnsafeBytes {
-            router.join(
-                $0, hash, of: connection, over: link(member), isToHolder: false,
-                output: &output.bytes, sent: 0, effects: &effects)
+        return Array("get \(key)\r\n".utf8).withUnsafeBytes {
+            router.forwarder.join($0, hash(key), to: place, isToHolder: false, of: connection)
         }
+    }
+
+    /// Executes a command on this node; its reply is composed, and not sent yet.
+    @discardableResult
+    func execute(_ text: String, of connection: ConnectionNumber) -> CommandResult {
+        let queued = QueuedCommand(
+            ticket: 0, bytes: Array(text.utf8), key: key(in: text), deadline: now)
+        let result = host.run(
+            queued, in: &host.shard, at: Moment(clocks, notBefore: .lowest), reply: &reply)
+        router.collectFills(from: &host.shard, for: connection)
+        return result.result
+    }
+
+    /// Executes a command on this node; returns its reply.
+    func run(_ text: String, of connection: ConnectionNumber) -> String {
+        execute(text, of: connection)
+        defer { reply.removeAll() }
+        return String(decoding: reply.bytes.unsafeBytes, as: UTF8.self)
+    }
+
+    func command(_ text: String) -> Command {
+        let bytes = Array(text.utf8)
+        var command = Command(verb: .version, lineCount: 0)
+        #expect(RequestParser().parse(bytes.span.bytes, from: 0, into: &command) == .complete)
+        return command
+    }
+
+    func key(in text: String) -> [UInt8] { RequestParser().key(of: Array(text.utf8)) ?? [] }
+
+    func hash(_ key: String) -> KeyHash { KeyHash(of: Array(key.utf8).span.bytes) }
+
+    func peerCommand(_ text: String) -> PeerCommand {
+        let (command, hash) = (command(text), KeyHash(of: key(in: text).span.bytes))
+        return Array(text.utf8).withUnsafeBytes { PeerCommand(command, hash, in: $0.bytes) }
     }
 
     /// The replies that a client has got since the test asked last.
     func take(_ connection: ConnectionNumber) -> String {
         settle()
-        return replies.removeValue(forKey: connection) ?? ""
+        return String(decoding: replies.removeValue(forKey: connection) ?? [], as: UTF8.self)
     }
 
     // MARK: Members
 
     /// The requests that a member has got since the test asked last.
-    func requests(_ member: Int) -> [Request] { requests(over: link(member)) }
-
-    private func requests(over link: Int) -> [Request] {
-        let output = outputs[link]
-        let bytes = output.bytes.unsafeBytes
-        var requests: [Request] = []
-        while output.read < bytes.count, let base = bytes.baseAddress,
-            let frame = PeerFrame(at: base + output.read)
-        {
-            let start = output.read + PeerFrame.headerBytes
-            let text = bytes[start..<start + frame.payloadCount]
-            output.read = start + frame.payloadCount
-            requests.append(
-                Request(
-                    identifier: frame.identifier, text: String(decoding: text, as: UTF8.self),
-                    isUnordered: frame.kind == .unorderedRead))
+    func requests(_ member: Int) -> [Request] {
+        frames(member).filter { $0.header.kind != .coherence }.map { header, payload in
+            Request(
+                identifier: header.identifier, text: String(decoding: payload, as: UTF8.self),
+                isUnordered: header.kind == .unorderedRead)
         }
-        return requests
+    }
+
+    /// The messages about copies and fills that a member has got since the test asked last.
+    func messages(_ member: Int) throws -> [CoherenceMessage.Body] {
+        try Self.messages(in: frames(member))
+    }
+
+    private func frames(_ member: Int) -> [(header: PeerFrame, payload: [UInt8])] {
+        let (buffer, read) = outputs[link(member)]
+        outputs[link(member)].read = buffer.bytes.count
+        return Self.frames(in: Array(buffer.bytes.unsafeBytes[read...]))
+    }
+
+    static func frames(in bytes: [UInt8]) -> [(header: PeerFrame, payload: [UInt8])] {
+        var (rest, frames) = (bytes[...], [(header: PeerFrame, payload: [UInt8])]())
+        while !rest.isEmpty,
+            let header = rest.withUnsafeBytes({ $0.baseAddress.flatMap { PeerFrame(at: $0) } })
+        {
+            rest = rest.dropFirst(PeerFrame.headerBytes)
+            frames.append((header, Array(rest.prefix(header.payloadCount))))
+            rest = rest.dropFirst(header.payloadCount)
+        }
+        return frames
+    }
+
+    static func messages(
+        in frames: [(header: PeerFrame, payload: [UInt8])]
+    ) throws -> [CoherenceMessage.Body] {
+        try frames.filter { $0.header.kind == .coherence }.map {
+            try CoherenceMessage(protobuf: $0.payload).body
+        }
+    }
+
+    /// The frames that a node which has opened a connection has got since the test asked last.
+    func frames(over connection: ConnectionNumber) -> [(header: PeerFrame, payload: [UInt8])] {
+        settle()
+        return Self.frames(in: replies.removeValue(forKey: connection) ?? [])
+    }
+
+    /// Has a member say something over a connection that it has opened; returns the answer.
+    func hear(
+        _ body: CoherenceMessage.Body, from member: Int, over connection: ConnectionNumber,
+        epoch: UInt64 = 1
+    ) throws -> CoherenceMessage.Body? {
+        let id = Self.member(member).id
+        var output = ByteWriter(capacity: 64)
+        try CoherenceMessage(sender: id, body: body).protobuf.withUnsafeBytes {
+            try router.take(
+                PeerFrame(.coherence, epoch: epoch), $0, of: id, over: connection, answer: &output)
+        }
+        return try Self.messages(in: Self.frames(in: Array(output.unsafeBytes))).first
+    }
+
+    /// Has a member answer a message, and the router take a turn.
+    func answer(_ member: Int, _ body: CoherenceMessage.Body) {
+        let message = CoherenceMessage(sender: Self.member(member).id, body: body)
+        receive(link(member), .coherence, 0, message.protobuf)
+        turn()
     }
 
     func answer(_ member: Int, _ identifier: UInt64, _ text: String) {
@@ -208,63 +276,60 @@ final class Bench {
     }
 
     /// Gives the router any frame that comes over a link.
+    @discardableResult
     func receive(
         _ link: Int, _ kind: PeerFrame.Kind, _ identifier: UInt64, _ payload: [UInt8],
         epoch: UInt64 = 1
-    ) {
-        let frame = PeerFrame(
-            kind, payloadCount: payload.count, identifier: identifier, epoch: epoch, deadline: now)
-        payload.withUnsafeBytes { bytes in
-            let request = try? router.receive(
-                frame, bytes, over: link, at: now, effects: &effects)
-            if let request { router.complete(request, with: bytes, effects: &effects) }
-        }
-        settle()
+    ) -> PeerFrameError? {
+        var bytes = ByteWriter(capacity: 64)
+        PeerFrame(kind, identifier: identifier, epoch: epoch, deadline: now)
+            .encode(with: payload, into: &bytes)
+        defer { settle() }
+        do { _ = try router.receive(bytes.unsafeBytes, over: link, at: now) } catch { return error }
+        return nil
     }
 
     // MARK: Effects
 
+    /// Takes the effects without carrying them out.
+    func takeEffects() -> [RouterEffect] { Array(AnyIterator { self.router.nextEffect() }) }
+
     /// Carries out the effects, as a loop does, and looks at what the router remembers.
-    private func settle() {
+    func settle() {
         carryOut()
         #expect(throws: Never.self) { try router.checkInvariants() }
     }
 
     private func carryOut() {
-        router.flush(effects: &effects)
-        var done = 0
-        while done < effects.count {
-            carryOut(effects[done])
-            done += 1
-            router.flush(effects: &effects)
-        }
-        effects = []
+        repeat {
+            while let effect = router.nextEffect() { carryOut(effect) }
+        } while router.flush()
     }
 
-    private func carryOut(_ effect: ClusterRouter.Effect) {
+    private func carryOut(_ effect: RouterEffect) {
         switch effect {
         case .pause(let connection): paused.insert(connection)
         case .resume(let connection): paused.remove(connection)
         case .reply(let connection): send(connection)
         case .finished(let request): finished.append(request.result)
-        case .connect(let link, _):
-            while outputs.count <= link { outputs.append(Output()) }
-            outputs[link] = Output()
+        case .connect(let link):
+            while outputs.count <= link { outputs.append((SendBuffer(), 0)) }
+            if let end = router.forwarder.links.end(of: link) { outputs[link] = (end.output, 0) }
         case .hangUp(let link):
             hungUp.append(link)
-            router.closed(link, effects: &effects)
+            router.forwarder.closed(link)
         case .disconnect(let link): gone.append(link)
-        case .suspect, .refusedByHolder: break
+        case .suspect: break
         }
     }
 
     private func send(_ connection: ConnectionNumber) {
         var output = ByteWriter(capacity: 64)
-        var progress = router.progress(of: connection)
+        var progress = router.replies.progress(of: connection)
         while progress.hasReplies {
-            progress = router.takeReplies(of: connection, into: &output)
+            progress = router.replies.takeReplies(of: connection, into: &output)
         }
-        replies[connection, default: ""] += String(decoding: output.unsafeBytes, as: UTF8.self)
+        replies[connection, default: []] += output.unsafeBytes
         if progress.mustClose { closed.insert(connection) }
         if paused.contains(connection), router.mayResume(connection) { paused.remove(connection) }
     }

@@ -1,235 +1,115 @@
+import Coherence
+import DataPlane
 import MemcacheProtocol
 import Placement
 import Primitives
+import Storage
 import Testing
 
 @testable import Routing
 
-/// Requests, answers and their order, as a client and the members of its cluster see them.
-@Suite struct ClusterRouterTests {
+/// The router's own decisions: the ways of commands, other nodes' requests, and tables.
+@Suite final class ClusterRouterTests {
     private let bench: Bench
 
     init() throws { bench = try Bench() }
 
-    @Test func repliesComeInTheOrderOfTheCommandsWhoeverAnswersFirst() {
-        let client = bench.connect()
-        bench.forward("get a\r\n", of: client, to: 1)
-        bench.forward("get b\r\n", of: client, to: 2)
-        let (one, two) = (bench.requests(1), bench.requests(2))
-        #expect(one == [Bench.Request(identifier: 1, text: "get a\r\n", isUnordered: true)])
-        bench.answer(2, two[0].identifier, "END\r\n")
-        #expect(bench.take(client) == "")
-        bench.answer(1, one[0].identifier, "VALUE a 0 1\r\n1\r\nEND\r\n")
-        #expect(bench.take(client) == "VALUE a 0 1\r\n1\r\nEND\r\nEND\r\n")
+    private func route(_ text: String, _ place: KeyPlace, isPeer: Bool = false) -> KeyRoute {
+        let (command, key, connection) = (
+            bench.command(text), bench.key(in: text), bench.connect(isPeer: isPeer)
+        )
+        return bench.router.route(
+            command, key.span.bytes, KeyHash(of: key.span.bytes), place, isAlone: true,
+            of: connection)
     }
 
-    @Test func aReadBehindAChangeOfItsKeyKeepsItsPlace() {
-        let client = bench.connect()
-        bench.forward("set a 0 0 1\r\n1\r\n", of: client, to: 1)
-        #expect(!bench.join("a", of: client, to: 1))
-        bench.forward("get a\r\n", of: client, to: 1)
-        bench.forward("get b\r\n", of: client, to: 1)
-        #expect(bench.requests(1).map(\.isUnordered) == [false, false, true])
+    @Test("a client's change waits for an arc that is not settled; all else is refused")
+    func routes() {
+        let own = KeyRoute.member(bench.place(0), isToHolder: false)
+        #expect(route("get k\r\n", .other(2)) == .member(2, isToHolder: false))
+        #expect(route("delete k\r\n", .unsettled) == own && route("gat 1 k\r\n", .unsettled) == own)
+        #expect(route("get k\r\n", .unsettled) == .refused(.unsettled))
+        #expect(route("delete k\r\n", .unsettled, isPeer: true) == .refused(.unsettled))
+        #expect(route("delete k\r\n", .withheld) == .refused(.withheld))
+        #expect(route("get k\r\n", .moved, isPeer: true) == .refused(.moved))
     }
 
-    @Test func aPipelineOfReadsGoesInOneFrame() {
-        let (client, other) = (bench.connect(), bench.connect())
-        bench.forward("get a\r\n", of: client, to: 1)
-        #expect(bench.join("b", of: client, to: 1) && bench.join("c", of: client, to: 1))
-        #expect(!bench.join("d", of: other, to: 1), "another connection's")
-        let requests = bench.requests(1)
-        #expect(requests.map(\.text) == ["get a\r\nget b\r\nget c\r\n"])
-        bench.answer(1, 1, "END\r\nVALUE b 0 1\r\n1\r\nEND\r\nEND\r\n")
-        #expect(bench.take(client) == "END\r\nVALUE b 0 1\r\n1\r\nEND\r\nEND\r\n")
-    }
-
-    // MARK: Silence
-
-    @Test func whatHasNoAnswerIsUnknownAndNeverSentAgain() {
-        let client = bench.connect()
-        bench.forward("set a 0 0 1\r\n1\r\n", of: client, to: 1)
-        bench.forward("get b\r\n", of: client, to: 1)
-        bench.pass(milliseconds: 999)
-        #expect(bench.take(client) == "" && bench.requests(1).count == 2)
-        bench.pass(milliseconds: 1)
-        #expect(bench.take(client) == "SERVER_ERROR outcome unknown\r\nEND\r\n")
-        #expect(bench.finished == [.silent, .silent] && bench.hungUp.count == 1)
-        // The answer comes after all, and finds nobody.
-        bench.answer(1, 1, "STORED\r\n")
-        bench.forward("set a 0 0 1\r\n2\r\n", of: client, to: 1)
-        #expect(bench.take(client) == "SERVER_ERROR owner unreachable\r\n")
-        #expect(bench.requests(1) == [])
-        bench.open(1)
-        bench.forward("get b\r\n", of: client, to: 1)
-        #expect(bench.requests(1).map(\.identifier) == [3], "numbers go on")
-        bench.answer(1, 1, "STORED\r\n")
-        #expect(bench.take(client) == "", "an answer to another request")
-    }
-
-    @Test func aNodeThatLetsOneRequestWaitIsAskedNothingMore() {
-        let (client, other) = (bench.connect(), bench.connect())
-        bench.forward("set a 0 0 1\r\n1\r\n", of: client, to: 1)
-        bench.pass(milliseconds: 600)
-        bench.forward("set b 0 0 1\r\n1\r\n", of: other, to: 1)
-        bench.pass(milliseconds: 400)
-        #expect(bench.take(client) == "SERVER_ERROR outcome unknown\r\n")
-        bench.forward("get c\r\n", of: client, to: 1)
-        #expect(bench.take(client) == "END\r\n")
-        // The link is kept for those whose time is not over.
-        #expect(bench.hungUp == [])
-        bench.answer(1, 1, "STORED\r\n")
-        #expect(bench.take(other) == "", "the late answer is not for this one")
-        bench.answer(1, 2, "STORED\r\n")
-        #expect(bench.take(other) == "STORED\r\n")
-        bench.turn()
-        #expect(bench.hungUp.count == 1)
-    }
-
-    @Test func aLargeAnswerOnItsWayIsNoSilence() {
-        let client = bench.connect()
-        bench.forward("get a\r\n", of: client, to: 1)
-        bench.pass(milliseconds: 500)
-        bench.forward("get b\r\n", of: client, to: 1)
-        bench.pass(milliseconds: 0)
-        _ = bench.take(client)
-        bench.turn(isReceiving: true)
-        #expect(bench.hungUp == [])
-    }
-
-    @Test func aBrokenLinkLeavesAllThatWasAskedUnknown() {
-        let client = bench.connect()
-        bench.forward("delete a\r\n", of: client, to: 1)
-        bench.forward("mg b v k\r\n", of: client, to: 1)
-        bench.close(1)
-        #expect(bench.take(client) == "SERVER_ERROR outcome unknown\r\nEN kb\r\n")
-    }
-
-    /// Its client could not be told otherwise, and would take a later reply for a sign of success.
-    @Test func aQuietCommandThatFailsEndsItsConnection() {
-        let client = bench.connect()
-        bench.forward("get a\r\n", of: client, to: 2)
-        bench.forward("set b 0 0 1 noreply\r\n1\r\n", of: client, to: 1)
-        bench.forward("get c\r\n", of: client, to: 2)
-        bench.close(1)
-        let requests = bench.requests(2)
-        bench.answer(2, requests[1].identifier, "VALUE c 0 1\r\n1\r\nEND\r\n")
-        #expect(bench.take(client) == "")
-        bench.answer(2, requests[0].identifier, "END\r\n")
-        #expect(bench.take(client) == "END\r\n" && bench.closed == [client])
-    }
-
-    // MARK: Openings
-
-    @Test func requestsWaitForTheFirstOpeningAlone() throws {
-        let bench = try Bench(isOpen: false)
-        let client = bench.connect()
-        bench.forward("get a\r\n", of: client, to: 1)
-        #expect(bench.requests(1) == [])
-        bench.open(1)
-        #expect(bench.requests(1).map(\.text) == ["get a\r\n"])
-        bench.close(1)
-        #expect(bench.take(client) == "END\r\n")
-        bench.forward("get a\r\n", of: client, to: 1)
-        #expect(bench.take(client) == "END\r\n", "an attempt has failed: nobody waits for another")
-        bench.forward("get a\r\n", of: client, to: 2)
-        bench.pass(milliseconds: 1_000)
-        #expect(bench.take(client) == "END\r\n", "none waits longer than its time")
-    }
-
-    /// Its end was not told.
-    @Test func anotherOpeningLeavesAllThatWasAskedUnknown() {
-        let client = bench.connect()
-        bench.forward("delete a\r\n", of: client, to: 1)
-        bench.open(1)
-        #expect(bench.take(client) == "SERVER_ERROR outcome unknown\r\n")
-        bench.forward("delete a\r\n", of: client, to: 1)
-        #expect(bench.requests(1).map(\.identifier) == [1, 2])
-    }
-
-    @Test func whatADoubtedNodeIsAskedFailsAtOnce() {
-        let client = bench.connect()
-        let id = bench.table.topology.members[1].id
-        bench.router.mark(id, isSuspect: true, isHeard: true)
-        bench.forward("get a\r\n", of: client, to: 1)
-        #expect(bench.requests(1).count == 1, "it has just answered")
-        bench.router.mark(id, isSuspect: true, isHeard: false)
-        bench.forward("get b\r\n", of: client, to: 1)
-        #expect(bench.requests(1) == [])
-        bench.router.mark(id, isSuspect: false, isHeard: false)
-        bench.forward("get c\r\n", of: client, to: 1)
-        #expect(bench.requests(1).count == 1)
-    }
-
-    // MARK: Connections
-
-    @Test func aClosedConnectionIsAnsweredNothingAndItsPlaceIsFree() {
-        let first = bench.connect()
-        bench.forward("get a\r\n", of: first, to: 1)
-        _ = bench.router.disconnect(first)
-        let second = bench.connect()
-        #expect(second != first && second.place == first.place)
-        bench.answer(1, 1, "VALUE a 0 1\r\n1\r\nEND\r\n")
-        #expect(bench.take(first) == "" && bench.take(second) == "")
-    }
-
-    @Test func clientsWaitWhileANodeHasMuchToAnswer() {
-        let client = bench.connect()
-        var others: [ConnectionNumber] = []
-        while !bench.router.isBusy(0, unsent: 0) {
-            others.append(bench.connect())
-            let text = Array("get a\r\n".utf8)
-            let output = bench.outputs[0]
-            text.withUnsafeBytes {
-                bench.router.forward(
-                    PeerCommand(.get, KeyHash(value: 1), .end), $0, of: others[others.count - 1],
-                    over: 0, output: &output.bytes, sent: 0, effects: &bench.effects)
+    @Test("reads in a row share a frame, unless a reply of this node comes between them")
+    func joinsReads() {
+        let (client, command) = (bench.connect(), bench.peerCommand("get k\r\n"))
+        for between in ["", "", "VERSION 1\r\n"] {
+            bench.reply.bytes.append(text: between)
+            Array("get k\r\n".utf8).withUnsafeBytes {
+                bench.router.forward(command, $0, to: 1, of: client, behind: &bench.reply)
             }
         }
-        #expect(others.count == OpenLink.inFlightLimit)
-        bench.router.pauseUntilAnswered(client)
-        for _ in 0..<3 { bench.router.block(client, on: 0) }
-        for number in 0..<OpenLink.inFlightLimit {
-            let frame = PeerFrame(
-                .reply, payloadCount: 0, identifier: UInt64(number) + 1, epoch: 1,
-                deadline: bench.now)
-            _ = try? bench.router.receive(
-                frame, UnsafeRawBufferPointer(start: nil, count: 0), over: 0, at: bench.now,
-                effects: &bench.effects)
-            bench.effects = []
-            bench.router.resumeBlocked(on: 0, unsent: 0, effects: &bench.effects)
-            let isCalm = number + 1 >= OpenLink.inFlightLimit / 2
-            let isFirst = number + 1 == OpenLink.inFlightLimit / 2
-            #expect(bench.effects == (isFirst ? [.resume(client)] : []), "\(number) \(isCalm)")
-        }
+        #expect(bench.requests(1).map(\.text) == ["get k\r\nget k\r\n", "get k\r\n"])
+        bench.answer(1, 2, "VALUE k 0 1\r\nx\r\nEND\r\n")
+        bench.answer(1, 1, "END\r\nEND\r\n")
+        #expect(bench.take(client) == "END\r\nEND\r\nVERSION 1\r\nVALUE k 0 1\r\nx\r\nEND\r\n")
     }
 
-    /// Its commands go to one and to the other in turn, for as long as both have much to answer.
-    @Test func aClientThatWaitsForTwoNodesIsNotedOnceForEach() {
-        let client = bench.connect()
-        func waiting() -> [Int?] {
-            (0..<2).map { bench.router.links[$0]?.pointee.blocked.count }
+    @Test("a change is overdue by the clock as it is, however long ago the turn began")
+    func judgesDeadlines() {
+        let deadline = bench.now
+        bench.host.now = deadline.advanced(by: .milliseconds(1))
+        let refusals = [1, 2].map {
+            bench.router.refusal(of: PeerFrame(.request, epoch: $0, deadline: deadline))
         }
-        for number in 0..<100 { bench.router.block(client, on: number % 2) }
-        #expect(waiting() == [1, 1])
-        #expect(throws: Never.self) { try bench.router.checkInvariants() }
-        bench.router.resumeBlocked(on: 1, unsent: 0, effects: &bench.effects)
-        #expect(bench.effects == [.resume(client)] && waiting() == [1, 0])
-        bench.router.block(client, on: 1)
-        _ = bench.router.disconnect(client)
-        #expect(waiting() == [0, 0], "it is gone")
+        #expect(refusals == [nil, .behind])
+        let areOverdue = [false, true].map { isUnordered in
+            bench.router.beginRequest(
+                1, deadline: deadline, isUnordered: isUnordered, into: &bench.reply)
+            return bench.router.served?.isOverdue
+        }
+        #expect(areOverdue == [true, false])
+        bench.turn()
+        let refusal = bench.router.refusal(of: PeerFrame(.request, epoch: 1, deadline: deadline))
+        #expect(refusal == .expired)
     }
 
-    /// One reply too many at a time would take more memory than a client may have.
-    @Test func aClientThatAsksForMoreThanItMayHavePauses() {
+    @Test("a frame that has come in part waits for its rest")
+    func takesWholeFrames() throws {
         let client = bench.connect()
-        for number in 0..<ClusterRouter.firstReads {
-            #expect(!bench.paused.contains(client), "after \(number)")
-            bench.forward("get key-\(number)\r\n", of: client, to: 1)
+        var bytes = ByteWriter(capacity: 128)
+        for number in UInt64(1)...2 {
+            bench.forward("delete k\r\n", of: client, to: 1)
+            PeerFrame(.reply, identifier: number, epoch: 1).encode(
+                with: Array("DELETED\r\n".utf8), into: &bytes)
         }
-        #expect(bench.paused.contains(client))
-        for request in bench.requests(1).prefix(16) {
-            bench.answer(1, request.identifier, "END\r\n")
+        let part = UnsafeRawBufferPointer(rebasing: bytes.unsafeBytes.dropLast())
+        let (link, now, count) = (bench.link(1), bench.now, bytes.count)
+        let used = try bench.router.receive(part, over: link, at: now)
+        #expect(used == count / 2 && bench.take(client) == "DELETED\r\n")
+        withExtendedLifetime(bytes) {}
+    }
+
+    @Test("what no node sends ends its link")
+    func judgesFrames() {
+        let link = bench.link(1)
+        let others = CoherenceMessage(sender: Bench.member(2).id, body: .forgotten(session: 1))
+        #expect(bench.receive(link, .coherence, 0, others.protobuf) == .unreadable)
+        #expect(bench.receive(link, .handOff, 0, [1]) == .unreadable)
+        #expect(bench.receive(link, .hello, 0, []) == .unasked)
+        #expect(bench.receive(link, .refused, 0, Array("no".utf8)) == .refused("no"))
+    }
+
+    @Test("nothing is served under a new table before the lease is read; versions follow later")
+    func installsInTwoSteps() throws {
+        let key = Array(try bench.key(of: 0).utf8)
+        let topology = try bench.table.topology.changing(members: [0, 1].map(Bench.member))
+        let table = try RoutingTable(topology, for: Bench.member(0).id)
+        func isServed() -> Bool {
+            let verdict = bench.router.gate?.pointee.verdict(
+                key.span.bytes, KeyHash(of: key.span.bytes))
+            return if case .serve? = verdict { true } else { false }
         }
-        #expect(!bench.paused.contains(client))
+        bench.router.install(ServeGate(table), OwnHandOffs(table, life: 1), ClusterFlushes())
+        #expect(!isServed())
+        bench.turn()
+        let before = bench.host.shard.epoch
+        bench.router.adopt(epoch: table.epoch)
+        let after = bench.host.shard.epoch
+        #expect(isServed() && before == 1 && after == table.epoch)
     }
 }

@@ -1,4 +1,6 @@
 import Coherence
+import DataPlane
+import MemcacheProtocol
 import Placement
 import Primitives
 import Testing
@@ -8,100 +10,174 @@ import Testing
 /// A node's part in hot keys of others: which it may hold, and who is asked for the rest.
 @Suite final class CopyKeeperTests {
     private let bench: Bench
-    private let gate: ServeGate
-    private var copies = CopyKeeper(.roundRobin)
-    private var now: Instant { bench.now }
+    /// The owner's side, played with a shard of its own.
+    private let owner = ShardBench()
 
-    init() throws {
-        bench = try Bench(members: 4)
-        gate = ServeGate(bench.table)
-    }
-
-    private func id(_ member: Int) -> NodeID { Member.id(ofName: "m\(member)") }
-
-    private func place(_ member: Int) -> Int? { bench.table.topology.memberIndex(of: id(member)) }
+    init() throws { bench = try Bench(members: 4, balance: .roundRobin) }
 
     /// Makes a key hot that `owner` says is its own.
     private func heat(_ key: String, of owner: Int, holders: [Int]) {
-        let hot = CoherenceMessage.HotKey(hash: hash(key), holders: holders.map(id))
-        let roles = CopyRoles([(id(owner), [hot])], bench.table, own: id(0)) { _ in 5 }
-        copies.use(roles, at: now)
+        let hot = CoherenceMessage.HotKey(
+            hash: bench.hash(key), holders: holders.map { Bench.member($0).id })
+        bench.router.learn([(Bench.member(owner).id, [hot])])
     }
 
-    private func hash(_ key: String) -> KeyHash { KeyHash(of: Array(key.utf8).span.bytes) }
-
-    private func held(_ key: String) -> CopyKeeper.HeldKey? {
-        let bytes = Array(key.utf8)
-        return withUnsafePointer(to: gate) { copies.heldKey(bytes.span.bytes, hash(key), $0) }
+    private func route(
+        _ key: String, isAlone: Bool = true, of connection: ConnectionNumber? = nil
+    ) -> KeyRoute {
+        let (bytes, hash) = (Array(key.utf8), bench.hash(key))
+        let (command, place) = (
+            bench.command("get \(key)\r\n"), bench.place(bench.owner(of: key) ?? 0)
+        )
+        return bench.router.route(
+            command, bytes.span.bytes, hash, .other(place), isAlone: isAlone, of: connection)
     }
 
-    private func readers(_ key: String, ownedBy owner: Int) -> [Int]? {
-        let bytes = Array(key.utf8)
-        return withUnsafePointer(to: gate) {
-            copies.readers(of: bytes.span.bytes, hash(key), ownedBy: place(owner) ?? -1, $0)
+    /// The members that six reads go to.
+    private func readers(_ key: String, isAlone: Bool = true, of client: ConnectionNumber? = nil)
+        -> Set<Int>
+    {
+        Set(
+            (0..<6).compactMap { _ in
+                guard case .member(let place, _) = route(key, isAlone: isAlone, of: client) else {
+                    return nil
+                }
+                return (0..<4).first { bench.place($0) == place }
+            })
+    }
+
+    /// Reads a key from its copy; returns the way that the read has to go instead.
+    private func read(_ key: String, of connection: ConnectionNumber? = nil) -> KeyRoute? {
+        guard case .copy(let held) = route(key) else { return .refused(.withheld) }
+        let (host, hash, now) = (bench.host, bench.hash(key), bench.now)
+        return Array(key.utf8).withUnsafeBytes { key in
+            bench.router.readCopy(key, hash, held, of: connection) {
+                host.shard.hasCopy(key.bytes, hash, under: host.leases.cells, at: now)
+            }
         }
     }
 
-    @Test("a holder may answer from its copy, and asks the owner where it has none")
-    func holds() throws {
-        let key = try bench.key(of: 1)
-        #expect(copies.roles.isEmpty && held(key) == nil)
-        heat(key, of: 1, holders: [0, 2])
-        let found = try #require(held(key))
-        #expect(found.owner == place(1) && found.lease == 5)
-        #expect(readers(key, ownedBy: 1) == nil && !copies.roles.isOfArc(hash(key)))
-        #expect(held(try bench.key(of: 2)) == nil)
+    /// Has member 1 answer what it was asked; returns the session that it has given.
+    @discardableResult
+    private func answerAsOwner() throws -> UInt64 {
+        let (own, now) = (Bench.member(0).id, bench.now)
+        bench.turn()
+        for message in try bench.messages(1) {
+            if case .renewal(let renewal) = message,
+                let lease = owner.sessions.answer(
+                    renewal, of: own, at: now, serveUntil: owner.lease.end)
+            {
+                bench.answer(1, lease)
+            }
+            guard case .fetch(let fetch) = message else { continue }
+            var reply = ReplyBuffer(capacity: 64)
+            let set = QueuedCommand(
+                ticket: 0, bytes: Array("set k 0 0 1\r\na\r\n".utf8), key: fetch.key, deadline: now)
+            _ = owner.run(
+                set, in: &owner.shard, at: Moment(bench.clocks, notBefore: .lowest), reply: &reply)
+            var copy = CoherenceMessage.Copy(
+                number: fetch.number, session: fetch.session, key: fetch.key)
+            copy.item = owner.shard.answerFetch(
+                fetch, KeyHash(of: fetch.key.span.bytes), by: own, owner.sessions, at: now,
+                notBefore: .lowest)
+            bench.answer(1, .copy(copy))
+        }
+        return bench.host.leases.entries.first?.lease.session ?? 0
     }
 
-    @Test("others read from the owner and from all holders")
+    /// Has this node hold a copy of a key of member 1.
+    private func hold() throws -> (key: String, session: UInt64) {
+        let key = try bench.key(of: 1)
+        heat(key, of: 1, holders: [0, 2])
+        try answerAsOwner()
+        #expect(read(key) == .member(bench.place(1), isToHolder: false))
+        let session = try answerAsOwner()
+        #expect(read(key) == nil)
+        return (key, session)
+    }
+
+    @Test("a holder asks the owner where it has no copy, and has one from then on")
+    func holds() throws {
+        #expect(readers(try bench.key(of: 1)) == [1])
+        _ = try hold()
+        #expect(readers(try bench.key(of: 2)) == [2])
+    }
+
+    @Test("a copy has ended, here and in shared memory, before its owner is told so")
+    func invalidates() throws {
+        let (key, session) = try hold()
+        let request = CoherenceMessage.Invalidation(session: session, id: 4, hash: bench.hash(key))
+        let node = bench.connect(isPeer: true)
+        #expect(
+            try bench.hear(.invalidation(request), from: 1, over: node) == .acknowledged(request))
+        guard case .copyEnded(request.hash)? = bench.host.news.last else {
+            return #expect(Bool(false), "\(bench.host.news)")
+        }
+        #expect(read(key) != nil && read(key, of: node) == .refused(.moved))
+    }
+
+    @Test("no copy is served of a session that its owner has ended")
+    func forgets() throws {
+        let (key, session) = try hold()
+        let answer = try bench.hear(
+            .recall(session: session), from: 1, over: bench.connect(isPeer: true))
+        #expect(answer == .forgotten(session: session) && read(key) != nil)
+    }
+
+    @Test("others read from the owner and from all holders, if the read comes alone")
     func asksHolders() throws {
         let key = try bench.key(of: 1)
         heat(key, of: 1, holders: [2, 3])
-        let candidates = try #require(readers(key, ownedBy: 1))
-        #expect(Set(candidates) == Set([1, 2, 3].compactMap(place)))
-        #expect(held(key) == nil)
-        let asked = (0..<6).map { _ in copies.choice.next(of: candidates) { _ in 0 } }
-        #expect(Set(asked.compactMap(\.self)) == Set(candidates))
+        #expect(readers(key) == [1, 2, 3] && readers(key, isAlone: false) == [1])
+        bench.close(3)
+        #expect(readers(key) == [1, 2])
     }
 
     @Test("what a former owner has said of its keys counts no longer")
     func heedsOwnersOnly() throws {
         let key = try bench.key(of: 2)
-        heat(key, of: 1, holders: [0, 3])
-        #expect(held(key) == nil)
-        heat(key, of: 1, holders: [3])
-        #expect(readers(key, ownedBy: 2) == nil)
+        for holders in [[0, 3], [3]] {
+            heat(key, of: 1, holders: holders)
+            #expect(readers(key) == [2])
+        }
+    }
+
+    @Test("a node that leaves hot keys alone neither holds copies nor asks holders")
+    func isOff() throws {
+        bench.host.copiesHotKeys = false
+        heat(try bench.key(of: 1), of: 1, holders: [0, 2])
+        #expect(readers(try bench.key(of: 1)) == [1])
     }
 
     @Test("a holder without a copy is not asked for a moment")
     func remembersRefusals() throws {
-        let key = hash(try bench.key(of: 1))
-        copies.noteRefusal(key, by: id(2), at: now)
-        let later = now.advanced(by: .milliseconds(10))
-        let isRefused = [(2, now), (3, now), (2, later)].map { member, time in
-            copies.isRefused(key, by: id(member), at: time)
-        }
-        #expect(isRefused == [true, false, false])
+        let key = try bench.key(of: 1)
+        heat(key, of: 1, holders: [2, 3])
+        bench.forward("get \(key)\r\n", of: bench.connect(), to: 2, isToHolder: true)
+        bench.refuse(2, bench.requests(2)[0])
+        #expect(readers(key) == [1, 3])
+        bench.pass(milliseconds: 10)
+        #expect(readers(key) == [1, 2, 3])
     }
 
     @Test("leases are renewed in time, those of owners whose keys this node is to hold")
     func renews() throws {
-        #expect(copies.takeDueRenewals(at: now).isEmpty)
+        func renewals(after milliseconds: Int64) throws -> Int {
+            bench.pass(milliseconds: milliseconds)
+            return try bench.messages(1).count
+        }
         heat(try bench.key(of: 1), of: 1, holders: [2])
-        #expect(copies.takeDueRenewals(at: now).isEmpty)
+        #expect(try renewals(after: 0) == 0)
         heat(try bench.key(of: 1), of: 1, holders: [0])
-        #expect(copies.takeDueRenewals(at: now).map(\.lease) == [5])
-        #expect(copies.takeDueRenewals(at: now).isEmpty)
-        let later = now.advanced(by: .nanoseconds(ReadSessions.renewalInterval))
-        #expect(copies.takeDueRenewals(at: later).map(\.owner) == [place(1)])
+        #expect(try [0, 166, 1].map(renewals) == [1, 0, 1])
     }
 
-    @Test("a read goes to a holder if its connection waits for nothing else")
+    @Test("neither a copy nor a holder overtakes what a connection waits for")
     func keepsOrder() throws {
-        let (key, client) = (try bench.key(of: 1), bench.connect())
-        let before = bench.router.mayAskHolder(hash(key), of: client)
+        let (key, client) = (try hold().key, bench.connect())
         bench.forward("set \(key) 0 0 1\r\na\r\n", of: client, to: 1)
-        let after = bench.router.mayAskHolder(hash(key), of: client)
-        #expect(before && !after)
+        #expect(read(key, of: client) == .member(bench.place(1), isToHolder: false))
+        heat(key, of: 1, holders: [2, 3])
+        #expect(readers(key, of: client) == [1])
     }
 }

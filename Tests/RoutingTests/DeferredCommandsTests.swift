@@ -7,79 +7,68 @@ import Testing
 
 @testable import Routing
 
-/// Commands that wait until copies of their key have ended, in a loop of two.
+/// Commands that wait until copies of their key have ended, in the second of two loops.
 @Suite final class DeferredCommandsTests {
     private let bench: Bench
-    private let shards = ShardBench()
     private let key: String
-    private var deferred = DeferredCommands(loop: 1)
-    private var gate: ServeGate
-    private var now: Instant { bench.now }
 
     init() throws {
-        bench = try Bench()
+        bench = try Bench(loop: 1)
         key = try bench.key(of: 0)
-        gate = ServeGate(bench.table)
-        gate.begin(
-            ServeLease(end: Instant(nanoseconds: .max), settled: .max, delivered: .max),
-            at: bench.now)
-        shards.lend(key, at: bench.now)
+        bench.host.lend(key, at: bench.now)
     }
 
-    private var hash: KeyHash { KeyHash(of: Array(key.utf8).span.bytes) }
+    private var hash: KeyHash { bench.hash(key) }
 
-    /// Has a command wait; returns its number.
-    private func put(
-        _ text: String, of connection: ConnectionNumber, request: UInt64? = nil,
-        deadline: Instant = Instant(nanoseconds: .max)
-    ) throws -> UInt64 {
-        let source: DeferredCommands.Source =
-            request == nil
-            ? .client(isPart: false)
-            : .node(isPart: false, isUnordered: false, deadline: deadline)
-        let objection = deferred.objection(to: source)
-        #expect(objection == nil)
-        let outcome = deferred.enqueue(
-            Array(text.utf8), key: Array(key.utf8).span.bytes, hash, from: source,
-            in: &shards.shard, at: now)
-        guard case .deferred(let ticket) = outcome else { throw Failure() }
-        let reply = DeferredReply(
-            to: connection, hash, request: request, text.hasPrefix("get") ? .get : .set,
-            text.hasPrefix("get") ? .end : .error, isPart: false)
-        deferred.expect(
-            reply, ticket: ticket, router: &bench.router, effects: &bench.effects)
-        check()
-        return ticket
+    /// Has a command wait, if it may.
+    @discardableResult
+    private func put(_ text: String, of connection: ConnectionNumber, isPart: Bool = false)
+        -> Deferral
+    {
+        let (bytes, hash, command) = (Array(key.utf8), hash, bench.peerCommand(text))
+        let deferral = bench.router.enqueue(
+            Array(text.utf8), key: bytes.span.bytes, hash, isPart: isPart, of: connection,
+            in: &bench.host.shard)
+        let goesOn = bench.router.expect(
+            deferral, command, isPart: isPart, of: connection, behind: &bench.reply)
+        #expect(goesOn)
+        return deferral
     }
 
-    private struct Failure: Error {}
-
-    private func check() {
-        #expect(throws: Never.self) { try deferred.checkInvariants(bench.router) }
-    }
-
-    /// The holder acknowledges, and what waited is run.
-    private func end() -> [DeferredResult] {
-        for request in deferred.takeRequests() {
-            let copy = request.invalidation
-            #expect(request.holder == ShardBench.holder)
-            let isOver = shards.shard.rounds.acknowledge(
-                copy.hash, id: copy.id, by: request.holder, session: copy.session)
-            #expect(isOver)
+    /// Has another node's request wait, if it may.
+    @discardableResult
+    private func ask(
+        _ text: String, of node: ConnectionNumber, within milliseconds: Int64 = 900,
+        isPart: Bool = false, isUnordered: Bool = false
+    ) -> Deferral {
+        let deadline = bench.now.advanced(by: .milliseconds(milliseconds))
+        bench.router.beginRequest(
+            77, deadline: deadline, isUnordered: isUnordered, into: &bench.reply)
+        let deferral = put(text, of: node, isPart: isPart)
+        Array(text.utf8).withUnsafeBytes {
+            bench.router.endRequest($0, of: node, into: &bench.reply)
         }
-        return shards.run(key, gate, at: now)
+        bench.router.holdBack(&bench.reply, of: node)
+        return deferral
     }
 
-    private func mustDefer(_ client: ConnectionNumber) -> Bool {
-        bench.router.mustDefer(hash, of: client, isUnordered: false)
+    /// The holder is told, and acknowledges.
+    private func acknowledge() throws {
+        bench.turn()
+        let messages = try bench.messages(1)
+        #expect(messages.count == 1)
+        for case .invalidation(let copy) in messages { bench.answer(1, .acknowledged(copy)) }
     }
 
-    private func finish(_ results: [DeferredResult]) {
-        for result in results {
-            #expect(result.loop == 1)
-            _ = deferred.finish(result, router: &bench.router, effects: &bench.effects)
-            check()
-        }
+    private func isBehind(_ client: ConnectionNumber) -> Bool {
+        bench.router.mustWait(behindEarlier: hash, of: client)
+    }
+
+    private func mustWait(_ text: String) -> Bool {
+        let (bytes, moment) = (Array(key.utf8), Moment(bench.clocks, notBefore: .lowest))
+        let (command, hash) = (bench.command(text), hash)
+        return bench.router.mustWait(
+            command, bytes.span.bytes, hash, in: &bench.host.shard, at: moment)
     }
 
     private func set(_ value: String) -> String { "set \(key) 0 0 \(value.count)\r\n\(value)\r\n" }
@@ -87,115 +76,153 @@ import Testing
     @Test("a change is answered when the copies have ended, and what came behind it after it")
     func waits() throws {
         let client = bench.connect()
-        _ = try put(set("a"), of: client)
-        _ = try put("get \(key)\r\n", of: client)
-        #expect(bench.take(client) == "" && mustDefer(client))
-        let isFree = !bench.router.mustDefer(hash, of: client, isUnordered: true)
-        #expect(isFree)
-        finish(end())
+        #expect(mustWait(set("a")) && !mustWait("get \(key)\r\n"))
+        put(set("a"), of: client)
+        put("get \(key)\r\n", of: client)
+        #expect(bench.take(client) == "" && isBehind(client) && !isBehind(bench.connect()))
+        try acknowledge()
         #expect(bench.take(client) == "STORED\r\nVALUE \(key) 0 1\r\na\r\nEND\r\n")
-        #expect(!mustDefer(client))
+        let hasDeferred = bench.router.hasDeferred
+        #expect(!isBehind(client) && !hasDeferred && !mustWait(set("b")))
     }
 
     @Test("nothing is run without a lease for the key: the command goes to who owns it by now")
     func isNotRunWithoutLease() throws {
-        let (client, node) = (bench.connect(), bench.connect())
-        _ = try put(set("a"), of: client)
-        _ = try put(set("b"), of: node, request: 77)
-        gate.begin(ServeLease(), at: now)
-        let results = end()
-        #expect(results.allSatisfy { $0.reply == nil })
-        finish(results)
-        let hasRetries = bench.router.hasRetries
-        #expect(bench.take(client) == "" && hasRetries)
-        let frame = Array(bench.take(node).utf8)
-        #expect(frame.count > PeerFrame.headerBytes)
+        let (client, node) = (bench.connect(), bench.connect(isPeer: true))
+        put(set("a"), of: client)
+        ask(set("b"), of: node)
+        bench.host.lease = ServeLease()
+        try acknowledge()
+        let retries = bench.router.forwarder.retries.waiting
+        #expect(bench.take(client) == "" && retries.map(\.text) == [Array(set("a").utf8)])
+        let frames = bench.frames(over: node)
+        #expect(frames.map(\.header.kind) == [.notExecuted])
+        #expect(frames.map(\.payload) == [[ServeGate.Refusal.moved.rawValue] + set("b").utf8])
     }
 
-    @Test("nothing is run after its time")
-    func isNotRunTooLate() throws {
-        let node = bench.connect()
-        _ = try put(set("a"), of: node, request: 77, deadline: now)
-        let run = end
-        bench.pass(milliseconds: 1)
-        #expect(run().map { $0.reply == nil } == [true])
+    @Test("nothing is run after its time", arguments: [0, 1])
+    func isNotRunTooLate(lateness: Int64) throws {
+        let node = bench.connect(isPeer: true)
+        ask(set("a"), of: node, within: 0)
+        bench.host.now = bench.now.advanced(by: .milliseconds(lateness))
+        try acknowledge()
+        let kinds = bench.frames(over: node).map(\.header.kind)
+        #expect(kinds == [lateness == 0 ? .reply : .notExecuted])
     }
 
     @Test("a closed connection's reply is nobody's, whoever has its place")
     func repliesToNobodyElse() throws {
         let client = bench.connect()
-        _ = try put(set("a"), of: client)
+        put(set("a"), of: client)
         _ = bench.router.disconnect(client)
         let next = bench.connect()
-        let results = end()
-        #expect(results.map { $0.reply == nil } == [false])
-        finish(results)
-        let isEmpty = deferred.replies.isEmpty
-        #expect(bench.take(next) == "" && isEmpty)
+        try acknowledge()
+        #expect(bench.take(next) == "")
+        #expect(bench.run("mg \(key) v\r\n", of: next) == "VA 1\r\na\r\n")
     }
 
     @Test("what a later command has overtaken is not sent on")
     func isOvertaken() throws {
         let client = bench.connect()
-        let first = try put(set("a"), of: client)
-        _ = try put(set("b"), of: client)
-        let results = end()
+        guard case .deferred(let first) = put(set("a"), of: client),
+            case .deferred(let second) = put(set("b"), of: client)
+        else { return #expect(Bool(false), "both wait") }
         // The first comes back from a loop that might not run it.
-        finish(results.filter { $0.ticket != first })
-        finish([DeferredResult(first, Array(set("a").utf8))])
+        let stored = DeferredResult(ticket: second, command: [], reply: Array("STORED\r\n".utf8))
+        bench.router.take(
+            .results([stored, DeferredResult(ticket: first, command: Array(set("a").utf8))]))
         #expect(bench.take(client) == "SERVER_ERROR owner unreachable\r\nSTORED\r\n")
-        let hasRetries = bench.router.hasRetries
-        #expect(!hasRetries)
+        let retries = bench.router.forwarder.retries.waiting
+        #expect(retries.isEmpty)
+    }
+
+    @Test("the result of another loop's command is sent to that loop")
+    func mailsResults() throws {
+        put(set("a"), of: bench.connect())
+        let command = QueuedCommand(
+            ticket: DeferredResult.ticket(3, of: 0), bytes: Array(set("b").utf8),
+            key: Array(key.utf8), deadline: Instant(nanoseconds: .max))
+        var effects: [InvalidationRounds.Effect] = []
+        _ = bench.host.shard.rounds.enqueue(command, hash, at: bench.now, effects: &effects)
+        try acknowledge()
+        guard case .mail(.results(let results), loop: 0)? = bench.host.news.last else {
+            return #expect(Bool(false), "\(bench.host.news)")
+        }
+        #expect(results.map(\.ticket) == [command.ticket])
+        #expect(results.map(\.reply) == [Array("STORED\r\n".utf8)])
     }
 
     @Test("keys of another node's line, and its free reads, are left out")
     func skips() {
-        let deadline = Instant(nanoseconds: .max)
-        let part = DeferredCommands.Source.node(
-            isPart: true, isUnordered: false, deadline: deadline)
-        let free = DeferredCommands.Source.node(
-            isPart: false, isUnordered: true, deadline: deadline)
-        let objections = [part, free, .client(isPart: true)].map { deferred.objection(to: $0) }
-        #expect(objections == [.skipped, .skipped, nil])
+        let (node, get) = (bench.connect(isPeer: true), "get \(key)\r\n")
+        #expect(ask(get, of: node, isPart: true) == .skipped)
+        #expect(ask(get, of: node, isUnordered: true) == .skipped)
+        #expect(put(get, of: bench.connect(), isPart: true) != .skipped)
     }
 
     @Test("a loop has so many commands wait, and no more")
     func isLimited() throws {
-        let client = bench.connect()
-        let reply = DeferredReply(to: client, hash, request: 1, .get, .end, isPart: false)
-        for ticket in 0..<UInt64(DeferredCommands.limit) {
-            deferred.expect(
-                reply, ticket: ticket, router: &bench.router, effects: &bench.effects)
+        let reply = DeferredReply(
+            connection: bench.connect(), command: PeerCommand(.get, hash, .end), request: 1,
+            isPart: false)
+        func fill(_ router: inout ClusterRouter) {
+            for ticket in 0..<UInt64(DeferredCommands.limit) {
+                router.deferred.expect(reply, ticket: ticket, &router.forwarder)
+            }
         }
-        let objection = deferred.objection(to: .client(isPart: false))
-        #expect(objection == .refused)
+        fill(&bench.router)
+        #expect(put(set("a"), of: bench.connect()) == .refused)
+        let told = String(decoding: bench.reply.bytes.unsafeBytes, as: UTF8.self)
+        #expect(told == "SERVER_ERROR too many commands wait for this key\r\n")
     }
 
     @Test("silent holders are looked after until their sessions are over")
     func givesHoldersUp() throws {
         let client = bench.connect()
-        _ = try put(set("a"), of: client)
-        var due = [deferred.takeDueShards(at: now)]
-        deferred.watch(0)
-        due.append(deferred.takeDueShards(at: now))
-        bench.pass(milliseconds: 600)
-        due.append(deferred.takeDueShards(at: now))
-        #expect(due == [[0], [], [0]])
-        let ready = shards.shard.rounds.step(&shards.sessions, at: now)
-        #expect(ready == [hash])
-        finish(shards.run(key, gate, at: now))
-        #expect(bench.take(client) == "STORED\r\n")
+        put(set("a"), of: client)
+        for _ in 0..<80 { bench.pass(milliseconds: 5) }
+        let wait = bench.router.waitMilliseconds(longest: 100)
+        #expect(bench.take(client) == "" && wait == 5)
+        for _ in 0..<40 { bench.pass(milliseconds: 5) }
+        let later = bench.router.waitMilliseconds(longest: 100)
+        #expect(bench.take(client) == "STORED\r\n" && later == 100)
     }
 
     @Test("a value that is refused ends the old one, when its copies have ended")
-    func deletesLater() {
-        let bytes = Array(key.utf8)
-        let other = Array("other".utf8)
-        let isOther = deferred.deleteLater(
-            other.span.bytes, KeyHash(of: other.span.bytes), in: &shards.shard, at: now)
-        let isKey = deferred.deleteLater(
-            bytes.span.bytes, hash, in: &shards.shard, at: now)
-        #expect(!isOther && isKey)
-        #expect(end().map(\.loop) == [nil])
+    func deletesLater() throws {
+        let (client, bytes, other) = (bench.connect(), Array(key.utf8), Array("other".utf8))
+        _ = bench.run(set("a"), of: client)
+        let (hash, otherHash) = (hash, bench.hash("other"))
+        let isOther = bench.router.deleteLater(other.span.bytes, otherHash, in: &bench.host.shard)
+        let isKey = bench.router.deleteLater(bytes.span.bytes, hash, in: &bench.host.shard)
+        #expect(!isOther && isKey && bench.run("mg \(key)\r\n", of: client) == "HD\r\n")
+        try acknowledge()
+        #expect(bench.run("mg \(key)\r\n", of: client) == "EN\r\n")
+    }
+
+    @Test("the copies of a key that has cooled down are ended")
+    func coolsDown() throws {
+        bench.router.coolDown([hash])
+        try acknowledge()
+        #expect(!mustWait(set("a")))
+    }
+
+    @Test("a copy is given under this node's table and lease only")
+    func answersFetches() throws {
+        let node = bench.connect(isPeer: true)
+        _ = bench.run(set("a"), of: bench.connect())
+        let renewal = CoherenceMessage.Renewal(life: 1, session: 0, clock: bench.now)
+        guard case .lease(let lease)? = try bench.hear(.renewal(renewal), from: 2, over: node)
+        else { return #expect(Bool(false), "no lease") }
+        func isGiven(epoch: UInt64) throws -> Bool {
+            let fetch = CoherenceMessage.Fetch(
+                number: 1, session: lease.grant.session, key: Array(key.utf8))
+            let answer = try bench.hear(.fetch(fetch), from: 2, over: node, epoch: epoch)
+            return if case .copy(let copy)? = answer { copy.item != nil } else { false }
+        }
+        #expect(try isGiven(epoch: 1) && !isGiven(epoch: 2))
+        bench.host.lease = ServeLease()
+        bench.turn()
+        #expect(try !isGiven(epoch: 1))
     }
 }

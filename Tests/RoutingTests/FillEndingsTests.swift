@@ -6,12 +6,6 @@ import Testing
 @testable import MemcacheProtocol
 @testable import Routing
 
-extension ShardBench: ShardSet {
-    var count: Int { 1 }
-    func shard(of hash: KeyHash) -> Int { 0 }
-    func use(_ number: Int, _ body: (inout ShardInstance) -> Void) { body(&shard) }
-}
-
 /// The loops that are told when the right to fill a key is free again.
 @Suite struct FillEndingsTests {
     private let bench = ShardBench()

@@ -1,3 +1,4 @@
+import DataPlane
 import MemcacheProtocol
 import Placement
 import Primitives
@@ -15,34 +16,26 @@ import Testing
     private func retrieve(
         _ keys: [(name: String, owner: Int)], own: [String: String], of client: ConnectionNumber
     ) {
-        var composed = 0
-        var hits: [UInt8] = []
         for (key, owner) in keys {
-            guard owner > 0 else {
-                hits += Array((own[key] ?? "").utf8)
-                composed = hits.count
-                continue
-            }
-            let bytes = Array(key.utf8)
-            bytes.withUnsafeBytes {
-                bench.router.gather(
-                    $0, KeyHash(of: bytes.span.bytes), .get, exptime: 0, for: owner, of: client,
-                    at: composed)
+            if owner > 0 {
+                gather(key, for: owner, of: client)
+            } else {
+                bench.reply.bytes.append(text: own[key] ?? "")
             }
         }
-        if let start = bench.router.endLine(at: composed) {
-            bench.router.mergeLine(with: Array(hits[start...]))
+        bench.router.sendGathered(behind: &bench.reply)
+        bench.reply.bytes.append("END\r\n")
+        bench.router.holdBack(&bench.reply, of: client)
+    }
+
+    private func gather(
+        _ key: String, _ verb: Verb = .get, for owner: Int, of client: ConnectionNumber
+    ) {
+        let hash = bench.hash(key)
+        Array(key.utf8).withUnsafeBytes {
+            bench.router.gather(
+                $0, hash, verb, exptime: 0, for: owner, of: client, behind: &bench.reply)
         }
-        var next = bench.router.nextOwner(from: 0)
-        while let owner = next {
-            let output = bench.outputs[bench.link(owner)]
-            bench.router.forwardLine(
-                to: owner, over: bench.link(owner), output: &output.bytes, sent: 0,
-                effects: &bench.effects)
-            next = bench.router.nextOwner(from: owner + 1)
-        }
-        bench.router.finishLine()
-        Array("END\r\n".utf8).withUnsafeBytes { bench.router.append($0, to: client) }
     }
 
     private func hit(_ key: String) -> String { "VALUE \(key) 0 1\r\n\(key.last ?? "x")\r\n" }
@@ -77,19 +70,18 @@ import Testing
 
     @Test func aLineEndsWithItsConnection() {
         let (client, next) = (bench.connect(), bench.connect())
-        let key = Array("a".utf8)
-        key.withUnsafeBytes {
-            bench.router.gather(
-                $0, KeyHash(value: 1), .get, exptime: 0, for: 1, of: client, at: 0)
-        }
-        let (same, other) = (
-            bench.router.mustSendLine(before: 1, of: client),
-            bench.router.mustSendLine(before: 1, of: next)
-        )
-        #expect(!same && other)
+        gather("a", for: 1, of: client)
         _ = bench.router.disconnect(client)
-        bench.router.finishLine()
+        retrieve([("b", 1), ("c", 1)], own: [:], of: next)
         let isGathering = bench.router.isGathering
-        #expect(!isGathering && bench.requests(1) == [])
+        #expect(!isGathering && bench.requests(1).map(\.text) == ["get b c\r\n"])
+    }
+
+    @Test("keys that are touched go one by one, as each may have to wait for its copies")
+    func touchedKeysGoAlone() {
+        let client = bench.connect()
+        for key in ["a", "b"] { gather(key, .gat, for: 1, of: client) }
+        bench.router.sendGathered(behind: &bench.reply)
+        #expect(bench.requests(1).map(\.text) == ["gat 0 a\r\n", "gat 0 b\r\n"])
     }
 }

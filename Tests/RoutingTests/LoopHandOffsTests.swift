@@ -20,9 +20,11 @@ import Testing
 
         init(_ member: Member, life: UInt64 = 1) { (id, self.life) = (member.id, life) }
 
+        var isSettled: Bool { handOffs.incoming == nil && !handOffs.isPurging }
         var count: Int { 1 }
         func shard(of hash: KeyHash) -> Int { 0 }
-        func use(_ number: Int, _ body: (inout ShardInstance) -> Void) { body(&bench.shard) }
+        func use<Result: Sendable>(_ number: Int, _ body: (inout ShardInstance) -> Result) -> Result
+        { body(&bench.shard) }
         func use(_ body: (inout HandOffProgress) -> Void) { body(&progress) }
 
         /// Takes a table, which no older one is served beside.
@@ -155,7 +157,7 @@ import Testing
         try run(turns: 20)
         #expect(!source.run("get \(key)\r\n", key: key, at: now).contains("new"))
         #expect(target.run("get \(key)\r\n", key: key, at: now).contains("new"))
-        #expect(source.handOffs.isSettled && target.handOffs.isSettled)
+        #expect(source.isSettled && target.isSettled)
     }
 
     @Test mutating func anotherOpeningOfTheLinkBeginsAnew() throws {

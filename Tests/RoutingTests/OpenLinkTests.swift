@@ -106,7 +106,7 @@ import Testing
         let bench = try Bench()
         let client = bench.connect()
         var joined = 0
-        for _ in 0..<ClusterRouter.firstReads / 2 {
+        for _ in 0..<ReplyOrder.firstReads / 2 {
             // Short answers make room for more reads.
             bench.forward("get k\r\n", of: client, to: 1)
             bench.answer(1, bench.requests(1)[0].identifier, "END\r\n")
@@ -130,13 +130,13 @@ import Testing
         let bench = try Bench()
         let client = bench.connect()
         bench.forward("get a\r\n", of: client, to: 1)
-        Array("x".utf8).withUnsafeBytes { bench.router.append($0, to: client) }
+        Array("x".utf8).withUnsafeBytes { bench.router.replies.append($0, to: client) }
         #expect(!bench.join("b", of: client, to: 1), "a reply of this node")
         bench.forward("get b\r\n", of: client, to: 1)
         bench.forward("get c\r\n", of: client, to: 2)
         #expect(!bench.join("d", of: client, to: 1), "another node's")
         bench.forward("get d\r\n", of: client, to: 1)
-        bench.outputs[0].bytes.removeAll()
+        bench.outputs[0].buffer.bytes.removeAll()
         #expect(!bench.join("e", of: client, to: 1), "the frame has left")
     }
 }

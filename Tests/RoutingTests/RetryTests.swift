@@ -71,9 +71,8 @@ import Testing
         let client = bench.connect()
         bench.forward("set \(try bench.key(of: 1)) 0 0 1\r\n1\r\n", of: client, to: 1)
         bench.refuse(1, bench.requests(1)[0], epoch: 1)
-        for retry in bench.router.takeRetries(effects: &bench.effects) {
-            bench.router.giveUp(retry, effects: &bench.effects)
-        }
+        bench.close(1)
+        bench.turn()
         #expect(bench.take(client) == "SERVER_ERROR owner unreachable\r\n")
         #expect(bench.paused == [] && bench.finished == [.refused])
     }
@@ -147,16 +146,16 @@ import Testing
     }
 
     @Test func aNodeWithoutATableKeepsNothingForLater() {
-        final class Lone { var router = ClusterRouter() }
-        let lone = Lone()
-        var effects: [ClusterRouter.Effect] = []
-        let client = lone.router.connect(1)
+        var forwarder = Forwarder(of: NodeID(1))
+        let client = forwarder.replies.connect(1)
         let command = PeerCommand(.set, KeyHash(value: 1), .error)
         Array("set a 0 0 1\r\n1\r\n".utf8).withUnsafeBytes {
-            lone.router.postpone(command, $0, of: client, effects: &effects)
+            forwarder.forward(command, $0, to: 0, of: client)
         }
-        let (hasRetries, hasReplies) = (lone.router.hasRetries, lone.router.hasReplies)
-        #expect(!hasRetries && hasReplies && effects.count == 1, "it has failed at once")
+        let (retries, progress) = (
+            forwarder.retries.waiting, forwarder.replies.progress(of: client)
+        )
+        #expect(retries.isEmpty && progress.hasReplies, "it has failed at once")
     }
 
     @Test func aNodeThatHasLeftStillAnswersWhatItWasAsked() throws {
@@ -179,7 +178,7 @@ import Testing
         let bench = try Bench()
         let node = bench.connect()
         func mustWait(_ epoch: UInt64) -> Bool {
-            bench.router.mustWaitForTable(epoch, node, effects: &bench.effects)
+            bench.router.forwarder.mustWaitForTable(epoch, node)
         }
         #expect(!mustWait(1) && mustWait(2))
         bench.turn()

@@ -8,10 +8,10 @@ import Synchronization
 @testable import MemcacheProtocol
 @testable import Routing
 
-/// A shard with little memory, whose keys another node may hold copies of.
-final class ShardBench {
+/// A node with one shard of little memory, whose keys another node may hold copies of.
+final class ShardBench: RouterHost {
     private static let (segmentBytes, slots, indexBytes) = (1 << 15, 4, 1 << 14)
-    static let holder = NodeID(9)
+    static let holder = Member.id(ofName: "m1")
 
     /// The pool behind the store.
     private final class Pool: Sendable {
@@ -33,13 +33,20 @@ final class ShardBench {
 
     var shard: ShardInstance
     var sessions = ReadSessions(life: 1, at: Instant(nanoseconds: 0))
+    var leases: ReadLeaseTable
+    var progress = HandOffProgress()
+    var (loop, loops) = (0, 1)
+    var now = Instant(nanoseconds: 5_000_000_000)
+    var lease = ServeLease(end: Instant(nanoseconds: .max / 2), settled: .max, delivered: .max)
+    var (isAlone, copiesHotKeys) = (false, true)
+    var news: [RouterNews] = []
     private let memory: [UnsafeMutableRawPointer]
     private let parser = RequestParser(limits: ProtocolLimits(valueBytes: 1 << 10))
 
     init() {
         let sizes = [
             Self.segmentBytes * (Self.slots + 1), 64 * (Self.slots + 1), Self.indexBytes,
-            Self.indexBytes, 64,
+            Self.indexBytes, 64, 8 * LeaseCells.cellBytes,
         ]
         memory = sizes.map { size in
             let bytes = UnsafeMutableRawPointer.allocate(byteCount: size, alignment: 64)
@@ -47,6 +54,7 @@ final class ShardBench {
             return bytes
         }
         let addresses = memory.map { UInt(bitPattern: $0) }
+        leases = ReadLeaseTable(LeaseCells(at: addresses[5], count: 8), limit: 8)
         shard = ShardInstance(
             store: Store(
                 configuration: StoreConfiguration(
@@ -73,20 +81,33 @@ final class ShardBench {
             session: lease.grant.session)
     }
 
-    /// Runs what has waited for a key, as a loop does.
-    func run(_ key: String, _ gate: ServeGate?, at now: Instant) -> [DeferredResult] {
-        let hash = KeyHash(of: Array(key.utf8).span.bytes)
-        var run = DeferredRun(hash, in: &shard, at: now)
-        var reply = ReplyBuffer(capacity: 64)
-        let clock = ClockReading(instant: now, unixSeconds: 1_800_000_000)
-        while let (command, notBefore) = run.next(gate, at: now) {
-            let isRetrieval = shard.run(
-                command, parser: parser, at: Moment(clock, notBefore: notBefore), reply: &reply
-            ).isRetrieval
-            run.finish(
-                command, reply: Array(reply.bytes.unsafeBytes), isRetrieval: isRetrieval)
-            reply.removeAll()
-        }
-        return run.results
+    var count: Int { 1 }
+    var leaseCells: LeaseCells? { isAlone ? nil : leases.cells }
+
+    func shard(of hash: KeyHash) -> Int { 0 }
+    func forbidsCopies(of key: UnsafeRawBufferPointer) -> Bool { false }
+    func take(_ message: CoherenceMessage) -> CoherenceMessage.Body? { nil }
+    func tell(_ news: RouterNews) { self.news.append(news) }
+    func use(_ body: (inout HandOffProgress) -> Void) { body(&progress) }
+
+    func use<Result: Sendable>(_ number: Int, _ body: (inout ShardInstance) -> Result) -> Result {
+        body(&shard)
+    }
+
+    func useSessions<Result: Sendable>(_ body: (inout ReadSessions) -> Result) -> Result {
+        body(&sessions)
+    }
+
+    func useLeases<Result: Sendable>(
+        of owner: NodeID, _ body: (inout ReadLeaseTable) -> Result
+    ) -> Result {
+        body(&leases)
+    }
+
+    func run(
+        _ command: QueuedCommand, in shard: inout ShardInstance, at now: Moment,
+        reply: inout ReplyBuffer
+    ) -> (result: CommandResult, isRetrieval: Bool) {
+        shard.run(command, parser: parser, at: now, reply: &reply)
     }
 }

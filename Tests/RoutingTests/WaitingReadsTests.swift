@@ -10,22 +10,34 @@ import Testing
 @Suite struct WaitingReadsTests {
     private let bench: Bench
     private let hash = KeyHash(of: Array("k".utf8).span.bytes)
-    private var reads = WaitingReads()
+
+    private var reads: WaitingReads { bench.router.fills.reads }
 
     init() throws { bench = try Bench() }
 
     /// Has a client wait for a key, for so many milliseconds.
-    private mutating func wait(_ milliseconds: Int64, isHeld: Bool = true) -> ConnectionNumber {
+    private func wait(_ milliseconds: Int64, isHeld: Bool = true) -> ConnectionNumber {
         let connection = bench.connect()
-        reads.begin(
-            WaitingRead(
-                Array("mg k v N30 P500\r\n".utf8), key: Array("k".utf8), hash,
-                until: time(milliseconds), .fillingValue),
-            of: connection, router: &bench.router, effects: &bench.effects)
-        reads.lose(
-            connection, Array("VA 0 Z\r\n\r\n".utf8), isHeld: isHeld, at: time(0),
-            router: &bench.router)
+        use {
+            $0.begin(
+                WaitingRead(
+                    text: Array("mg k v N30 P500\r\n".utf8), key: Array("k".utf8), hash: hash,
+                    deadline: time(milliseconds), classic: nil, failure: .fillingValue),
+                of: connection, &$1)
+        }
+        use {
+            $0.lose(
+                connection, Array("VA 0 Z\r\n\r\n".utf8), isHeld: isHeld,
+                &$1)
+        }
         return connection
+    }
+
+    /// Calls `body` with the router's reads and its forwarder.
+    private func use<Result>(_ body: (inout WaitingReads, inout Forwarder) -> Result) -> Result {
+        var reads = reads
+        defer { bench.router.fills.reads = reads }
+        return body(&reads, &bench.router.forwarder)
     }
 
     private func time(_ milliseconds: Int64) -> Instant {
@@ -33,64 +45,65 @@ import Testing
     }
 
     /// Returns the reads that are asked for again at a time, without the end of any lease.
-    private mutating func due(_ milliseconds: Int64) -> [ConnectionNumber] {
-        reads.takeDue(at: time(milliseconds), router: &bench.router)
+    private func due(_ milliseconds: Int64) -> [ConnectionNumber] {
+        use { $0.takeDue(at: time(milliseconds), &$1) }
     }
 
-    private mutating func ready(_ milliseconds: Int64) -> [ConnectionNumber] {
+    private func ready(_ milliseconds: Int64) -> [ConnectionNumber] {
         var ready: [ConnectionNumber] = []
-        while let next = reads.nextReady(at: time(milliseconds), router: &bench.router) {
+        while let next = use({ $0.nextReady(at: time(milliseconds), &$1) }) {
             ready.append(next)
         }
         return ready
     }
 
-    @Test mutating func allAreAskedForWhenTheLeaseEnds() {
+    @Test func allAreAskedForWhenTheLeaseEnds() {
         let waiting = [wait(500), wait(500), wait(20)]
         #expect(reads.isWaiting && !reads.hasReady)
-        reads.leaseHasEnded(hash)
+        bench.router.fills.reads.leaseHasEnded(hash)
         #expect(!reads.isWaiting && reads.hasReady)
         let asked = ready(100)
         #expect(asked == Array(waiting[..<2]))
         // The last one's time is up.
         #expect(bench.take(waiting[2]) == "VA 0 Z\r\n\r\n")
-        reads.answer(waiting[0], with: Array("VA 1 c5\r\nx\r\n".utf8), router: &bench.router)
+        use { $0.answer(waiting[0], with: Array("VA 1 c5\r\nx\r\n".utf8), &$1) }
         #expect(bench.take(waiting[0]) == "VA 1 c5\r\nx\r\n")
         #expect(bench.take(waiting[1]).isEmpty)
         #expect(reads.read(of: waiting[0]) == nil && reads.read(of: waiting[1]) != nil)
     }
 
-    @Test mutating func aSilentOwnerIsAskedAgain() {
+    @Test func aSilentOwnerIsAskedAgain() {
         let held = wait(5_000)
         let unknown = wait(5_000, isHeld: false)
         let steps = [5, 10, 499, 500].map { milliseconds in due(milliseconds) }
         #expect(steps == [[], [unknown], [], [held]])
     }
 
-    @Test mutating func whereNobodyFetchesPausesGrow() {
+    @Test func whereNobodyFetchesPausesGrow() {
         let waiting = wait(5_000)
-        reads.leaseIsUnknown(hash, at: time(0))
+        bench.router.fills.reads.leaseIsUnknown(hash, at: time(0))
         // The same word comes for each of those that have asked.
-        reads.leaseIsUnknown(hash, at: time(0))
+        bench.router.fills.reads.leaseIsUnknown(hash, at: time(0))
         let first = due(10)
-        reads.lose(waiting, [], isHeld: false, at: time(10), router: &bench.router)
-        let (early, second) = (due(29), due(30))
+        bench.pass(milliseconds: 10)
+        use { $0.lose(waiting, [], isHeld: false, &$1) }
+        let (early, second) = (due(19), due(20))
         #expect(first == [waiting] && early.isEmpty && second == [waiting])
     }
 
-    @Test mutating func whoHasGoneWaitsForNothing() {
+    @Test func whoHasGoneWaitsForNothing() {
         let gone = wait(500)
-        reads.giveUp(gone, router: &bench.router)
+        use { $0.giveUp(gone, &$1) }
         #expect(bench.take(gone) == "VA 0 Z\r\n\r\n")
         #expect(!reads.isWaiting && reads.read(of: gone) == nil)
         let closed = wait(500)
-        reads.forget(closed)
-        reads.leaseHasEnded(hash)
+        bench.router.fills.reads.forget(closed)
+        bench.router.fills.reads.leaseHasEnded(hash)
         let asked = ready(0)
         #expect(asked.isEmpty)
     }
 
-    @Test mutating func aReadBehindOneThatMayLeaveAMarkKeepsItsPlace() {
+    @Test func aReadBehindOneThatMayLeaveAMarkKeepsItsPlace() {
         let connection = wait(500)
         let other = bench.connect()
         bench.forward("get k\r\n", of: connection, to: 1)

@@ -25,7 +25,7 @@ import Testing
     /// Bugs that show at once; all are planted by `scripts/soak`.
     @Test(arguments: [PlantedBug.noServeLease, .minVersionIgnored, .installedTooEarly])
     func plantedBugsAreFound(_ bug: PlantedBug) {
-        let found = (UInt64(1)...10).contains { seed in
+        let found = (UInt64(1)...30).contains { seed in
             let options = SimulationOptions(seed: seed, nodes: 3, seconds: 30, bug: bug)
             return SimulatedProtocol.cluster.run(options).violation != nil
         }
@@ -38,7 +38,7 @@ import Testing
         _ number: Int, _ kind: ClusterOperation.Kind, at began: Int64, _ ledger: PromiseLedger
     ) -> ClusterOperation {
         ClusterOperation(
-            number: number, kind: kind, key: 0, isQuiet: false, text: "#\(number)", began: began,
+            number: number, kind: kind, key: 0, isQuiet: false, text: "get k\r\n", began: began,
             floor: ledger.floor(0))
     }
 

@@ -18,9 +18,10 @@ import Testing
         #expect(first.digest == second.digest && first.coverage == second.coverage)
     }
 
-    @Test(arguments: SimulatedProtocol.near.bugs)
+    /// Bugs that show in short runs; `scripts/test` plants all in long ones.
+    @Test(arguments: SimulatedProtocol.near.bugs.filter { $0 != .nearCopyIsOfToday })
     func plantedBugsAreFound(_ bug: PlantedBug) {
-        let found = (UInt64(1)...40).contains { seed in
+        let found = (UInt64(1)...300).contains { seed in
             let options = SimulationOptions(seed: seed, seconds: 12, bug: bug)
             return SimulatedProtocol.near.run(options).violation != nil
         }

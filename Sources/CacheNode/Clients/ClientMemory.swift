@@ -56,7 +56,7 @@ struct ClientMemory {
     /// True if they take the loop's part of the node's memory: then clients that read are closed,
     /// too.
     var isExhausted: Bool {
-        unreadBytes > min(ClusterRouter.replyLimit, max(2 * unreadLimit, share))
+        unreadBytes > min(ReplyOrder.replyLimit, max(2 * unreadLimit, share))
     }
 
     /// Notes once a second how many stores have found no room; returns true if some were refused

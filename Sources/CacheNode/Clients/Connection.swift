@@ -89,25 +89,17 @@ struct Connection: ~Copyable {
     var limits: Account? { didSet { isReviewed = limits != nil } }
     /// True if its next good command has to be looked at before it is executed.
     var isReviewed = false
-    /// The router's number for it, once its replies have waited for other nodes.
+    /// The router's number for it, once that has had anything to do with it.
     var routed: ConnectionNumber?
-    /// Keys that the client may have the right to fill.
-    var wins: [FillWin] = []
-    /// Commands that wait for copies of their keys to end.
-    var deferredCount = 0
     /// True if nothing more is executed: too much is waited for, or a peer has a newer table.
     var isPaused = false
-    /// True if its client waits for a value that another one fetches.
-    var waitsForFill = false
     /// The `flush_all` that its next command waits for, and until when.
     var awaitedFlush: (number: UInt64, end: Instant)?
     /// True if that command has waited enough, though a later flush may be in flight.
     var hasAwaitedFlush = false
-    /// Until when it waits for having changed keys too fast that go to another node.
-    var slowedUntil: Instant?
     /// The time of the last received bytes, in seconds of the node's clock.
     var lastActiveSecond: UInt32
-    /// Since when the client is in the middle of a command; 0 where it is not.
+    /// The time since which the client is in the middle of a command; 0 where it is not.
     var partialSecond: UInt32 = 0
     /// Lines in a row that were no commands, less those forgiven, and when the last one came.
     var errorSecond: UInt32 = 0

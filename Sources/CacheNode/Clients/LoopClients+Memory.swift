@@ -26,7 +26,7 @@ extension LoopClients {
         guard let output = connection.pointee.output else { return 0 }
         switch holding {
         case .copies:
-            let waiting = connection.pointee.routed.map { router.byteCount(of: $0) }
+            let waiting = connection.pointee.routed.map { router.replies.byteCount(of: $0) }
             return output.pointee.bytes.count + (waiting ?? 0)
         case .pins: return output.pointee.pinnedBytes
         }
@@ -63,7 +63,8 @@ extension LoopClients {
 
     private mutating func giveUp(_ connection: ConnectionPointer, _ reason: String) {
         counters.add(.clientsGivenUp, 1)
-        shared.logger.info("connection \(connection.pointee.number) closed: \(reason)")
+        shared.logger.info(
+            "closed the connection of a client at \(connection.pointee.peer.placeText): \(reason)")
         close(connection, .error)
     }
 

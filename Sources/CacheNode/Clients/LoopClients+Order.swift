@@ -1,6 +1,7 @@
 // Replies leave in the order of a connection's commands, whoever gives them.
 internal import DataPlane
 internal import Glibc
+internal import NodeTransport
 internal import Primitives
 internal import Routing
 
@@ -9,7 +10,10 @@ extension LoopClients {
     /// needs one.
     mutating func replyQueue(of connection: ConnectionPointer) -> ConnectionNumber {
         if let number = connection.pointee.routed { return number }
-        let number = router.connect(UInt(bitPattern: connection))
+        if !isRouting { router.readLease(at: now) }
+        isRouting = true
+        let number = router.replies.connect(
+            UInt(bitPattern: connection), isPeer: connection.pointee.isPeer)
         connection.pointee.routed = number
         return number
     }
@@ -18,34 +22,28 @@ extension LoopClients {
     mutating func prepareQueue(_ connection: ConnectionPointer) -> ConnectionNumber {
         let queue = replyQueue(of: connection)
         takeReplies(for: connection)
-        moveComposed(to: queue)
-        router.review(queue)
+        router.holdBack(&reply, of: queue)
+        router.replies.review(queue)
         return queue
     }
 
     /// The connection with that number; nil when it has been closed.
     func connection(_ number: ConnectionNumber) -> ConnectionPointer? {
-        router.client(of: number).flatMap { ConnectionPointer(bitPattern: $0) }
+        router.replies.client(of: number).flatMap { ConnectionPointer(bitPattern: $0) }
     }
 
     /// True while replies are still to come from other nodes, or to be sent after one that is.
     @inline(__always)
     func hasOutstanding(_ connection: ConnectionPointer) -> Bool {
         guard let number = connection.pointee.routed else { return false }
-        return router.hasOutstanding(number)
-    }
-
-    /// Returns true if the connection waits for something of this key: what comes after it goes the
-    /// same way, so that it can't be overtaken.
-    func mustFollow(_ connection: ConnectionPointer, _ hash: KeyHash) -> Bool {
-        connection.pointee.routed.map { router.mustFollow(hash, of: $0) } ?? false
+        return router.replies.hasOutstanding(number)
     }
 
     // MARK: Replies
 
     /// Sends the replies of a connection that are next.
     mutating func sendReplies(_ number: ConnectionNumber) {
-        var progress = router.progress(of: number)
+        var progress = router.replies.progress(of: number)
         memory.keep(progress.growth)
         guard let connection = ConnectionPointer(bitPattern: progress.client) else { return }
         guard !progress.isTooLong else { return close(connection, .error) }
@@ -55,7 +53,7 @@ extension LoopClients {
         while progress.hasReplies, connection.pointee.output == nil,
             connection.pointee.phase != .closed
         {
-            progress = router.takeReplies(of: number, into: &reply.bytes)
+            progress = router.replies.takeReplies(of: number, into: &reply.bytes)
             memory.keep(progress.growth)
             sendComposed(to: connection)
         }
@@ -70,36 +68,21 @@ extension LoopClients {
         }
     }
 
-    /// Puts what is composed behind the replies that wait.
-    mutating func moveComposed(to number: ConnectionNumber) {
-        guard reply.count > 0 else { return }
-        let owner = replyOwner
-        if reply.splices.isEmpty {
-            router.append(reply.bytes.unsafeBytes, to: number)
-        } else {
-            // A large value among forwarded ones is copied: pins are for what is sent at once.
-            reply.flat.withUnsafeBytes { router.append($0, to: number) }
-        }
-        dropReplies()
-        replyOwner = owner
-    }
-
     /// Keeps the composed replies behind those that other nodes still have to give; false where
     /// there are none.
     mutating func holdBack(_ connection: ConnectionPointer) -> Bool {
-        guard let number = connection.pointee.routed, router.hasOutstanding(number) else {
+        guard let number = connection.pointee.routed, router.replies.hasOutstanding(number) else {
             return false
         }
-        moveComposed(to: number)
+        router.holdBack(&reply, of: number)
         replyOwner = nil
-        if router.isFull(number) { connection.pointee.isPaused = true }
+        if router.replies.isFull(number) { connection.pointee.isPaused = true }
         return true
     }
 
-    /// A closed connection's answers are dropped as they come.
+    /// A closed connection's answers are dropped as they come, and others may fill its keys.
     mutating func dropQueue(_ connection: ConnectionPointer) {
         guard let number = connection.pointee.routed else { return }
-        if connection.pointee.waitsForFill { reads.forget(number) }
         memory.keep(router.disconnect(number))
         connection.pointee.routed = nil
     }
@@ -115,6 +98,17 @@ extension LoopClients {
 
     // MARK: Commands that wait
 
+    /// Lets a client wait no longer for another one's value if it says nothing more: most of them
+    /// are gone, and their places are others'.
+    mutating func endWaitIfGone(_ connection: ConnectionPointer) {
+        // What it has sent behind the read is still to be done.
+        guard let queue = connection.pointee.routed, router.awaitsFill(queue),
+            connection.pointee.input.count == 0, connection.pointee.saysNothingMore
+        else { return }
+        connection.pointee.phase = .closing
+        router.endWait(of: queue)
+    }
+
     /// Lets a paused connection go on if it has had so many replies that it may.
     mutating func resumeIfPossible(_ connection: ConnectionPointer) {
         guard connection.pointee.isPaused else { return }
@@ -126,10 +120,6 @@ extension LoopClients {
     /// Has the waiting commands of a paused connection go on in the next turn.
     mutating func resumeReads(_ connection: ConnectionPointer) {
         connection.pointee.isPaused = false
-        if connection.pointee.waitsForFill {
-            connection.pointee.waitsForFill = false
-            if let queue = connection.pointee.routed { reads.forget(queue) }
-        }
         connection.pointee.lastActiveSecond = now.second
         // Who has yet to read replies goes on by itself when it has.
         guard connection.pointee.output == nil else { return }

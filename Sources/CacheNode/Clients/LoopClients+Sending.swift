@@ -110,8 +110,9 @@ extension LoopClients {
         if let output = connection.pointee.output, !connection.pointee.isPeer,
             output.pointee.bytes.count > Self.outputLimitBytes
         {
+            let place = connection.pointee.peer.placeText
             shared.logger.info(
-                "connection \(connection.pointee.number) closed: it does not read its replies")
+                "closed the connection of a client at \(place): it does not read its replies")
             close(connection, .error)
         }
     }
@@ -129,7 +130,7 @@ extension LoopClients {
         if count > 0 { output.pointee.progressSecond = now.second }
         guard output.pointee.sent == output.pointee.total else { return }
         dropOutput(connection)
-        if let number = connection.pointee.routed { router.review(number) }
+        if let number = connection.pointee.routed { router.replies.review(number) }
         if connection.pointee.phase == .closing && !hasOutstanding(connection) {
             return close(connection)
         }

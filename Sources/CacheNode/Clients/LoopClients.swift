@@ -6,6 +6,7 @@ internal import MemcacheProtocol
 internal import NodeControl
 internal import NodeMemory
 internal import NodeTransport
+internal import Placement
 internal import Primitives
 internal import Routing
 internal import Synchronization
@@ -29,8 +30,6 @@ struct LoopClients: ~Copyable {
     private(set) var latest: ConnectionPointer?
     /// Connections that were closed, until their memory is freed.
     private(set) var closed: [ConnectionPointer] = []
-    /// Those among them whose clients may have the right to fill keys.
-    private var former: [ConnectionPointer] = []
     /// Connections whose commands have come and go on in the next turn, or in this one.
     private(set) var yielded: [ConnectionPointer] = []
     /// Connections that are being sent a stream.
@@ -44,8 +43,10 @@ struct LoopClients: ~Copyable {
     private static let (replyBytes, keptReplyBytes) = (64 << 10, 4 << 20)
     /// Requests to other nodes, and the replies of connections that wait for any.
     var router: ClusterRouter
-    /// Reads that wait for another client's value.
-    var reads = WaitingReads()
+    let host: LoopHost
+    /// True if the router takes part in turns: on a node that is alone, once a client has needed
+    /// it.
+    var isRouting: Bool
     var memory: ClientMemory
     var encryption: LoopEncryption
     /// The events of this turn for watchers.
@@ -61,7 +62,11 @@ struct LoopClients: ~Copyable {
         counters = shared.counters[loop]
         self.epoll = epoll
         now = shared.clock.reading
-        router = ClusterRouter(parser: parser)
+        host = LoopHost(shared, loop: loop, parser)
+        router = ClusterRouter(
+            host, id: shared.cluster?.member.id ?? NodeID(0), life: shared.cluster?.life ?? 0,
+            balance: shared.configuration.balance, parser: parser)
+        isRouting = shared.cluster != nil
         memory = ClientMemory(shared.configuration)
         encryption = LoopEncryption(shared)
         tap = WatchTap(shared.watchers, shared.prefixes)
@@ -196,15 +201,6 @@ struct LoopClients: ~Copyable {
         if !connection.pointee.isPeer { leave(connection.pointee.peer) }
         counters.add(.currentConnections, -1)
         closed.append(connection)
-        if connection.pointee.isPeer || !connection.pointee.wins.isEmpty {
-            former.append(connection)
-        }
-    }
-
-    /// Takes the closed connections whose clients may have the right to fill keys.
-    mutating func takeFormer() -> [ConnectionPointer] {
-        defer { former.removeAll() }
-        return former
     }
 
     /// A client's place is free; other nodes take none.

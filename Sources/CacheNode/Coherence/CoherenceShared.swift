@@ -13,22 +13,12 @@ final class CoherenceShared: Sendable {
     /// For copies of other nodes' keys.
     let leases = ReadLeases()
     /// The hot keys of other nodes, by owner.
-    private let hotKeys = Mutex<[(owner: NodeID, keys: [CoherenceMessage.HotKey])]>([])
+    private let hotKeys = Mutex<HotDirectory>([])
 
     init(life: UInt64) {
         // The leader counts what this life has installed only when leases of the former are over.
         let longAgo = Instant(nanoseconds: -ReadSessions.longestLease * 2)
         sessions = Mutex(ReadSessions(life: life, at: longAgo, bans: UnsafeSwitches.active.bans))
-    }
-
-    /// Judges sessions by a turn's clock.
-    func withSessions<R>(
-        at now: Instant, _ body: (inout ReadSessions) -> sending R
-    ) -> sending R {
-        sessions.withLock { sessions in
-            sessions.observe(now)
-            return body(&sessions)
-        }
     }
 
     /// Returns the nodes that are to hold copies of another node's key.
@@ -55,16 +45,10 @@ final class CoherenceShared: Sendable {
                 guard !keys.isEmpty, known.count < ReadLeases.ownerLimit else { return }
                 known.append((owner, keys))
             }
-            tell(HotDirectory(known.sorted { $0.owner < $1.owner }))
+            tell(known.sorted { $0.owner < $1.owner })
         }
     }
 }
 
-/// The hot keys of other nodes; immutable.
-final class HotDirectory: Sendable {
-    let owners: [(owner: NodeID, keys: [CoherenceMessage.HotKey])]
-
-    init(_ owners: [(owner: NodeID, keys: [CoherenceMessage.HotKey])]) {
-        self.owners = owners
-    }
-}
+/// The hot keys of other nodes, by owner.
+typealias HotDirectory = [(owner: NodeID, keys: [CoherenceMessage.HotKey])]

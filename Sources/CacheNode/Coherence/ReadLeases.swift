@@ -16,13 +16,6 @@ final class ReadLeases: @unchecked Sendable {
         var table: ReadLeaseTable
         /// Memory of other processes that has the same leases.
         var regions: [SharedRegion] = []
-
-        /// Repeats a lease that has changed.
-        func mirror(_ slot: Int?) {
-            guard let slot else { return }
-            let lease = table.entries[slot].lease
-            for region in regions { region.setLease(slot, session: lease.session, end: lease.end) }
-        }
     }
 
     private let memory: UnsafeMutableRawPointer
@@ -40,37 +33,23 @@ final class ReadLeases: @unchecked Sendable {
 
     deinit { memory.deallocate() }
 
-    /// The number of an owner's lease; nil where there are too many owners.
-    func slot(of id: NodeID) -> Int32? { owners.withLock { $0.table.slot(of: id) } }
-
-    /// The question for a longer lease, where it is time to ask.
-    func renewal(_ slot: Int32, life: UInt64, at now: Instant) -> CoherenceMessage.Renewal? {
-        owners.withLock { $0.table.renewal(slot, life: life, at: now) }
-    }
-
-    func take(_ lease: CoherenceMessage.Lease, from id: NodeID) {
+    /// Calls `body` with the leases; what it makes of that of `id`, loops and programs that read by
+    /// themselves see from here on.
+    func use<Result: Sendable>(of id: NodeID, _ body: (inout ReadLeaseTable) -> Result) -> Result {
         owners.withLock { owners in
-            let slot = owners.table.take(lease, from: id)
-            owners.mirror(slot)
+            let slot = owners.table.entries.firstIndex { $0.owner == id }
+            let before = slot.map { owners.table.entries[$0].lease }
+            let result = body(&owners.table)
+            if let slot, case let lease = owners.table.entries[slot].lease,
+                lease.session != before?.session || lease.end != before?.end
+            {
+                for region in owners.regions {
+                    region.setLease(slot, session: lease.session, end: lease.end)
+                }
+                RegionHeader.settle()
+            }
+            return result
         }
-    }
-
-    /// Forgets all copies of a session; returns the answer for their owner.
-    ///
-    /// From here on nobody serves one, neither loops nor programs that read by themselves.
-    func forget(_ session: UInt64, of id: NodeID) -> CoherenceMessage.Body? {
-        let answer = owners.withLock { owners in
-            let slot = owners.table.forget(session, of: id)
-            owners.mirror(slot)
-            return owners.table.answer(toRecallOf: session, by: id)
-        }
-        RegionHeader.settle()
-        return answer
-    }
-
-    /// Returns true if this process may have copies of that session.
-    func wereGiven(_ session: UInt64, by id: NodeID) -> Bool {
-        owners.withLock { $0.table.wereGiven(session, by: id) }
     }
 
     /// Repeats all leases in a region from now on.

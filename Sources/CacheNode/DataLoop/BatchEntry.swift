@@ -3,6 +3,7 @@
 internal import MemcacheProtocol
 internal import Placement
 internal import Primitives
+internal import Routing
 
 /// One step of a batch: a key to look up, a command to execute, a line to answer.
 struct BatchEntry {
@@ -175,10 +176,7 @@ struct CopyKey {
     let isLast: Bool
     /// True if its line has no other key.
     let isOnly: Bool
-    /// The place of the key's owner in the table.
-    let owner: Int32
-    /// The number of the owner's read lease.
-    let lease: Int32
+    let held: HeldKey
 }
 
 /// A meta get of a key of which this node may hold a copy.
@@ -188,10 +186,7 @@ struct CopyCommand {
     let command: UInt8
     /// The offset of its line in the window.
     let lineStart: UInt32
-    /// The place of the key's owner in the table.
-    let owner: Int32
-    /// The number of the owner's read lease.
-    let lease: Int32
+    let held: HeldKey
 }
 
 /// One key of a retrieval that is not served now.

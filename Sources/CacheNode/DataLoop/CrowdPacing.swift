@@ -1,4 +1,4 @@
-// How a loop that forwards for many clients gets by with fewer sends and fewer wake-ups.
+// Fewer sends and fewer wake-ups for a loop that forwards for many clients.
 internal import Glibc
 internal import Primitives
 
@@ -24,9 +24,14 @@ struct CrowdPacing {
 
     /// True if the thread is to wake up without preempting another.
     private(set) var isGentle = false
+    /// True if the thread's scheduling is the loop's to change, and what the system was told last.
+    private let ownsPolicy: Bool
+    private var wasGentle = false
     private var (isCrowded, hasSeenCrowd) = (false, false)
     private var (periodEnd, pauseEnd) = (Instant(nanoseconds: 0), Instant(nanoseconds: 0))
     private var (turns, heldTurns) = (0, 0)
+
+    init(ownsPolicy: Bool = false) { self.ownsPolicy = ownsPolicy }
 
     /// True if the turn's frames stay: the next turn must not wait for events.
     var isHolding: Bool { heldTurns > 0 }
@@ -56,7 +61,9 @@ struct CrowdPacing {
     /// was.
     ///
     /// Whoever has sent it a request then sends its others, too, and one turn takes them all.
-    func tellScheduler() {
+    mutating func tellScheduler() {
+        guard ownsPolicy, isGentle != wasGentle else { return }
+        wasGentle = isGentle
         // SCHED_BATCH, which Swift's Glibc overlay lacks.
         let batch: Int32 = 3
         var parameters = sched_param()

@@ -71,7 +71,7 @@ extension DataLoop {
         let queue = clients.prepareQueue(connection)
         awaitResponse(to: entry, in: queue)
         if waitAfterMiss(entry) { return true }
-        clients.router.awaitResponse(nil, of: queue)
+        clients.router.replies.awaitResponse(nil, of: queue)
         return false
     }
 
@@ -82,7 +82,7 @@ extension DataLoop {
         to entry: UnsafeMutablePointer<BatchEntry>, in queue: ConnectionNumber
     ) {
         guard let command = entry.pointee.command else { return }
-        clients.router.awaitResponse(
+        clients.router.replies.awaitResponse(
             AwaitedResponse(batch.heads[command], key: entry.pointee.key), of: queue)
     }
 
@@ -108,7 +108,7 @@ extension DataLoop {
         {
             return
         }
-        guard traffic.peers?.canTake(key, Int(request.node)) != false else {
+        guard traffic.canTake(key, Int(request.node), clients) else {
             return batch.heads[slot].appendError(
                 .temporaryFailure, text: "the key's node runs a release that takes no such key",
                 to: &clients.reply.bytes)
@@ -122,22 +122,14 @@ extension DataLoop {
         let queue = clients.prepareQueue(connection)
         awaitResponse(to: entry, in: queue)
         let isPlainRead = command.verb == .gets && text.starts(with: "gets ".utf8)
-        if isPlainRead
-            && traffic.joins(
-                text, to: Int(request.node), isToHolder: request.isToHolder, entry.pointee.hash,
-                connection, &clients)
-        {
-            return
-        }
         // Classic reads alone may go on in the frame of another one.
         let failure =
             command.verb == .gets && !isPlainRead ? .metaMiss : ForwardFailure(command)
         var sent = PeerCommand(entry.pointee.verb, entry.pointee.hash, failure)
         sent.isToHolder = request.isToHolder
         sent.mayFill = text.starts(with: "mg ".utf8)
-        traffic.forward(sent, text, to: Int(request.node), for: connection, &clients)
+        forward(sent, text, to: Int(request.node), for: connection)
     }
-
 }
 
 extension ReplyBuffer {

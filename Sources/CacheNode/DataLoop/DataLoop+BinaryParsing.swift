@@ -113,7 +113,7 @@ extension DataLoop {
         let (started, head) = (command.pointee, batch.heads[slot])
         runBatch()
         guard connection.pointee.phase == .commands else { return true }
-        guard traffic.announceUpload(hash) else { return false }
+        guard announceUpload(hash) else { return false }
         startUpload(window, started, key: key, hash, notBefore: notBefore, for: head)
         return true
     }
@@ -135,9 +135,14 @@ extension DataLoop {
         let place = place(key, hash, connection, of: slot)
         let lineStart = UInt32(truncatingIfNeeded: windows[window].parsed)
         guard case .here(let notBefore) = place else {
-            if place == .flushing { return traffic.waitForFlush(connection, &clients) }
-            guard let (node, isToHolder) = node(for: place, key, hash, window, slot, bytes) else {
-                return
+            let line = windows[window].parsed..<windows[window].parsed &+ bytes
+            let (node, isToHolder): (Int32, Bool)
+            switch route(slot, key, hash, place, window, line) {
+            // The copy is tried first: the owner is asked only where it is missing.
+            case .copy(let held): (node, isToHolder) = (held.owner, false)
+            case .member(let member, let isHolder): (node, isToHolder) = (Int32(member), isHolder)
+            case .refused: (node, isToHolder) = (BinaryForward.noNode, false)
+            case nil: return
             }
             batch.commandCount &+= 1
             let forward = BinaryForward(
@@ -159,30 +164,6 @@ extension DataLoop {
                 hash: hash, window: Int32(truncatingIfNeeded: window),
                 shard: Int16(truncatingIfNeeded: shard), verb: verb, step: .binary(request)))
         windows[window].parsed &+= bytes
-    }
-
-    /// The node that is asked for a key of such a place; nil where the client has to wait before it
-    /// is.
-    private mutating func node(
-        for place: KeyPlace, _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ window: Int,
-        _ slot: Int, _ bytes: Int
-    ) -> (node: Int32, isToHolder: Bool)? {
-        let connection = windows[window].connection
-        switch place {
-        case .other(let owner):
-            // That copy is tried first: the owner is asked only where it is missing.
-            let isRead = batch.commands[slot].isCopyRead
-            if isRead && traffic.heldKey(key, hash) != nil { return (Int32(owner), false) }
-            let start = windows[window].parsed
-            let target = target(
-                owner, key, hash, window, isRead: isRead, from: start, to: start &+ bytes)
-            return target.map { (Int32($0), $0 != owner) }
-        case .unsettled:
-            return (
-                askedLater(of: slot, connection).map { Int32($0) } ?? BinaryForward.noNode, false
-            )
-        default: return (BinaryForward.noNode, false)
-        }
     }
 
     // MARK: Others

@@ -9,55 +9,6 @@ internal import Routing
 internal import Storage
 
 extension DataLoop {
-    // MARK: Into the batch
-
-    /// Adds a key of a retrieval that this node may hold a copy of; false where it does not.
-    mutating func appendCopyKey(
-        _ window: Int, _ verb: Verb, _ key: UnsafeRawBufferPointer, _ hash: KeyHash,
-        isLast: Bool, isOnly: Bool
-    ) -> Bool {
-        guard verb == .get || verb == .gets, let bytes = KeyBytes(key),
-            let held = traffic.heldKey(key, hash)
-        else { return false }
-        appendCopy(
-            .copyKey(
-                CopyKey(
-                    key: bytes, isLast: isLast, isOnly: isOnly, owner: Int32(held.owner),
-                    lease: held.lease)),
-            window, verb, hash)
-        return true
-    }
-
-    /// Adds a meta get of a key that this node may hold a copy of; false where it does not.
-    mutating func appendCopyCommand(
-        _ window: Int, _ slot: Int, _ key: UnsafeRawBufferPointer, _ hash: KeyHash, bytes: Int
-    ) -> Bool {
-        guard batch.commands[slot].verb == .metaGet, batch.commands[slot].isAnsweredByCopy,
-            let keyBytes = KeyBytes(key), let held = traffic.heldKey(key, hash)
-        else { return false }
-        batch.commandCount &+= 1
-        appendCopy(
-            .copyCommand(
-                CopyCommand(
-                    key: keyBytes, command: UInt8(slot), lineStart: UInt32(windows[window].parsed),
-                    owner: Int32(held.owner), lease: held.lease)),
-            window, .metaGet, hash)
-        windows[window].parsed &+= bytes
-        return true
-    }
-
-    private mutating func appendCopy(
-        _ step: BatchEntry.Step, _ window: Int, _ verb: Verb, _ hash: KeyHash
-    ) {
-        let shard = shards.shard(of: hash)
-        probes[shard].prefetchBucket(hash)
-        batch.append(
-            BatchEntry(
-                hash: hash, window: Int32(window), shard: Int16(shard), verb: verb, step: step))
-    }
-
-    // MARK: Out of the batch
-
     /// Answers one key of a retrieval from its copy; asks its owner where there is none.
     @inline(never)
     mutating func retrieveCopy(
@@ -65,26 +16,23 @@ extension DataLoop {
     ) {
         let key = copy.key.bytes
         let (verb, hash, time) = (entry.pointee.verb, entry.pointee.hash, now)
-        let isDone = answer(entry, key, from: Int(copy.owner), copy.lease, connection) {
+        let route = answer(entry, key, copy.held, connection) {
             shard, leases, reply in
             shard.readCopy(
                 verb, key: key.bytes, hash: hash, under: leases, at: time, reply: &reply)
         }
-        guard isDone else {
-            // The asking node sends it to the owner itself: a request is forwarded once.
+        if let route {
             entry.pointee.step =
-                connection.pointee.isPeer
+                route == .refused(.moved)
                 ? .withheldKey(
                     WithheldKey(isLast: copy.isLast, isOnly: copy.isOnly, reason: .moved))
                 : .forwardKey(
                     ForwardedKey(
                         key: copy.key, isLast: copy.isLast, isOnly: copy.isOnly, isToHolder: false,
-                        exptime: 0, node: copy.owner))
+                        exptime: 0, node: copy.held.owner))
             return executeBetweenNodes(entry, connection)
         }
-        guard copy.isLast else { return }
-        endRetrieval()
-        noteExecuted(verb)
+        skip(entry, isLast: copy.isLast)
     }
 
     /// Answers a meta get from a copy; asks the owner where there is none.
@@ -98,7 +46,7 @@ extension DataLoop {
         let line = UnsafeRawBufferPointer(start: window.base, count: window.count)
         let (hash, time) = (entry.pointee.hash, now)
         let command = batch.commands + Int(copy.command)
-        let isDone = answer(entry, key, from: Int(copy.owner), copy.lease, connection) {
+        let route = answer(entry, key, copy.held, connection) {
             shard, leases, reply in
             guard shard.hasCopy(key.bytes, hash, under: leases, at: time.instant) else {
                 return false
@@ -108,14 +56,14 @@ extension DataLoop {
                 value: RawSpan(), at: Moment(time, notBefore: .lowest), reply: &reply)
             return true
         }
-        guard isDone else {
+        if let route {
             entry.pointee.step =
-                connection.pointee.isPeer
+                route == .refused(.moved)
                 ? .withheld(WithheldCommand(command: copy.command, reason: .moved))
                 : .forward(
                     ForwardedCommand(
                         start: copy.lineStart, byteCount: UInt32(command.pointee.lineCount),
-                        node: copy.owner, command: copy.command, isToHolder: false))
+                        node: copy.held.owner, command: copy.command, isToHolder: false))
             return executeBetweenNodes(entry, connection)
         }
         noteExecuted(.metaGet)
@@ -127,8 +75,8 @@ extension DataLoop {
         _ connection: ConnectionPointer
     ) -> Bool {
         let (key, hash, time) = (entry.pointee.key, entry.pointee.hash, now)
-        guard let held = traffic.heldKey(key, hash) else { return false }
-        return answer(entry, key, from: held.owner, held.lease, connection) {
+        guard let held = clients.router.heldKey(key.bytes, hash) else { return false }
+        let route = answer(entry, key, held, connection) {
             shard, leases, reply in
             guard shard.hasCopy(key.bytes, hash, under: leases, at: time.instant) else {
                 return false
@@ -138,34 +86,34 @@ extension DataLoop {
                 at: Moment(time, notBefore: .lowest), reply: &reply)
             return true
         }
+        return route == nil
     }
 
-    /// Answers a read by `body`, which returns false if there is no copy: then the owner is asked
-    /// for one.
+    /// Answers a read by `body`, which returns false if there is no copy; returns the way that the
+    /// read has to go then.
     @inline(__always)
     private mutating func answer(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ key: UnsafeRawBufferPointer,
-        from owner: Int, _ lease: Int32, _ connection: ConnectionPointer,
+        _ held: HeldKey, _ connection: ConnectionPointer,
         _ body: (inout ShardInstance, LeaseCells, inout ReplyBuffer) -> Bool
-    ) -> Bool {
+    ) -> KeyRoute? {
         let hash = entry.pointee.hash
-        guard let leases = traffic.peers?.coherence.leases.cells,
-            !clients.mustFollow(connection, hash)
-        else { return false }
-        let before = clients.reply.count
-        var isDone = false
-        shards.withShard(shards.shard(of: hash)) { isDone = body(&$0, leases, &clients.reply) }
-        guard isDone else {
-            traffic.fetch(key, hash, from: owner, lease, for: connection, clients)
-            return false
+        let (before, region) = (clients.reply.count, clients.region(of: connection))
+        let route = clients.router.readCopy(key, hash, held, of: connection.pointee.routed) {
+            guard let leases = traffic.leases else { return false }
+            return shards.withShard(shards.shard(of: hash)) { body(&$0, leases, &clients.reply) }
+        } awaited: {
+            // Programs that read by themselves find it as soon as it is there.
+            if let region { clients.host.awaited.note(hash, for: region) }
         }
+        guard route == nil else { return route }
         if sampling.detector.countDown() {
             takeSample(entry, key, CommandResult(.hit), replyStart: before)
         }
         counters.add(.copyReads, 1)
-        if let region = clients.region(of: connection) {
-            traffic.show(key, hash, in: region, at: now.instant)
+        if let region {
+            clients.host.show(key, hash, in: region, at: now.instant)
         }
-        return true
+        return nil
     }
 }

@@ -17,34 +17,25 @@ extension DataLoop {
     @inline(never)
     mutating func deferIfHeld(
         _ shard: inout ShardInstance, _ entry: UnsafeMutablePointer<BatchEntry>
-    ) -> DeferredCommands.Outcome {
-        let (key, hash) = (entry.pointee.key, entry.pointee.hash)
-        let moment = Moment(now, notBefore: entry.pointee.notBefore)
-        let mustWait: Bool
-        if let command = entry.pointee.command {
-            mustWait = traffic.mustWait(batch.commands[command], key, hash, in: &shard, at: moment)
-        } else {
-            // A retrieval has no command of its own in the batch.
-            var retrieval = Command(verb: entry.pointee.verb, lineCount: 0)
-            if case .key(let local) = entry.pointee.step {
-                retrieval.exptime = Int64(local.exptime)
-            }
-            mustWait = traffic.mustWait(retrieval, key, hash, in: &shard, at: moment)
-        }
+    ) -> Deferral {
+        guard !UnsafeSwitches.active.contains(.answersBeforeRound) else { return .notHeld }
+        // A retrieval has no command of its own in the batch.
+        var command = Command(verb: entry.pointee.verb, lineCount: 0)
+        if case .key(let local) = entry.pointee.step { command.exptime = Int64(local.exptime) }
+        let mustWait = clients.router.mustWait(
+            entry.pointee.command.map { batch.commands[$0] } ?? command, entry.pointee.key.bytes,
+            entry.pointee.hash, in: &shard, at: Moment(now, notBefore: entry.pointee.notBefore))
         return mustWait ? enqueue(&shard, entry) : .notHeld
     }
 
     /// Queues an entry behind the invalidation of its key.
     private mutating func enqueue(
         _ shard: inout ShardInstance, _ entry: UnsafeMutablePointer<BatchEntry>
-    ) -> DeferredCommands.Outcome {
-        let connection = windows[Int(entry.pointee.window)].connection
-        let source = traffic.source(
-            isPart: entry.pointee.isPart, ofNode: connection.pointee.isPeer)
-        if let objection = traffic.coherence.deferred.objection(to: source) { return objection }
-        return traffic.coherence.deferred.enqueue(
-            text(of: entry), key: entry.pointee.key.bytes, entry.pointee.hash, from: source,
-            in: &shard, at: shared.clock.now)
+    ) -> Deferral {
+        clients.router.enqueue(
+            text(of: entry), key: entry.pointee.key.bytes, entry.pointee.hash,
+            isPart: entry.pointee.isPart,
+            of: clients.replyQueue(of: windows[Int(entry.pointee.window)].connection), in: &shard)
     }
 
     /// Queues an entry behind an earlier one of its connection on the same key; false where there
@@ -57,29 +48,17 @@ extension DataLoop {
         case .key, .metaKey, .command, .binary: break
         default: return false
         }
-        let isUnordered = connection.pointee.isPeer && traffic.served?.isUnordered == true
         guard let queue = connection.pointee.routed,
-            clients.router.mustDefer(entry.pointee.hash, of: queue, isUnordered: isUnordered)
+            clients.router.mustWait(behindEarlier: entry.pointee.hash, of: queue)
         else { return false }
-        var outcome = DeferredCommands.Outcome.notHeld
-        shards.withShard(Int(entry.pointee.shard)) { shard in
-            // The copies may have ended, and the result be on its way from another loop: without
-            // holders an invalidation is over at once.
-            outcome = enqueue(&shard, entry)
-        }
-        expectReply(to: entry, outcome)
+        // The copies may have ended, and the result be on its way from another loop: without
+        // holders an invalidation is over at once.
+        expectReply(to: entry, shards.withShard(Int(entry.pointee.shard)) { enqueue(&$0, entry) })
         return true
     }
 
-    /// Goes on behind a key of a line of several, whose reply comes later or not at all.
-    private mutating func skip(_ entry: UnsafeMutablePointer<BatchEntry>) {
-        guard entry.pointee.endsRetrieval else { return }
-        endRetrieval()
-        noteExecuted(entry.pointee.verb)
-    }
-
     /// The command of an entry as a client sends it.
-    private func text(of entry: UnsafeMutablePointer<BatchEntry>) -> [UInt8] {
+    func text(of entry: UnsafeMutablePointer<BatchEntry>) -> [UInt8] {
         switch entry.pointee.step {
         case .key(let key):
             var line = RetrievalText()
@@ -105,104 +84,64 @@ extension DataLoop {
     /// Keeps a place for the reply of an entry that was queued, or refuses it.
     @inline(never)
     mutating func expectReply(
-        to entry: UnsafeMutablePointer<BatchEntry>, _ outcome: DeferredCommands.Outcome
+        to entry: UnsafeMutablePointer<BatchEntry>, _ outcome: Deferral
     ) {
-        traffic.sendInvalidations()
         let connection = windows[Int(entry.pointee.window)].connection
-        let isPart = entry.pointee.isPart
-        let failure: ForwardFailure
-        if let command = entry.pointee.command {
-            failure = ForwardFailure(batch.commands[command])
-        } else {
-            let changes = entry.pointee.verb == .gat || entry.pointee.verb == .gats
-            failure = isPart ? (changes ? .close : .nothing) : changes ? .error : .end
-        }
-        guard case .deferred(let ticket) = outcome else {
-            return outcome == .skipped ? skip(entry) : refuse(entry, connection, failure)
-        }
-        if clients.router.isGathering { traffic.sendGathered(&clients) }
-        let queue = clients.replyQueue(of: connection)
-        if connection.pointee.isPeer {
-            traffic.served?.isDeferred = true
-        } else {
-            clients.takeReplies(for: connection)
-            clients.moveComposed(to: queue)
-            if connection.pointee.speech == .binary { awaitResponse(to: entry, in: queue) }
-        }
-        let reply = DeferredReply(
-            to: queue, entry.pointee.hash,
-            request: connection.pointee.isPeer ? traffic.served?.identifier ?? 0 : nil,
-            entry.pointee.verb, failure, isPart: isPart)
-        traffic.expect(reply, ticket: ticket, of: connection, &clients)
-        isPart ? skip(entry) : noteExecuted(entry.pointee.verb)
-    }
-
-    /// Too many commands wait.
-    private mutating func refuse(
-        _ entry: UnsafeMutablePointer<BatchEntry>, _ connection: ConnectionPointer,
-        _ failure: ForwardFailure
-    ) {
-        if connection.pointee.speech == .binary, let command = entry.pointee.command {
-            noteExecuted(entry.pointee.verb)
-            guard failure.isOfChange else {
-                return batch.heads[command].appendMiss(
-                    key: entry.pointee.key.bytes, to: &clients.reply.bytes)
+        let (queue, isPart) = (clients.replyQueue(of: connection), entry.pointee.isPart)
+        var command = peerCommand(of: entry, isPart: isPart)
+        if connection.pointee.speech == .binary, let slot = entry.pointee.command {
+            command.echo = nil
+            guard case .deferred = outcome else {
+                noteExecuted(entry.pointee.verb)
+                guard command.failure.isOfChange else {
+                    return batch.heads[slot].appendMiss(
+                        key: entry.pointee.key.bytes, to: &clients.reply.bytes)
+                }
+                return batch.heads[slot].appendError(
+                    .busy, text: "too many commands wait for this key", to: &clients.reply.bytes)
             }
-            return batch.heads[command].appendError(
-                .busy, text: "too many commands wait for this key", to: &clients.reply.bytes)
+            awaitResponse(to: entry, in: clients.prepareQueue(connection))
         }
-        switch failure {
-        case .error:
-            clients.reply.bytes.append("SERVER_ERROR too many commands wait for this key\r\n")
-        // Whoever sent it closes its client's connection; this one is many clients'.
-        case .close where connection.pointee.isPeer: traffic.served?.refusal = .withheld
-        case .close: return clients.cutOff(connection)
-        default:
-            let echo =
-                entry.pointee.command == nil ? nil : clients.router.echo(of: text(of: entry))
-            clients.reply.bytes.append(
-                failure.reply(isKnown: true, repeating: echo ?? []).span.bytes)
+        guard
+            clients.router.expect(
+                outcome, command, isPart: isPart, of: queue, behind: &clients.reply)
+        else { return clients.cutOff(connection) }
+        if isPart || outcome == .skipped {
+            return skip(entry, isLast: entry.pointee.endsRetrieval)
         }
-        entry.pointee.isPart ? skip(entry) : noteExecuted(entry.pointee.verb)
+        noteExecuted(entry.pointee.verb)
     }
 
     // MARK: Other clients' values
 
-    /// Lets the client of a meta get wait that has just lost; its reply begins at `start`.
+    /// Lets the client of a meta get wait for another one's value; false where it does not.
+    ///
+    /// If this node has just told it that it has lost, that reply begins at `start`.
     @inline(never)
-    mutating func waitForFill(
-        _ entry: UnsafeMutablePointer<BatchEntry>, _ command: UnsafePointer<Command>,
-        replyStart start: Int
-    ) {
-        let connection = windows[Int(entry.pointee.window)].connection
-        guard !connection.pointee.isPeer else { return }
-        let losing = Array(clients.reply.bytes.unsafeBytes[start...])
-        clients.reply.bytes.truncate(to: start)
-        let queue = traffic.keep(
-            text(of: entry), Array(entry.pointee.key), entry.pointee.hash,
-            milliseconds: command.pointee.meta.waitMilliseconds, ForwardFailure(command.pointee),
-            connection, &clients)
-        traffic.lose(queue, losing, entry.pointee.hash, &clients)
+    mutating func awaitFill(
+        _ command: UnsafePointer<Command>, _ text: [UInt8], lostFrom start: Int?,
+        _ connection: ConnectionPointer
+    ) -> Bool {
+        clients.router.awaitFill(
+            command.pointee, text, lostFrom: start, of: clients.replyQueue(of: connection),
+            behind: &clients.reply)
     }
 
     /// Lets the client of a classic get wait that has just missed, where its key's prefix says so
     /// (``FillRule``); false where it is told of the miss.
     ///
-    /// Who has sent more already does not wait: what comes next might be the value itself.
+    /// A client that has sent more already does not wait: what comes next might be the value
+    /// itself.
     @inline(never)
     mutating func waitAfterMiss(_ entry: UnsafeMutablePointer<BatchEntry>) -> Bool {
         let connection = windows[Int(entry.pointee.window)].connection
         let (key, hash) = (entry.pointee.key, entry.pointee.hash)
         guard !connection.pointee.isPeer, isLast(entry),
-            let rule = shared.configuration.fillRules.rule(for: key),
-            !connection.pointee.isFilling(hash, at: now.instant)
+            let rule = shared.configuration.fillRules.rule(for: key)
         else { return false }
-        let queue = traffic.keep(
-            WaitingRead.question(for: key), Array(key), hash,
-            milliseconds: rule.waitMilliseconds, classic: entry.pointee.verb, .end, connection,
-            &clients)
-        traffic.ask(queue, &clients)
-        return true
+        return clients.router.awaitFill(
+            entry.pointee.verb, key, hash, milliseconds: rule.waitMilliseconds,
+            of: clients.replyQueue(of: connection), behind: &clients.reply)
     }
 
     /// Returns true if its connection has sent nothing behind an entry.
@@ -214,23 +153,6 @@ extension DataLoop {
             if next.pointee.window == window { return false }
             next += 1
         }
-        return true
-    }
-
-    /// Sends a meta get to the key's owner whose client would wait for another's value; false where
-    /// it is sent like any other.
-    @inline(never)
-    mutating func waitElsewhere(
-        _ command: UnsafePointer<Command>, _ hash: KeyHash, _ text: UnsafeRawBufferPointer,
-        _ failure: ForwardFailure, _ connection: ConnectionPointer
-    ) -> Bool {
-        let milliseconds = command.pointee.meta.waitMilliseconds
-        guard milliseconds > 0, !connection.pointee.isPeer,
-            let key = clients.router.key(of: Array(text))
-        else { return false }
-        let queue = traffic.keep(
-            Array(text), key, hash, milliseconds: milliseconds, failure, connection, &clients)
-        traffic.ask(queue, &clients)
         return true
     }
 }

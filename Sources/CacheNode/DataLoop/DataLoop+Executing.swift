@@ -16,23 +16,26 @@ extension DataLoop {
         let count = batch.count
         guard count > 0 else { return }
         // The rest of a request that began in the batch before.
-        if traffic.served?.isOverdue == true { batch.withhold(from: 0, .expired) }
+        if isClustered && clients.router.served?.isOverdue == true {
+            batch.withhold(from: 0, .expired)
+        }
         for position in 0..<count where batch.entries[position].shard >= 0 {
             let entry = batch.entries + position
             shards.prefetch(Int(entry.pointee.shard))
             probes[Int(entry.pointee.shard)].prefetchItem(entry.pointee.hash)
         }
         for position in 0..<count { execute(batch.entries + position) }
-        if clients.router.isGathering { traffic.sendGathered(&clients) }
+        sendGathered()
         counters.add(.keys, count)
         batch.removeAll()
+        traffic.carryOut(&clients)
     }
 
     private mutating func execute(_ entry: UnsafeMutablePointer<BatchEntry>) {
         let connection = windows[Int(entry.pointee.window)].connection
         guard connection.pointee.phase != .closed else { return }
         clients.takeReplies(for: connection)
-        if connection.pointee.deferredCount > 0 && deferBehind(entry, connection) { return }
+        if clients.router.hasDeferred && deferBehind(entry, connection) { return }
         switch entry.pointee.step {
         case .key(let key):
             retrieve(entry, key)
@@ -43,7 +46,7 @@ extension DataLoop {
         case .node(let command):
             answer(batch.commands[Int(command)], window: Int(entry.pointee.window))
         case .failure(let command):
-            if clients.router.isGathering { traffic.sendGathered(&clients) }
+            sendGathered()
             fail(Int(command), window: Int(entry.pointee.window))
         case .end:
             endRetrieval()
@@ -72,8 +75,8 @@ extension DataLoop {
             .withheld:
             executeBetweenNodes(entry, connection)
         }
-        if clients.reply.count > Self.deliverBytes && traffic.served == nil {
-            if clients.router.isGathering { traffic.sendGathered(&clients) }
+        if clients.reply.count > Self.deliverBytes && clients.router.served == nil {
+            sendGathered()
             clients.deliver()
         }
     }
@@ -84,7 +87,7 @@ extension DataLoop {
         let moment = Moment(now, notBefore: local.notBefore)
         let isSample = sampling.detector.countDown()
         let before = isSample ? clients.reply.count : 0
-        var outcome = DeferredCommands.Outcome.notHeld
+        var outcome = Deferral.notHeld
         var result = CommandResult.miss
         shards.withShard(Int(entry.pointee.shard)) { shard in
             if isClustered && shard.rounds.isActive && verb != .get && verb != .gets {
@@ -157,7 +160,7 @@ extension DataLoop {
         let isSample = sampling.detector.countDown()
         let before = isSample ? clients.reply.count : 0
         let start = clients.reply.bytes.count
-        var outcome = DeferredCommands.Outcome.notHeld
+        var outcome = Deferral.notHeld
         var result = CommandResult.miss
         var isFallingBehind = false
         shards.withShard(Int(entry.pointee.shard)) { shard in
@@ -177,7 +180,8 @@ extension DataLoop {
             }
             if mark.buckets != 0 { growth.note(shard, since: mark, shared.clock, counters) }
             if shard.fills.hasNews {
-                traffic.collectFills(&shard, for: window.connection, at: moment.clocks.instant)
+                clients.router.collectFills(
+                    from: &shard, for: clients.replyQueue(of: window.connection))
             }
             if shard.isHandingOff && command.pointee.verb != .metaGet {
                 isFallingBehind = shard.isFallingBehind(key.bytes, hash)
@@ -187,10 +191,9 @@ extension DataLoop {
         if isSample { takeSample(entry, key, result, command, replyStart: before) }
         guard case .notHeld = outcome else { return expectReply(to: entry, outcome) }
         noteExecuted(entry.pointee.verb)
-        if isFallingBehind { traffic.slowDown(window.connection, at: moment.clocks.instant) }
-        if traffic.fills.endings.hasNews { traffic.tellEndings() }
+        if isFallingBehind { clients.router.slowDown(clients.replyQueue(of: window.connection)) }
         if head == nil && result.fill == .lost && command.pointee.meta.waitMilliseconds > 0 {
-            waitForFill(entry, command, replyStart: start)
+            _ = awaitFill(command, text(of: entry), lostFrom: start, window.connection)
         }
     }
 
@@ -214,7 +217,8 @@ extension DataLoop {
             refuseLargeValue(command, window: window, slot: slot)
         }
         if shared.verbosity.value > 0 {
-            shared.logger.info("client error: \(error)")
+            let number = windows[window].connection.pointee.number
+            shared.logger.info("client error on connection \(number): \(error)")
         }
         if command.tellsErrors && error.reply.utf8CodeUnitCount > 0 {
             clients.reply.bytes.append(error.reply)
@@ -246,8 +250,7 @@ extension DataLoop {
         let (time, isClustered) = (now, isClustered)
         shards.withShard(shards.shard(of: hash)) { shard in
             if isClustered && replaces
-                && traffic.coherence.deferred.deleteLater(
-                    key.bytes, hash, in: &shard, at: time.instant)
+                && clients.router.deleteLater(key.bytes, hash, in: &shard)
             {
                 return
             }
@@ -259,7 +262,6 @@ extension DataLoop {
                     descriptor: windows[window].connection.pointee.descriptor, at: time)
             }
         }
-        traffic.sendInvalidations()
     }
 
     /// Has the owner delete what a value too large to store would have replaced.
@@ -272,15 +274,14 @@ extension DataLoop {
     ) {
         let line = Command.quietDeletion(of: key)
         line.withUnsafeBytes {
-            traffic.forward(
-                PeerCommand(.metaDelete, hash, .silent), $0, to: owner, for: connection, &clients)
+            forward(PeerCommand(.metaDelete, hash, .silent), $0, to: owner, for: connection)
         }
     }
 
     /// Sends what was gathered for other nodes, and ends the reply to a retrieval.
     @inline(__always)
     mutating func endRetrieval() {
-        if clients.router.isGathering { traffic.sendGathered(&clients) }
+        sendGathered()
         clients.reply.bytes.reserve(8)
         // `END` and a line end, lowest byte first.
         clients.reply.bytes.appendReserved(word: 0x0A_0D_44_4E_45, length: 5)

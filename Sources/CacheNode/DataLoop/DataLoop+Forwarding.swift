@@ -53,94 +53,96 @@ extension DataLoop {
     private func clusterPlace(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, isPeer: Bool
     ) -> KeyPlace {
-        guard let gate = traffic.gate else { return .withheld }
+        guard let gate = clients.router.gate else { return .withheld }
         return KeyPlace(ServeGate.verdict(gate, key.bytes, hash), isPeer: isPeer)
     }
 
     // MARK: Into the batch
 
-    /// Adds a command for another node.
-    mutating func appendForward(
-        _ window: Int, _ slot: Int, _ node: Int, _ hash: KeyHash, bytes: Int,
-        isToHolder: Bool = false
+    /// Returns the way of a command on a key that this node does not serve now; nil if its client
+    /// has to wait before.
+    ///
+    /// `line` is the command's place in its window; nil for one of several keys of a line.
+    mutating func route(
+        _ slot: Int, _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ place: KeyPlace,
+        _ window: Int, _ line: Range<Int>?
+    ) -> KeyRoute? {
+        let connection = windows[window].connection
+        if case .flushing = place {
+            traffic.waitForFlush(connection, &clients)
+            return nil
+        }
+        let route = clients.router.route(
+            batch.commands[slot], key.bytes, hash, place,
+            isAlone: line == 0..<windows[window].count, of: connection.pointee.routed)
+        guard line != nil, case .member(let member, _) = route,
+            batch.isBusy(member, { clients.router.forwarder.links.isBusy(at: member) })
+        else { return route }
+        clients.router.forwarder.block(clients.replyQueue(of: connection), on: member)
+        connection.pointee.isPaused = true
+        return nil
+    }
+
+    /// Adds a command that goes such a way.
+    mutating func appendCommand(
+        _ route: KeyRoute, _ window: Int, _ slot: Int, _ key: KeyBytes, _ hash: KeyHash, bytes: Int
     ) {
+        let (verb, start) = (batch.commands[slot].verb, UInt32(windows[window].parsed))
         batch.commandCount &+= 1
-        let command = ForwardedCommand(
-            start: UInt32(windows[window].parsed), byteCount: UInt32(bytes), node: Int32(node),
-            command: UInt8(slot), isToHolder: isToHolder)
-        appendStep(.forward(command), window, batch.commands[slot].verb, hash)
         windows[window].parsed &+= bytes
-        if batch.commands[slot].verb.mayReturnValue { limitReads(window) }
+        switch route {
+        case .copy(let held):
+            let copy = CopyCommand(key: key, command: UInt8(slot), lineStart: start, held: held)
+            appendCopy(.copyCommand(copy), window, verb, hash)
+        case .member(let node, let isToHolder):
+            let command = ForwardedCommand(
+                start: start, byteCount: UInt32(bytes), node: Int32(node), command: UInt8(slot),
+                isToHolder: isToHolder)
+            appendStep(.forward(command), window, verb, hash)
+            if verb.mayReturnValue { limitReads(window) }
+        case .refused(let reason):
+            appendStep(
+                .withheld(WithheldCommand(command: UInt8(slot), reason: reason)), window, verb)
+        }
+    }
+
+    /// Adds a key of a retrieval that goes such a way.
+    mutating func appendKey(
+        _ route: KeyRoute, _ window: Int, _ verb: Verb, _ key: KeyBytes, _ hash: KeyHash,
+        exptime: Int64, isLast: Bool, isOnly: Bool
+    ) {
+        switch route {
+        case .copy(let held):
+            let copy = CopyKey(key: key, isLast: isLast, isOnly: isOnly, held: held)
+            appendCopy(.copyKey(copy), window, verb, hash)
+        case .member(let node, let isToHolder):
+            let forwarded = ForwardedKey(
+                key: key, isLast: isLast, isOnly: isOnly, isToHolder: isToHolder,
+                exptime: Int32(truncatingIfNeeded: exptime), node: Int32(node))
+            appendStep(.forwardKey(forwarded), window, verb, hash)
+            limitReads(window)
+        case .refused(let reason):
+            let withheld = WithheldKey(isLast: isLast, isOnly: isOnly, reason: reason)
+            appendStep(.withheldKey(withheld), window, verb)
+        }
+    }
+
+    private mutating func appendCopy(
+        _ step: BatchEntry.Step, _ window: Int, _ verb: Verb, _ hash: KeyHash
+    ) {
+        let shard = shards.shard(of: hash)
+        probes[shard].prefetchBucket(hash)
+        batch.append(
+            BatchEntry(
+                hash: hash, window: Int32(window), shard: Int16(shard), verb: verb, step: step))
     }
 
     /// Has the batch run before its client asks other nodes for more than it may wait for.
     mutating func limitReads(_ window: Int) {
         let routed = windows[window].connection.pointee.routed
         batch.noteForwardedRead(of: window) {
-            routed.map { clients.router.readRoom(of: $0) } ?? ClusterRouter.firstReads
+            routed.map { clients.router.replies.readRoom(of: $0) } ?? ReplyOrder.firstReads
         }
-    }
-
-    /// Adds a key of a retrieval for another node.
-    mutating func appendForwardedKey(
-        _ window: Int, _ verb: Verb, _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ node: Int,
-        exptime: Int64, isLast: Bool, isOnly: Bool, isToHolder: Bool
-    ) {
-        guard let key = KeyBytes(key) else { return }
-        let forwarded = ForwardedKey(
-            key: key, isLast: isLast, isOnly: isOnly, isToHolder: isToHolder,
-            exptime: Int32(truncatingIfNeeded: exptime), node: Int32(node))
-        appendStep(.forwardKey(forwarded), window, verb, hash)
-        limitReads(window)
-    }
-
-    /// Adds a key of a retrieval that this node must not serve: a miss.
-    mutating func appendWithheldKey(
-        _ window: Int, _ verb: Verb, _ place: KeyPlace, isLast: Bool, isOnly: Bool
-    ) {
-        let key = WithheldKey(isLast: isLast, isOnly: isOnly, reason: place.refusal)
-        appendStep(.withheldKey(key), window, verb)
-    }
-
-    /// Adds a command that this node must not execute.
-    mutating func appendWithheld(_ window: Int, _ slot: Int, _ place: KeyPlace, bytes: Int) {
-        batch.commandCount &+= 1
-        let command = WithheldCommand(command: UInt8(slot), reason: place.refusal)
-        appendStep(.withheld(command), window, batch.commands[slot].verb)
-        windows[window].parsed &+= bytes
-    }
-
-    /// Returns the node that is asked for a key of another one's: its owner, or, for a read that is
-    /// all its client has sent, one with a copy; nil if the client has to wait before.
-    mutating func target(
-        _ owner: Int, _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ window: Int, isRead: Bool,
-        from start: Int, to end: Int
-    ) -> Int? {
-        let connection = windows[window].connection
-        let isAlone = isRead && start == 0 && end == windows[window].count
-        let target = isAlone ? traffic.reader(owner, key, hash, connection, clients) : owner
-        let isBusy = batch.isBusy(target) {
-            traffic.peers?.links[target]
-                .map { clients.router.isBusy($0.slot, unsent: $0.unsent) } ?? false
-        }
-        guard isBusy, !connection.pointee.isPeer else { return target }
-        traffic.block(connection, on: target, &clients)
-        return nil
-    }
-
-    /// This node's place in the table, where a command on a key that it may not serve yet is to
-    /// wait; nil for reads, which are misses, and for what came from another node.
-    func askedLater(of slot: Int, _ connection: ConnectionPointer) -> Int? {
-        guard !connection.pointee.isPeer, ForwardFailure(batch.commands[slot]).isOfChange else {
-            return nil
-        }
-        return traffic.gate?.pointee.table.ownIndex
-    }
-
-    /// As ``askedLater(of:_:)`` for a key of a retrieval: only one that touches its items waits.
-    func askedLater(_ verb: Verb, _ connection: ConnectionPointer) -> Int? {
-        guard !connection.pointee.isPeer, verb == .gat || verb == .gats else { return nil }
-        return traffic.gate?.pointee.table.ownIndex
     }
 
     // MARK: Out of the batch
@@ -154,102 +156,125 @@ extension DataLoop {
         case .forwardKey(let key): forward(entry, key, connection)
         case .forward(let command): forward(entry, command, connection)
         case .requestStart(let request):
-            beginRequest(request)
-            if traffic.served?.isOverdue == true {
+            clients.router.beginRequest(
+                request.identifier, deadline: request.deadline, isUnordered: request.isUnordered,
+                into: &clients.reply)
+            if clients.router.served?.isOverdue == true {
                 batch.withhold(from: entry - batch.entries + 1, .expired)
             }
-        case .requestEnd(let request): endRequest(request, Int(entry.pointee.window))
-        case .requestRefused(let request): refuse(request)
-        case .withheldKey(let key): withhold(key, entry.pointee.verb, connection)
-        case .withheld(let command): withhold(entry, command, connection)
+        case .requestEnd(let request):
+            clients.router.endRequest(
+                bytes(request.start, request.byteCount, entry),
+                of: clients.replyQueue(of: connection), into: &clients.reply)
+        case .requestRefused(let request):
+            clients.router.refuse(request.identifier, request.reason, into: &clients.reply.bytes)
+        case .withheldKey(let key): withhold(entry, key.reason, isPart: !key.isOnly, connection)
+        case .withheld(let command): withhold(entry, command.reason, isPart: false, connection)
         default: assertionFailure("\(entry.pointee.step) stays on its node")
         }
+    }
+
+    /// Sends a command to a member; its reply takes its place among the connection's.
+    @inline(__always)
+    mutating func forward(
+        _ command: PeerCommand, _ text: UnsafeRawBufferPointer, to member: Int,
+        for connection: ConnectionPointer
+    ) {
+        clients.router.forward(
+            command, text, to: member, of: clients.replyQueue(of: connection),
+            behind: &clients.reply)
+    }
+
+    /// Sends the keys of a line that were gathered for other nodes.
+    ///
+    /// Whatever needs a place of its own among the client's replies calls it first, so that all
+    /// keeps the order of the keys.
+    @inline(__always)
+    mutating func sendGathered() {
+        if clients.router.isGathering { clients.router.sendGathered(behind: &clients.reply) }
     }
 
     private mutating func forward(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ key: ForwardedKey,
         _ connection: ConnectionPointer
     ) {
-        let verb = entry.pointee.verb
-        if key.isOnly {
-            noteExecuted(verb)
-            if hasFillRules, verb == .get || verb == .gets, waitAfterMiss(entry) { return }
-            return traffic.forwardKey(entry, key, connection, &clients)
+        let (verb, hash, node) = (entry.pointee.verb, entry.pointee.hash, Int(key.node))
+        guard key.isOnly else {
+            clients.router.gather(
+                key.key.bytes, hash, verb, exptime: key.exptime, for: node,
+                of: clients.replyQueue(of: connection), behind: &clients.reply)
+            return skip(entry, isLast: key.isLast)
         }
-        traffic.gather(entry, key, connection, &clients)
-        guard key.isLast else { return }
         noteExecuted(verb)
-        endRetrieval()
+        if hasFillRules, verb == .get || verb == .gets, waitAfterMiss(entry) { return }
+        var command = PeerCommand(verb, hash, ForwardFailure(verb, isPart: false))
+        command.isToHolder = key.isToHolder
+        if verb == .get, let line = key.key.line {
+            return forward(command, line, to: node, for: connection)
+        }
+        batch.loneKey.removeAll()
+        batch.loneKey.add(key.key.bytes, hash, verb, exptime: key.exptime)
+        batch.loneKey.end()
+        forward(command, batch.loneKey.bytes, to: node, for: connection)
     }
 
     private mutating func forward(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ forwarded: ForwardedCommand,
         _ connection: ConnectionPointer
     ) {
-        let text = UnsafeRawBufferPointer(
-            start: windows[Int(entry.pointee.window)].base + Int(forwarded.start),
-            count: Int(forwarded.byteCount))
+        let text = bytes(forwarded.start, forwarded.byteCount, entry)
         let command = batch.commands + Int(forwarded.command)
-        let failure = ForwardFailure(command.pointee)
         noteExecuted(entry.pointee.verb)
-        if waitElsewhere(command, entry.pointee.hash, text, failure, connection) { return }
-        var sent = PeerCommand(entry.pointee.verb, entry.pointee.hash, failure)
-        sent.isToHolder = forwarded.isToHolder
-        sent.mayFill = entry.pointee.verb == .metaGet
-        sent.echo = echo(of: entry)
-        traffic.forward(sent, text, to: Int(forwarded.node), for: connection, &clients)
-    }
-
-    /// Answers a key that this node must not serve: nothing of it is told.
-    private mutating func withhold(
-        _ key: WithheldKey, _ verb: Verb, _ connection: ConnectionPointer
-    ) {
-        let changes = verb == .gat || verb == .gats
-        if connection.pointee.isPeer {
-            // Of several keys the others are answered: this one is a miss.
-            if key.isOnly { traffic.served?.refusal = key.reason }
-        } else if changes {
-            // Some keys may have been touched: the line as a whole has failed.
-            if key.isOnly {
-                noteExecuted(verb)
-                return clients.reply.bytes.append(ForwardFailure.withheld)
-            }
-            return clients.cutOff(connection)
-        }
-        guard key.isLast else { return }
-        endRetrieval()
-        noteExecuted(verb)
-    }
-
-    private mutating func withhold(
-        _ entry: UnsafeMutablePointer<BatchEntry>, _ command: WithheldCommand,
-        _ connection: ConnectionPointer
-    ) {
-        noteExecuted(entry.pointee.verb)
-        guard !connection.pointee.isPeer else {
-            traffic.served?.refusal = command.reason
+        if command.pointee.meta.waitMilliseconds > 0,
+            awaitFill(command, Array(text), lostFrom: nil, connection)
+        {
             return
         }
-        let failure = ForwardFailure(batch.commands[Int(command.command)])
-        switch failure {
-        case .error: clients.reply.bytes.append(ForwardFailure.withheld)
-        case .close: clients.cutOff(connection)
-        default:
-            guard let echo = echo(of: entry) else {
-                return clients.reply.bytes.append(failure.reply(isKnown: true))
-            }
-            clients.reply.bytes.append(
-                failure.reply(isKnown: true, repeating: echo).span.bytes)
-        }
+        var sent = peerCommand(of: entry, isPart: false)
+        sent.isToHolder = forwarded.isToHolder
+        forward(sent, text, to: Int(forwarded.node), for: connection)
     }
 
-    /// Returns the part of a meta get that its reply repeats, whatever the outcome.
-    private func echo(of entry: UnsafeMutablePointer<BatchEntry>) -> [UInt8]? {
-        guard entry.pointee.verb == .metaGet, let command = entry.pointee.command else {
-            return nil
+    /// Answers a command, or a key of a retrieval, that this node must not execute.
+    private mutating func withhold(
+        _ entry: UnsafeMutablePointer<BatchEntry>, _ reason: ServeGate.Refusal, isPart: Bool,
+        _ connection: ConnectionPointer
+    ) {
+        if connection.pointee.isPeer {
+            clients.router.refuseCommand(reason, isPart: isPart)
+        } else {
+            let command = peerCommand(of: entry, isPart: isPart)
+            guard command.failure.refuse(repeating: command.echo, into: &clients.reply.bytes) else {
+                return clients.cutOff(connection)
+            }
+        }
+        guard isPart, case .withheldKey(let key) = entry.pointee.step else {
+            return noteExecuted(entry.pointee.verb)
+        }
+        skip(entry, isLast: key.isLast)
+    }
+
+    /// Goes on behind a key of a line of several, whose hit comes later or not at all.
+    mutating func skip(_ entry: UnsafeMutablePointer<BatchEntry>, isLast: Bool) {
+        guard isLast else { return }
+        endRetrieval()
+        noteExecuted(entry.pointee.verb)
+    }
+
+    /// Describes an entry for the router; a retrieval has no command of its own in the batch.
+    func peerCommand(of entry: UnsafeMutablePointer<BatchEntry>, isPart: Bool) -> PeerCommand {
+        let (verb, hash) = (entry.pointee.verb, entry.pointee.hash)
+        guard let command = entry.pointee.command else {
+            return PeerCommand(verb, hash, ForwardFailure(verb, isPart: isPart))
         }
         let window = windows[Int(entry.pointee.window)]
-        return batch.commands[command].echo(
-            in: UnsafeRawBufferPointer(start: window.base, count: window.count).bytes)
+        return PeerCommand(batch.commands[command], hash, in: window.bytes.bytes)
+    }
+
+    private func bytes(
+        _ start: UInt32, _ count: UInt32, _ entry: UnsafeMutablePointer<BatchEntry>
+    ) -> UnsafeRawBufferPointer {
+        UnsafeRawBufferPointer(
+            start: windows[Int(entry.pointee.window)].base + Int(start), count: Int(count))
     }
 }

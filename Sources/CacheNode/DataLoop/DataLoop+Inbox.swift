@@ -1,6 +1,8 @@
 // What other threads tell a loop.
+internal import Coherence
 internal import NodeControl
 internal import NodeTransport
+internal import NodeViews
 internal import Placement
 internal import Primitives
 internal import Routing
@@ -19,30 +21,43 @@ extension DataLoop {
             case .describe(let survey): clients.describe(for: survey)
             case .resetMaxima: counters.resetMaxima()
             case .describeItems(let picture, let then): then(picture.described(shared, now))
-            case .hotKeys(let directory): traffic.learn(directory, at: now.instant)
-            case .deferredResults(let results):
-                for result in results { traffic.complete(result, &clients) }
-            case .broadcast(let payload): traffic.peers?.broadcast(payload)
-            case .send(let payloads): traffic.peers?.tell(payloads)
-            case .tellAccount(let account, let node):
-                traffic.peers?.tell(account, to: node, shared, at: now)
-            case .coolDown(let hashes): traffic.coolDown(hashes)
-            case .recall(let sessions): traffic.peers?.recallCopies(sessions)
-            case .fillOver(let hash): traffic.fills.endings.note(hash)
+            case .hotKeys(let directory): clients.router.learn(directory)
+            case .router(let mail): clients.router.take(mail)
+            case .broadcast(let payload): clients.router.forwarder.broadcast(payload)
+            case .send(let payloads):
+                for (node, bytes) in payloads { clients.router.forwarder.tell(bytes, to: node) }
+            case .tellAccount(let account, let node): tell(account, to: node)
+            case .coolDown(let hashes): clients.router.coolDown(hashes)
+            case .recall(let sessions):
+                for (holder, session) in sessions {
+                    clients.router.forwarder.tell(.recall(session: session), to: holder)
+                }
             case .control(let order): obey(order)
             }
         }
+        traffic.carryOut(&clients)
+    }
+
+    /// Tells another node of hot keys, with what is known of their items.
+    private mutating func tell(_ account: CoherenceMessage.Account, to node: NodeID) {
+        var account = account
+        account.fit()
+        for index in account.keys.indices {
+            let key = account.keys[index].key
+            account.keys[index].describeItem(KeyHash(of: key.span.bytes).value, shared, now)
+        }
+        account.load.addTotals(of: shared)
+        clients.router.forwarder.tell(.account(account), to: node)
     }
 
     private mutating func obey(_ order: LoopOrder) {
         switch order {
         case .adoptPeer(let peer): clients.adopt(peer)
         case .install(let table):
-            if traffic.install(table, &clients) { sampling.use(table.gate.table) }
-        case .adoptEpoch(let epoch): traffic.adopt(epoch: epoch, at: now.instant)
-        case .suspect(let id, let isSuspect):
-            let isHeard = traffic.peers?.link(to: id)?.isHeard(at: now.instant) ?? false
-            clients.router.mark(id, isSuspect: isSuspect, isHeard: isHeard)
+            if table.epoch != clients.router.forwarder.epoch { sampling.use(table.gate.table) }
+            traffic.install(table, &clients)
+        case .adoptEpoch(let epoch): traffic.adopt(epoch: epoch, &clients)
+        case .suspect(let id, let isSuspect): traffic.mark(id, isSuspect: isSuspect, &clients)
         }
     }
 }

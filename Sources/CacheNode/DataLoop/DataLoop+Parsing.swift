@@ -187,35 +187,15 @@ extension DataLoop {
             let isOnly = isLast && isFirst
             isFirst = false
             guard case .here(let notBefore) = place else {
-                if place.isElsewhere,
-                    appendCopyKey(window, verb, bytes, hash, isLast: isLast, isOnly: isOnly)
-                {
-                    continue
+                let lineStart = lineEnd &- lineCount
+                let line = isOnly ? lineStart..<lineEnd : nil
+                guard let route = route(slot, bytes, hash, place, window, line) else {
+                    windows[window].parsed = lineStart
+                    return
                 }
-                if case .other(let owner) = place {
-                    var node = owner
-                    if isOnly {
-                        let lineStart = lineEnd &- lineCount
-                        let target = target(
-                            owner, bytes, hash, window, isRead: verb == .get || verb == .gets,
-                            from: lineStart, to: lineEnd)
-                        guard let target else {
-                            windows[window].parsed = lineStart
-                            return
-                        }
-                        node = target
-                    }
-                    appendForwardedKey(
-                        window, verb, bytes, hash, node, exptime: exptime, isLast: isLast,
-                        isOnly: isOnly, isToHolder: node != owner)
-                } else if place == .unsettled, let own = askedLater(verb, connection) {
-                    // It is asked for again in a moment, when this node may serve it.
-                    appendForwardedKey(
-                        window, verb, bytes, hash, own, exptime: exptime, isLast: isLast,
-                        isOnly: isOnly, isToHolder: false)
-                } else {
-                    appendWithheldKey(window, verb, place, isLast: isLast, isOnly: isOnly)
-                }
+                appendKey(
+                    route, window, verb, KeyBytes(start, count), hash, exptime: exptime,
+                    isLast: isLast, isOnly: isOnly)
                 continue
             }
             let shard = shards.shard(of: hash)
@@ -268,7 +248,7 @@ extension DataLoop {
             let started = command.pointee
             runBatch()
             guard windows[window].connection.pointee.phase == .commands else { return true }
-            guard traffic.announceUpload(hash) else {
+            guard announceUpload(hash) else {
                 // Other nodes hold copies: it waits for their end in one piece.
                 windows[window].connection.pointee.neededBytes = needed
                 return false
@@ -291,24 +271,9 @@ extension DataLoop {
         guard let (key, hash) = key(of: slot, window), let keyBytes = KeyBytes(key) else { return }
         let place = place(key, hash, windows[window].connection, of: slot)
         guard case .here(let notBefore) = place else {
-            if place == .flushing {
-                return traffic.waitForFlush(windows[window].connection, &clients)
-            }
-            if place.isElsewhere, appendCopyCommand(window, slot, key, hash, bytes: bytes) {
-                return
-            }
-            if case .other(let owner) = place {
-                let target = target(
-                    owner, key, hash, window, isRead: batch.commands[slot].isCopyRead,
-                    from: windows[window].parsed, to: windows[window].parsed &+ bytes)
-                guard let target else { return }
-                return appendForward(
-                    window, slot, target, hash, bytes: bytes, isToHolder: target != owner)
-            }
-            if place == .unsettled, let own = askedLater(of: slot, windows[window].connection) {
-                return appendForward(window, slot, own, hash, bytes: bytes)
-            }
-            return appendWithheld(window, slot, place, bytes: bytes)
+            let line = windows[window].parsed..<windows[window].parsed &+ bytes
+            guard let route = route(slot, key, hash, place, window, line) else { return }
+            return appendCommand(route, window, slot, keyBytes, hash, bytes: bytes)
         }
         let shard = shards.shard(of: hash)
         probes[shard].prefetchBucket(hash)

@@ -4,6 +4,7 @@ internal import HotKeys
 internal import MemcacheProtocol
 internal import Placement
 internal import Primitives
+internal import Routing
 
 extension DataLoop {
     /// Tells the detector of the entry that was just executed on `key`, whose reply begins at
@@ -41,7 +42,7 @@ extension DataLoop {
         let sample = KeySample(
             hash: hash.value, isWrite: isWrite, isHit: isHit, byteCount: byteCount,
             client: UInt64(connection.pointee.number),
-            arc: ServeGate.arc(traffic.gate, key.bytes, hash))
+            arc: ServeGate.arc(clients.router.gate, key.bytes, hash))
         sampling.record(sample, key: key)
     }
 }

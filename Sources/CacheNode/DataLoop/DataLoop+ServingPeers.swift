@@ -42,13 +42,22 @@ extension DataLoop {
                 windows[window].parsed = start + total
                 continue
             }
-            if traffic.mustWaitForTable(frame, connection, &clients) { return }
+            if mustWaitForTable(frame, connection) { return }
             windows[window].parsed = start + PeerFrame.headerBytes
             windows[window].count = start + total
             serve(frame, window)
             windows[window].count = end
             windows[window].parsed = start + total
         }
+    }
+
+    /// Returns true if a request has to wait until this node has its sender's table.
+    private mutating func mustWaitForTable(_ frame: PeerFrame, _ connection: ConnectionPointer)
+        -> Bool
+    {
+        defer { traffic.carryOut(&clients) }
+        return clients.router.forwarder.mustWaitForTable(
+            frame.epoch, clients.replyQueue(of: connection))
     }
 
     /// Answers a request whose value is larger than this node stores, and has the rest of it
@@ -64,7 +73,7 @@ extension DataLoop {
             connection.pointee.neededBytes = PeerFrame.headerBytes + ProtocolLimits.lineBytes
             return false
         }
-        if traffic.mustWaitForTable(frame, connection, &clients) { return false }
+        if mustWaitForTable(frame, connection) { return false }
         var line = frame
         line.payloadCount = 0
         windows[window].parsed = start
@@ -84,16 +93,17 @@ extension DataLoop {
         let connection = windows[window].connection
         // What was asked before comes first; and a reply may be half composed.
         runBatch()
-        guard connection.pointee.phase == .commands else { return }
+        guard connection.pointee.phase == .commands, let node = connection.pointee.node else {
+            return
+        }
         let payload = UnsafeRawBufferPointer(
             start: windows[window].base + start, count: frame.payloadCount)
-        let isRead =
-            frame.kind == .handOff
-            ? traffic.takeHandOff(payload, written: frame.deadline, from: connection, &clients)
-            : traffic.takeMessage(Array(payload), epoch: frame.epoch, from: connection, &clients)
-        guard isRead else {
-            return refusePeer(connection, .unreadable)
-        }
+        clients.takeReplies(for: connection)
+        do throws(PeerFrameError) {
+            try clients.router.take(
+                frame, payload, of: node, over: clients.replyQueue(of: connection),
+                answer: &clients.reply.bytes)
+        } catch { return refusePeer(connection, error) }
         // The answer may be a large value, and the next one, too.
         if clients.reply.count > Self.deliverBytes { clients.deliver() }
     }
@@ -101,13 +111,11 @@ extension DataLoop {
     private mutating func serve(_ frame: PeerFrame, _ window: Int) {
         let connection = windows[window].connection
         if batch.isFull { runBatch() }
-        let refusal =
-            traffic.gate.map { gate in
-                gate.pointee.refusal(epoch: frame.epoch, deadline: frame.deadline, at: now.instant)
-            } ?? ServeGate.Refusal.behind
-        if let refusal,
-            refusal != .expired || !UnsafeSwitches.active.contains(.ignoresDeadlines)
-        {
+        var frame = frame
+        if UnsafeSwitches.active.contains(.ignoresDeadlines) {
+            frame.deadline = Instant(nanoseconds: .max)
+        }
+        if let refusal = clients.router.refusal(of: frame) {
             return appendStep(
                 .requestRefused(
                     PeerRequestRefusal(identifier: frame.identifier, reason: refusal)),
@@ -138,51 +146,13 @@ extension DataLoop {
             }
             guard connection.pointee.phase == .commands else {
                 // Half a reply is none.
-                if traffic.served.take() != nil { clients.dropReplies() }
+                if clients.router.abandonRequest() { clients.dropReplies() }
                 return
             }
         }
         if batch.isFull { runBatch() }
         let end = PeerRequestEnd(start: UInt32(start), byteCount: UInt32(frame.payloadCount))
         appendStep(.requestEnd(end), window, .get)
-    }
-
-    // MARK: Replies
-
-    /// Returns true if a request timed out at its sender since the turn looked at the clock: the
-    /// loop may have stood still, and others have changed the key.
-    ///
-    /// A read does no harm, however late it is.
-    private func isOverdue(_ deadline: Instant, isFree: Bool) -> Bool {
-        !isFree && shared.clock.now > deadline
-            && !UnsafeSwitches.active.contains(.ignoresDeadlines)
-    }
-
-    mutating func beginRequest(_ request: PeerRequestStart) {
-        traffic.slowed.isFrameSlowed = false
-        traffic.served = ServedRequest(
-            request.identifier, deadline: request.deadline, isUnordered: request.isUnordered,
-            isOverdue: isOverdue(request.deadline, isFree: request.isUnordered),
-            epoch: clients.router.epoch, at: now.instant, into: &clients.reply)
-    }
-
-    /// The reply is complete: its length is known now.
-    mutating func endRequest(_ request: PeerRequestEnd, _ window: Int) {
-        guard let answered = traffic.served.take() else { return }
-        let text = UnsafeRawBufferPointer(
-            start: windows[window].base + Int(request.start), count: Int(request.byteCount))
-        let isReply = answered.refusal == nil && !answered.isDeferred
-        let start = answered.start
-        let pins = answered.finish(
-            text, epoch: clients.router.epoch, at: now.instant, into: &clients.reply)
-        clients.unpin(pins)
-        if isReply && traffic.slowed.isFrameSlowed { traffic.delayFrame(from: start, &clients) }
-    }
-
-    mutating func refuse(_ request: PeerRequestRefusal) {
-        ServedRequest.refuse(
-            request.identifier, request.reason, UnsafeRawBufferPointer(start: nil, count: 0),
-            epoch: clients.router.epoch, at: now.instant, into: &clients.reply.bytes)
     }
 
     // MARK: Refusing
@@ -192,13 +162,11 @@ extension DataLoop {
         let reason = error.description
         runBatch()
         // Half a reply is none.
-        if traffic.served.take() != nil { clients.dropReplies() }
+        if clients.router.abandonRequest() { clients.dropReplies() }
         guard connection.pointee.phase != .closed else { return }
         clients.takeReplies(for: connection)
-        PeerFrame(
-            .refused, payloadCount: reason.utf8.count, identifier: 0, epoch: clients.router.epoch
-        ).encode(into: &clients.reply.bytes)
-        clients.reply.bytes.append(text: reason)
+        PeerFrame(.refused, epoch: clients.router.forwarder.epoch)
+            .encode(with: Array(reason.utf8), into: &clients.reply.bytes)
         clients.deliver()
         shared.warnOfRefusedPeer(connection.pointee.peer, reason)
         clients.close(connection, .error)

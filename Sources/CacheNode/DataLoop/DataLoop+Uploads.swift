@@ -10,6 +10,17 @@ internal import Routing
 internal import Storage
 
 extension DataLoop {
+    /// Notes that a value is about to be received straight into storage; false where other nodes
+    /// hold copies of its key.
+    func announceUpload(_ hash: KeyHash) -> Bool {
+        guard isClustered else { return true }
+        return shards.withShard(shards.shard(of: hash)) { shard in
+            guard !shard.rounds.isKept(hash) else { return false }
+            shard.rounds.beginUpload(hash)
+            return true
+        }
+    }
+
     /// Starts receiving the value of `command` into storage; the window ends inside it.
     ///
     /// A binary request is received as the line of text that means the same.
@@ -126,9 +137,9 @@ extension DataLoop {
         if let request {
             let queue = clients.prepareQueue(connection)
             let response = key.withUnsafeBytes { AwaitedResponse(request.head, key: $0) }
-            clients.router.awaitResponse(response, of: queue)
+            clients.router.replies.awaitResponse(response, of: queue)
             if forward(text, command, hash, place, connection) { return }
-            clients.router.awaitResponse(nil, of: queue)
+            clients.router.replies.awaitResponse(nil, of: queue)
             return request.head.appendError(
                 .temporaryFailure, text: "no serve lease", to: &clients.reply.bytes)
         }
@@ -147,16 +158,17 @@ extension DataLoop {
         let owner: Int?
         switch place {
         case .other(let index): owner = index
-        case .unsettled: owner = traffic.gate?.pointee.table.ownIndex
+        case .unsettled: owner = clients.router.gate?.pointee.table.ownIndex
         case .here, .withheld, .stale, .moved, .flushing: owner = nil
         }
         guard let owner else { return false }
         noteExecuted(command.verb)
         text.withUnsafeBytes {
-            traffic.forward(
+            forward(
                 PeerCommand(command.verb, hash, ForwardFailure(command)), $0, to: owner,
-                for: connection, &clients)
+                for: connection)
         }
+        traffic.carryOut(&clients)
         return true
     }
 }

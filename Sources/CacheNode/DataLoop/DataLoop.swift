@@ -9,6 +9,7 @@ internal import HotKeys
 internal import MemcacheProtocol
 internal import NodeTransport
 internal import Primitives
+internal import Routing
 internal import Storage
 
 /// An event loop and all it owns; a value on its thread's stack, so that no access pays for
@@ -43,7 +44,6 @@ struct DataLoop: ~Copyable {
     let shards: ShardAccess
     /// This loop's own copies.
     let probes: UnsafeMutablePointer<IndexProbe>
-    let number: Int
     let counters: LoopCounters
     let parser: RequestParser
 
@@ -63,9 +63,7 @@ struct DataLoop: ~Copyable {
     var batch = RequestBatch()
     var latencies = TurnLatencies()
     var growth = IndexGrowth()
-    private var pacing = CrowdPacing()
-    /// True if the thread's scheduling is the loop's to change.
-    private let mayWakeGently: Bool
+    private var pacing: CrowdPacing
     private var nextTick = Instant(nanoseconds: 0)
     private var hasMaintenance = false
     private var stage = Stage.serving
@@ -73,6 +71,8 @@ struct DataLoop: ~Copyable {
     let isClustered: Bool
     /// True if a plain `get` may wait for another client's value.
     let hasFillRules: Bool
+
+    var number: Int { clients.number }
 
     /// The time of the turn.
     @inline(__always)
@@ -84,7 +84,6 @@ struct DataLoop: ~Copyable {
         shards = shared.shards.access
         probes = .allocate(capacity: shards.count)
         probes.initialize(from: shards.probes, count: shards.count)
-        self.number = number
         counters = shared.counters[number]
         parser = RequestParser(
             limits: ProtocolLimits(valueBytes: shared.configuration.itemSizeLimitBytes))
@@ -100,7 +99,8 @@ struct DataLoop: ~Copyable {
         isClustered = shared.cluster != nil
         hasFillRules = !shared.configuration.fillRules.isEmpty
         // Hashing a password has a long slice, which only a loop that preempts cuts short.
-        mayWakeGently = shared.accounts == nil && sched_getscheduler(0) == SCHED_OTHER
+        pacing = CrowdPacing(
+            ownsPolicy: shared.accounts == nil && sched_getscheduler(0) == SCHED_OTHER)
     }
 
     deinit {
@@ -131,7 +131,7 @@ struct DataLoop: ~Copyable {
             while !isOver { turn(first) }
         }
         for connection in clients.all { clients.close(connection) }
-        freeClosed()
+        clients.freeClosed()
     }
 
     private mutating func turn(_ events: UnsafeMutablePointer<epoll_event>) {
@@ -149,7 +149,7 @@ struct DataLoop: ~Copyable {
         // The clock is read after the turn's last `recv`: no request is judged by a time before it
         // came.
         clients.now = shared.clock.reading
-        traffic.beginTurn(&clients)
+        if clients.isRouting { traffic.beginTurn(&clients) }
         if clients.hasRunnableStream { clients.runStreams() }
         if !clients.yielded.isEmpty { continueYielded() }
         let connections = windowCount
@@ -158,23 +158,21 @@ struct DataLoop: ~Copyable {
         if now.instant >= sampling.subWindowEnd || sampling.detector.isFull {
             sampling.endSubWindow(at: now.instant)
         }
-        if !clients.closed.isEmpty { freeClosed() }
-        if isClustered { pace(connections, isQuiet: isQuiet) }
-        if !pacing.isHolding { traffic.finishTurn(&clients) }
+        if !clients.closed.isEmpty { clients.freeClosed() }
+        if clients.isRouting { finishRouting(connections, isQuiet: isQuiet) }
         if !clients.tap.isEmpty { clients.publishEvents() }
         if isQuiet { letGo() }
         growth.endTurn()
         counters.add(.turns, 1)
     }
 
-    /// Decides whether the turn's frames wait for more, and how the thread wakes up.
-    private mutating func pace(_ connections: Int, isQuiet: Bool) {
-        let wasGentle = pacing.isGentle
+    /// Ends the router's turn; its frames may wait for those of the next one.
+    private mutating func finishRouting(_ connections: Int, isQuiet: Bool) {
         pacing.endTurn(
-            connections: connections,
-            hasFrames: traffic.peers?.slots.contains { ($0?.unsent ?? 0) > 0 } ?? false,
+            connections: connections, hasFrames: traffic.hasFrames,
             mayHold: !isQuiet && !mustGoOn && !clients.isStopping, at: now.instant)
-        if mayWakeGently && pacing.isGentle != wasGentle { pacing.tellScheduler() }
+        pacing.tellScheduler()
+        traffic.finishTurn(holdsFrames: pacing.isHolding, &clients)
     }
 
     /// True if there is something to do, whatever epoll says.
@@ -186,14 +184,16 @@ struct DataLoop: ~Copyable {
     /// Milliseconds until the loop has something to do of itself.
     private var waitMilliseconds: Int32 {
         let left = (sampling.subWindowEnd.nanoseconds &- now.instant.nanoseconds) / 1_000_000 &+ 1
-        let longest = traffic.waitMilliseconds(clients, longest: Self.tickMilliseconds)
-        return Int32(truncatingIfNeeded: min(longest, max(0, left)))
+        let wait = min(Self.tickMilliseconds, max(0, left))
+        return Int32(
+            truncatingIfNeeded: clients.isRouting
+                ? clients.router.waitMilliseconds(longest: wait) : wait)
     }
 
     /// Reads the clock in the middle of a turn, and what may be served by it.
     mutating func readClock() {
         clients.now = shared.clock.reading
-        traffic.readLease(&clients)
+        clients.router.readLease(at: now)
     }
 
     /// Event data below ``firstConnection`` name the inbox (0), the listeners (1 and up) and the
@@ -226,7 +226,7 @@ struct DataLoop: ~Copyable {
             } else if connection.pointee.output == nil {
                 // Most held clients send nothing until they are answered: only now is epoll told.
                 clients.setInterest(connection, 0)
-                if connection.pointee.waitsForFill { traffic.endWaitIfGone(connection, &clients) }
+                clients.endWaitIfGone(connection)
             } else {
                 receiveRest(connection)
             }
@@ -255,11 +255,11 @@ struct DataLoop: ~Copyable {
             counters.set(.lastTurn, to: UInt64(bitPattern: time.instant.nanoseconds))
             clients.closeIdle()
             clients.reviewAccounts()
-            sampling.tendRegions(traffic.gate, at: time.instant)
+            sampling.tendRegions(clients.router.gate, at: time.instant)
             traffic.sweepCopies(clients)
             if !clients.streams.isEmpty { clients.hasRunnableStream = true }
             if number == 0 { traffic.flushIfDue(at: time) }
-            traffic.countRanges(at: time.instant)
+            traffic.countRanges(clients.router.gate, at: time.instant)
             shared.publishSummary(of: number, at: time.instant)
             sampling.sampleItems(of: shards, at: time.instant)
         }
@@ -271,19 +271,6 @@ struct DataLoop: ~Copyable {
             if !shard.watching.isEmpty { clients.tap.takeEvictions(&shard, at: time) }
         }
         if needsEpoch { traffic.renewEpoch(at: time.instant) }
-    }
-
-    /// Frees the memory of closed connections.
-    private mutating func freeClosed() {
-        endFills()
-        clients.freeClosed()
-    }
-
-    /// Lets others fill the keys that clients had the right to who have gone.
-    mutating func endFills() {
-        for connection in clients.takeFormer() {
-            traffic.giveUpFills(of: connection, at: now.instant)
-        }
     }
 
     // MARK: The end
@@ -317,6 +304,9 @@ struct DataLoop: ~Copyable {
                 || clients.hasOutstanding(connection)
             {
                 connection.pointee.phase = .closing
+                if let queue = connection.pointee.routed {
+                    clients.router.endWait(of: queue, isAtOnce: false)
+                }
             } else {
                 clients.close(connection, .shutdown)
             }

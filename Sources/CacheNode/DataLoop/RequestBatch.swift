@@ -18,6 +18,8 @@ struct RequestBatch: ~Copyable {
     /// The parts of binary requests that their responses need, beside their commands.
     let heads: UnsafeMutablePointer<BinaryHead>
     private let decodedKeys: UnsafeMutableRawPointer
+    /// Space for the line of a retrieval that asks another node for one key.
+    var loneKey = RetrievalText()
     var count = 0
     var commandCount = 0
 

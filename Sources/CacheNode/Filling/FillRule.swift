@@ -2,6 +2,7 @@
 internal import MemcacheProtocol
 internal import NodeTransport
 internal import NodeViews
+internal import Routing
 
 /// A rule for a plain `get` that misses a key with some prefix (`--fill-wait PREFIX=MS`).
 ///
@@ -11,7 +12,7 @@ public struct FillRule: Equatable, Sendable {
     /// Rules of a node; each miss looks at all of them.
     public static let limit = 64
     /// The times that a client may be kept waiting, in milliseconds.
-    public static let waitRange: ClosedRange<UInt32> = 1...60_000
+    public static let waitRange: ClosedRange<UInt32> = 1...ClusterRouter.longestWaitMilliseconds
 
     /// The beginning of the keys; empty for all keys.
     public var prefix: [UInt8]

@@ -31,7 +31,10 @@ enum HotKeyMerger {
             let table = shared.cluster?.table.withLock { $0?.gate.table }
             let now = shared.clock.now
             let banned =
-                shared.coherence?.withSessions(at: now) { $0.banned(at: now) } ?? []
+                shared.coherence?.sessions.withLock { sessions -> [NodeID] in
+                    sessions.observe(now)
+                    return sessions.banned(at: now)
+                } ?? []
             let outcome = shared.hotKeys.merge(
                 at: now, table, loops: shared.inboxes.count, pins: pins(shared), banned: banned)
             log(outcome.decisions, shared)
@@ -57,7 +60,8 @@ enum HotKeyMerger {
         if let announcement = outcome.announcement { loop.post(.broadcast(announcement)) }
         if let arc = outcome.arc {
             let count = arc.replicas.count
-            shared.logger.notice("arc at \(arc.mark): \(count) replicas wanted (\(arc.reason))")
+            shared.logger.notice(
+                "this node asks for \(count) replicas of the arc at \(arc.mark) (\(arc.reason))")
             shared.cluster?.post(.replicate(arc.mark, arc.replicas))
         }
         if let heat = outcome.heat {
@@ -90,12 +94,12 @@ enum HotKeyMerger {
     private static func log(_ decisions: [PromotionPolicy.Decision], _ shared: NodeShared) {
         for decision in decisions.prefix(logLimit) {
             let name = shared.hotKeys.name(decision.key)
-            let what = "\(decision.action.rawValue), copies \(decision.copies)"
+            let what = "\(decision.action.rawValue), served by \(decision.copies) nodes from now on"
             shared.logger.notice("hot key \(name): \(what) (\(decision.reason))")
         }
         if decisions.count > logLimit {
             let left = decisions.count - logLimit
-            shared.logger.notice("hot keys: \(left) more decisions at the same moment")
+            shared.logger.notice("\(left) more decisions about hot keys were not logged")
         }
     }
 }

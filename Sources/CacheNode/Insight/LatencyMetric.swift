@@ -1,3 +1,4 @@
+internal import Primitives
 // From the loops' fine histograms to the coarse ones that are worth storing once a second.
 
 /// Latencies of one kind over all loops, since the node started.

@@ -3,11 +3,10 @@ internal import NodeTransport
 internal import Placement
 internal import Primitives
 internal import Routing
+internal import Placement
 
 /// A connection that a loop opens to another node, again and again.
 final class PeerLink: PeerConnection {
-    /// Bytes not yet taken by the kernel; above it messages to the node are dropped.
-    static let outputLimit = 64 << 20
     /// The longest pause in the middle of an answer; less than membership waits for one.
     private static let pause: Duration = .milliseconds(200)
 
@@ -19,14 +18,12 @@ final class PeerLink: PeerConnection {
     @exclusivity(unchecked) var receivedAt = Instant(nanoseconds: 0)
     /// The version that both ends speak, from the welcome on.
     var version = PeerVersions.oldest
-    /// The number of times it was opened.
-    var openings = 0
 
-    init(_ caller: PeerCaller, to member: Member, slot: Int) {
+    init(_ caller: PeerCaller, to member: Member, _ output: SendBuffer, slot: Int) {
         id = member.id
         name = member.name
         self.slot = slot
-        super.init(caller, to: member.peer, number: DataLoop.firstLink + UInt64(slot))
+        super.init(caller, to: member.peer, number: DataLoop.firstLink + UInt64(slot), output)
     }
 
     /// Returns true if the node has said something over this link since a probe that failed now was

@@ -19,6 +19,8 @@ struct LoopFlushes {
     var waiters: [ConnectionNumber] = []
     /// The flush that was asked for last, and since when the loop knows of it.
     var last = (number: UInt64(0), since: Instant(nanoseconds: 0))
+    /// A delayed `flush_all` whose time has come, until it is done.
+    var due: ControlRequest?
     /// True where the deletion of a key that ends in `*` is that of all keys which begin so.
     let areByWildcard: Bool
 
@@ -74,8 +76,8 @@ extension PeerTraffic {
         clients.counters.add(.flushCommands, 1)
         if delay > 0 {
             shared.scheduleFlush(after: delay, from: clients.now)
-        } else if let peers {
-            return clients.ask(beginFlush([], peers), connection, isSilent: isSilent)
+        } else if let cluster = shared.cluster {
+            return clients.ask(beginFlush([], cluster), connection, isSilent: isSilent)
         } else {
             shared.flush(at: clients.now)
         }
@@ -102,9 +104,9 @@ extension PeerTraffic {
             return clients.refuseFlush(objection, isSilent)
         }
         clients.counters.add(.flushCommands, 1)
-        if let peers {
+        if let cluster = shared.cluster {
             return clients.ask(
-                beginFlush(prefix, peers), connection, isSilent: isSilent, success: success)
+                beginFlush(prefix, cluster), connection, isSilent: isSilent, success: success)
         }
         if shared.flush(prefix) { return clients.reply.bytes.append(success.span.bytes) }
         if isSilent { return clients.cutOff(connection) }
@@ -113,33 +115,33 @@ extension PeerTraffic {
 
     /// Notes a flush that the cluster is to agree on; returns the question to the control thread.
     private mutating func beginFlush(
-        _ prefix: [UInt8], _ peers: LoopClusterState
+        _ prefix: [UInt8], _ cluster: ClusterShared
     ) -> ControlQuestion {
         flushes.isUnderWay = true
         flushes.prefixes.append(prefix)
-        return .flush(number: peers.cluster.flushes.begin(prefix), prefix: prefix)
+        return .flush(number: cluster.flushes.begin(prefix), prefix: prefix)
     }
 
     /// Flushes where a delayed flush is due; in a cluster until the nodes have agreed on it.
-    func flushIfDue(at now: ClockReading) {
-        guard let peers else {
+    mutating func flushIfDue(at now: ClockReading) {
+        guard let cluster = shared.cluster else {
             if shared.takeDueFlush(at: now) { shared.flush(at: now) }
             return
         }
-        if let answer = peers.dueFlush?.take() {
-            peers.dueFlush = nil
+        if let answer = flushes.due?.take() {
+            flushes.due = nil
             // One that is incomplete is agreed on: again, it would take what was stored since.
             if answer == .flushed || answer == .flushIncomplete { return shared.endDueFlush() }
         } else if !shared.takeDueFlush(at: now) {
             return
         }
-        let number = peers.cluster.flushes.begin([])
+        let number = cluster.flushes.begin([])
         let request = ControlRequest(.flush(number: number, prefix: []), loop: nil)
         // It is due again where too many wait.
-        if peers.cluster.post(.request(request)) {
-            peers.dueFlush = request
+        if cluster.post(.request(request)) {
+            flushes.due = request
         } else {
-            peers.cluster.flushes.end(number)
+            cluster.flushes.end(number)
             shared.scheduleFlush(after: 1, from: now)
         }
     }
@@ -161,24 +163,24 @@ extension PeerTraffic {
 
     /// Lets a client wait with its next command until the flushes are done that came before it.
     mutating func waitForFlush(_ connection: ConnectionPointer, _ clients: inout LoopClients) {
-        guard let peers else { return }
+        guard let cluster = shared.cluster else { return }
         let queue = clients.replyQueue(of: connection)
         connection.pointee.isPaused = true
         // Something else may have let it go on meanwhile.
         guard connection.pointee.awaitedFlush == nil else { return }
         connection.pointee.awaitedFlush = (
-            peers.cluster.flushes.progress.asked,
+            cluster.flushes.progress.asked,
             clients.now.instant.advanced(by: Self.flushPatience)
         )
         flushes.waiters.append(queue)
     }
 
     /// Looks whether a flush is under way; lets those go on that have waited long enough.
-    mutating func reviewFlush(_ peers: LoopClusterState, _ clients: inout LoopClients) {
-        let ((asked, done), now) = (peers.cluster.flushes.progress, clients.now.instant)
+    mutating func reviewFlush(_ cluster: ClusterShared, _ clients: inout LoopClients) {
+        let ((asked, done), now) = (cluster.flushes.progress, clients.now.instant)
         if asked != flushes.last.number { flushes.last = (asked, now) }
         if asked > done || !flushes.prefixes.isEmpty {
-            flushes.prefixes = peers.cluster.flushes.prefixes
+            flushes.prefixes = cluster.flushes.prefixes
         }
         // Where nobody can flush, the node goes on as before.
         flushes.isUnderWay =

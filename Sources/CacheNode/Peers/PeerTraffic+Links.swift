@@ -1,7 +1,6 @@
 // The loop's own connections to other nodes.
-internal import Coherence
-internal import Glibc
 internal import Logging
+internal import MemcacheProtocol
 internal import NodeControl
 internal import NodeTransport
 internal import Placement
@@ -10,20 +9,6 @@ internal import Routing
 
 extension PeerTraffic {
     private static let receiveBytes = 64 << 10
-
-    /// Sends what has waited long enough for a change of the table.
-    mutating func resend(_ peers: LoopClusterState, _ clients: inout LoopClients) {
-        let due = clients.router.takeRetries(effects: &effects)
-        // The link to this node itself may be new.
-        carryOut(&clients)
-        for retry in due {
-            guard let link = peers.slots[retry.link] else {
-                clients.router.giveUp(retry, effects: &effects)
-                continue
-            }
-            clients.router.send(retry, output: &link.output, sent: link.sent, effects: &effects)
-        }
-    }
 
     /// Looks whether a link is due to be opened, or has let something wait for too long.
     mutating func expire(_ link: PeerLink, _ clients: inout LoopClients) {
@@ -36,10 +21,8 @@ extension PeerTraffic {
             if now >= link.due { return drop(link, "no answer in time", &clients) }
         case .open: break
         }
-        clients.router.tick(
-            link.slot, isReceiving: link.isReceiving(at: now), output: &link.output,
-            effects: &effects)
-        if !effects.isEmpty { carryOut(&clients) }
+        clients.router.forwarder.tick(link.slot, isReceiving: link.isReceiving(at: now))
+        carryOut(&clients)
     }
 
     /// Does something with a link, which is given up where it fails.
@@ -55,8 +38,7 @@ extension PeerTraffic {
     /// Goes on with what epoll tells of a link.
     mutating func handleLink(_ slot: Int, _ events: UInt32, _ clients: inout LoopClients) {
         // The link may have gone earlier in this turn.
-        guard let peers, slot < peers.slots.count, let link = peers.slots[slot], link.state != .down
-        else { return }
+        guard slot < links.count, let link = links[slot], link.state != .down else { return }
         use(link, &clients) { traffic, clients throws(PeerFailure) in
             let now = clients.now.instant
             switch try link.handle(events, at: now, asOneOf: { [link.name] }) {
@@ -77,14 +59,12 @@ extension PeerTraffic {
         let heardAt = shared.clock.now
         link.receivedAt = heardAt
         link.version = PeerVersions.newestVersion(in: welcome)
-        link.openings += 1
         if number == 0 {
             let way = link.tls == nil ? "" : ", over TLS"
             shared.logger.info("peer \(link.name) reached, protocol \(link.version)\(way)")
         }
-        clients.router.opened(
-            link.slot, version: link.version, clock: welcome.deadline, heardAt: heardAt,
-            output: &link.output, sent: link.sent, effects: &effects)
+        clients.router.forwarder.opened(
+            link.slot, version: link.version, clock: welcome.deadline, heardAt: heardAt)
         carryOut(&clients)
     }
 
@@ -93,23 +73,13 @@ extension PeerTraffic {
     private mutating func takeFrames(
         _ link: PeerLink, _ clients: inout LoopClients
     ) throws(PeerFailure) {
-        guard let base = link.input.base else { return }
-        // Whatever clock is in these frames was read before.
-        let heardAt = shared.clock.now
-        link.receivedAt = heardAt
-        var used = 0
-        while link.input.count - used >= PeerFrame.headerBytes {
-            guard let frame = PeerFrame(at: base + used) else {
-                throw PeerFailure(PeerFrameError.noFrame.description)
-            }
-            let total = PeerFrame.headerBytes + frame.payloadCount
-            guard link.input.count - used >= total else { break }
-            let payload = UnsafeRawBufferPointer(
-                start: base + used + PeerFrame.headerBytes, count: frame.payloadCount)
-            try take(frame, payload, link, heardAt, &clients)
-            used += total
-        }
-        if !effects.isEmpty { carryOut(&clients) }
+        link.receivedAt = shared.clock.now
+        let bytes = UnsafeRawBufferPointer(start: link.input.base, count: link.input.count)
+        let used: Int
+        do throws(PeerFrameError) {
+            used = try clients.router.receive(bytes, over: link.slot, at: link.receivedAt)
+        } catch { throw PeerFailure(error.description) }
+        carryOut(&clients)
         guard link.state != .down else { return }
         if used == link.input.count && link.input.capacity <= 4 * Self.receiveBytes {
             link.input.count = 0
@@ -118,46 +88,35 @@ extension PeerTraffic {
         }
     }
 
-    private mutating func take(
-        _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, _ link: PeerLink,
-        _ heardAt: Instant, _ clients: inout LoopClients
-    ) throws(PeerFailure) {
-        switch frame.kind {
-        case .refused:
-            throw PeerFailure(
-                "it refuses this node: \(String(decoding: payload, as: UTF8.self))")
-        case .coherence:
-            guard let message = try? CoherenceMessage(protobuf: Array(payload)),
-                message.sender == link.id
-            else { throw PeerFailure(PeerFrameError.unreadable.description) }
-            coherence.answers.append(message)
-        case .handOff:
-            guard takeHandOffAnswer(payload, at: clients.now.instant) else {
-                throw PeerFailure("it sent an answer that can't be read")
-            }
-        case .reply, .notExecuted:
-            let answered: PendingRequest?
-            do throws(PeerFrameError) {
-                answered = try clients.router.receive(
-                    frame, payload, over: link.slot, at: heardAt, effects: &effects)
-            } catch { throw PeerFailure(error.description) }
-            if let answered { take(answered, payload, frame.identifier, link, &clients) }
-        default: throw PeerFailure(PeerFrameError.unasked.description)
-        }
-    }
-
     /// Gives a link up until it is tried again: what it was asked has no answer.
     mutating func drop(
-        _ link: PeerLink, _ reason: String, isWanted: Bool = true, _ clients: inout LoopClients
+        _ link: PeerLink, _ reason: String, _ clients: inout LoopClients
     ) {
         let wasOpen = link.state == .open
         let isNews = link.reset(reason, at: clients.now.instant)
-        // The router has forgotten one that is not wanted, and may have given its number away.
-        guard isWanted else { return }
-        clients.router.closed(link.slot, effects: &effects)
+        clients.router.forwarder.closed(link.slot)
         carryOut(&clients)
-        if wasOpen { peers?.cluster.post(.linkClosed(link.id)) }
+        if wasOpen { shared.cluster?.post(.linkClosed(link.id)) }
         guard isNews, number == 0 else { return }
         shared.logger.warning("peer \(link.name) at \(link.place.text) can't be asked: \(reason)")
+    }
+
+    /// Notes that a member is doubted, or no longer.
+    func mark(_ id: NodeID, isSuspect: Bool, _ clients: inout LoopClients) {
+        let link = clients.router.forwarder.links.number(of: id).flatMap { links[$0] }
+        let isHeard = link?.isHeard(at: clients.now.instant) ?? false
+        clients.router.forwarder.links.mark(id, isSuspect: isSuspect, isHeard: isHeard)
+    }
+
+    /// Returns true if a member takes a key: former releases refuse one that is longer than 250
+    /// bytes in base64.
+    func canTake(_ key: UnsafeRawBufferPointer, _ member: Int, _ clients: borrowing LoopClients)
+        -> Bool
+    {
+        guard key.count > ProtocolLimits.decodedKeyBytes, !Command.isText(key.bytes),
+            let link = clients.router.forwarder.links.number(at: member).flatMap({ links[$0] }),
+            link.state == .open
+        else { return true }
+        return link.version >= PeerVersions.longKeys
     }
 }

@@ -100,7 +100,7 @@ package final class ClusterShared: Sendable {
     /// Arcs that changed hands lately, the newest last.
     package let moves = Mutex<[ArcMove]>([])
     /// The loops' progress with arcs that change their owner.
-    package let handOffs = SharedHandOffs()
+    package let handOffs = Mutex(HandOffProgress())
     /// The loops' counts of the node's ranges.
     package let ranges: RangeStatistics
     /// The latest figures of the cluster.

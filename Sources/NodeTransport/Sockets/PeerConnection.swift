@@ -7,7 +7,7 @@ internal import CLinux
 internal import Glibc
 package import Placement
 public import Primitives
-package import Routing
+public import Routing
 package import TLS
 
 /// The reason why a connection has ended, or could not be opened.
@@ -53,16 +53,15 @@ open class PeerConnection {
     /// A larger buffer is given back when it is empty.
     private static let keptBytes = 4 << 20
 
-    /// The state and the buffers, which other rooms use for each request.
+    /// The state and the input, which other rooms use for each request.
     @usableFromInline
     struct Flow: ~Copyable {
         @usableFromInline var state = State.down
-        @usableFromInline var output = ByteWriter(capacity: 4_096)
-        @usableFromInline var sent = 0
         @usableFromInline var input = InputBuffer()
     }
 
     @exclusivity(unchecked) @usableFromInline final var flow = Flow()
+    @usableFromInline final let outgoing: SendBuffer
     private let caller: PeerCaller
     /// The address by which the node is to be reached.
     package final let place: NodeAddress
@@ -83,7 +82,7 @@ open class PeerConnection {
     package final private(set) var due = Instant(nanoseconds: 0)
     /// Attempts that failed in a row.
     private var failures = 0
-    /// Since when its name has no address.
+    /// The time since which its name has no address.
     private var unresolvedSince: Instant?
     /// The reason of its last failure; empty while it is open.
     package final private(set) var lastFailure = ""
@@ -91,7 +90,11 @@ open class PeerConnection {
     private var loggedReason = ""
 
     /// Describes a connection, which is opened by ``open(at:)``.
-    package init(_ caller: PeerCaller, to place: NodeAddress, number: UInt64? = nil) {
+    package init(
+        _ caller: PeerCaller, to place: NodeAddress, number: UInt64? = nil,
+        _ output: SendBuffer = SendBuffer()
+    ) {
+        outgoing = output
         self.caller = caller
         self.place = place
         self.number = number
@@ -375,20 +378,20 @@ extension PeerConnection {
     /// The bytes to be sent.
     @inlinable
     package final var output: ByteWriter {
-        _read { yield flow.output }
-        _modify { yield &flow.output }
+        _read { yield outgoing.bytes }
+        _modify { yield &outgoing.bytes }
     }
 
     /// The number of these that the kernel has taken.
     @inlinable
     package final var sent: Int {
-        get { flow.sent }
-        set { flow.sent = newValue }
+        get { outgoing.sent }
+        set { outgoing.sent = newValue }
     }
 
     /// The number of those that it has not taken yet.
     @inlinable
-    package final var unsent: Int { flow.output.count - flow.sent }
+    package final var unsent: Int { outgoing.unsent }
 
     /// The bytes that were received and not used yet.
     @inlinable

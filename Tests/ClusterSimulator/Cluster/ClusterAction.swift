@@ -62,8 +62,6 @@ struct LinkEvent {
         case hello
         /// Its answer comes back, with the other's clock.
         case welcome(clock: Instant, life: UInt64, loop: Int)
-        /// The loop takes a turn, though nothing may have come.
-        case silence
         /// The other side has closed it.
         case closed
     }
@@ -93,7 +91,6 @@ enum ClusterAction {
     case requests(ClusterBatch)
     case frame(ClusterFrame)
     case answer(ClusterAnswer)
-    case message(ClusterMessage)
     /// A control plane hears how far a hand-off is.
     case handOff(machine: Int, life: UInt64, HandOffReport)
     case link(LinkEvent)
@@ -133,9 +130,6 @@ extension ClusterAction {
             8 &<< 32 ^ frame.header.identifier ^ frame.header.epoch &<< 40
                 ^ frame.payload.summary
         case .answer(let answer): 9 &<< 32 ^ answer.bytes.summary
-        case .message(let message):
-            19 &<< 32 ^ message.receiver.summary ^ message.epoch &<< 40
-                ^ (message.isAnswer ? 1 : 0)
         case .handOff(let machine, _, let report):
             24 &<< 32 ^ UInt64(machine) ^ report.id &<< 8
         case .link(let event): 10 &<< 32 ^ event.owner.summary ^ event.connection &<< 40

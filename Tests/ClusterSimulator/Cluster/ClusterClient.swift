@@ -25,9 +25,9 @@ struct ClusterClient {
     var input: [UInt8] = []
     /// The version it last saw of each key; 0 where it saw none.
     var versions: [UInt64]
-    /// By which token it may fill each key; 0 where it may not.
+    /// The token by which it may fill each key; 0 where it may not.
     var tokens: [UInt64]
-    /// Under which lock it writes, whether that is still its own or not.
+    /// The key under which lock it writes, whether that is still its own or not.
     var right: FencedRight?
     /// Batches after which it goes to another node.
     var loyalty = 0

@@ -13,8 +13,6 @@ final class ClusterLink {
     static let greetingPatience: Int64 = 300_000_000
     /// A node that has said something counts as there for so long, whatever others suspect.
     static let probeTime: Int64 = 200_000_000
-    /// The time between two turns of a loop with an open link, if nothing else happens.
-    static let silenceCheck: Int64 = 1_000_000_000
 
     let number: Int
     let member: NodeID
@@ -31,12 +29,13 @@ final class ClusterLink {
     /// The leaps of the loop's clock until the clocks were compared last.
     var leaps = 0
     /// Frames that leave at the end of the turn.
-    var output = ByteWriter(capacity: 256)
+    let output: SendBuffer
     /// The arrival of the last message that was sent: what follows comes behind it.
     var lastArrival: Int64 = 0
     var lastReturn: Int64 = 0
 
-    init(number: Int, member: NodeID, receiver: Int) {
+    init(number: Int, member: NodeID, receiver: Int, _ output: SendBuffer) {
+        self.output = output
         self.number = number
         self.member = member
         self.receiver = receiver
@@ -76,6 +75,18 @@ final class ClusterFrame {
             machine: link.receiver, life: link.receiverLife, loop: link.receiverLoop)
         self.givenUpAt = givenUpAt
         self.isMistimed = isMistimed
+    }
+
+    /// Its operations by lines: several reads may have come together, and each may have several
+    /// keys.
+    var lines: [ArraySlice<ClusterOperation>] {
+        guard operations.first?.isRetrieval == true else { return [operations[...]] }
+        var rest = operations[...]
+        return payload.split(separator: 10).map { line in
+            let count = line.count { $0 == 32 }
+            defer { rest = rest.dropFirst(count) }
+            return rest.prefix(count)
+        }
     }
 }
 
@@ -132,6 +143,8 @@ final class ClusterConnection {
     var gathered: [ClusterOperation] = []
     /// The operations that other nodes answer, by the numbers of the replies.
     var asked: [Int: [ClusterOperation]] = [:]
+    /// The rights to fill keys that its own node has given it.
+    var tokens: [(key: Int, token: UInt64)] = []
     /// True while the node's end is open.
     var isOpen = true
     /// True while the client's end is open.
@@ -147,6 +160,17 @@ final class ClusterConnection {
         self.life = life
         self.loop = loop
         self.number = number
+    }
+
+    /// Notes that the keys of a line were sent, whose reply has so many behind it by now.
+    func noteGathered(_ loop: ClusterLoop, before others: Int = 0) {
+        asked[loop.router.nextReply(of: number) - 1 - others] = gathered
+        gathered = []
+    }
+
+    /// Notes the operations whose reply has just got its place.
+    func note(_ operations: [ClusterOperation], _ loop: ClusterLoop) {
+        asked[loop.router.nextReply(of: number) - 1] = operations
     }
 }
 

@@ -1,6 +1,9 @@
 // What a client asks for, and what the observer knows of it.
 
+import Coherence
+import MemcacheProtocol
 import Primitives
+import Routing
 
 /// One command of a client.
 final class ClusterOperation {
@@ -28,9 +31,10 @@ final class ClusterOperation {
     let keysBehind: Int
     /// The command as it is sent.
     let text: [UInt8]
+    private(set) var command = Command(verb: .quit, lineCount: 0)
     /// The time that the value is to live; 0 for ever.
     let seconds: Int
-    /// By which right its client fills the key; 0 where it does not.
+    /// The right by which its client fills the key; 0 where it does not.
     let token: UInt64
     /// The token of the lock it is written under; 0 where it is none.
     let fence: UInt64
@@ -67,6 +71,22 @@ final class ClusterOperation {
         self.text = Array(text.utf8)
         self.began = began
         self.floor = floor
+        let bytes = self.text
+        let status = RequestParser().parse(bytes.span.bytes, from: 0, into: &command)
+        precondition(status == .complete, "a client says \(text)")
+    }
+
+    /// Returns the command as a shard takes it.
+    func queued(_ key: [UInt8]) -> QueuedCommand {
+        QueuedCommand(ticket: 0, bytes: text, key: key, deadline: Instant(nanoseconds: .max))
+    }
+
+    /// Returns the command as a router takes it.
+    func forPeer(_ hash: KeyHash, isPart: Bool) -> PeerCommand {
+        guard isRetrieval else {
+            return text.withUnsafeBytes { PeerCommand(command, hash, in: $0.bytes) }
+        }
+        return PeerCommand(command.verb, hash, ForwardFailure(command.verb, isPart: isPart))
     }
 
     /// True if a copy of the item could answer it: it changes nothing.

@@ -20,7 +20,7 @@ final class ClusterShard {
     private static let slots = 8
     private static let indexBytes = 1 << 14
     /// The pause between two rounds of upkeep, in nanoseconds of its node's clock.
-    private static let upkeepInterval: Int64 = 20_000_000
+    private static let upkeepInterval: Int64 = 100_000_000
 
     /// The pool behind the store.
     private final class Pool: Sendable {
@@ -41,8 +41,8 @@ final class ClusterShard {
     }
 
     var shard: ShardInstance
-    private var reply = ReplyBuffer(capacity: 256)
-    private let parser = RequestParser(limits: ProtocolLimits(valueBytes: 1 << 10))
+    /// The events that were counted of it so far.
+    var counted: [UInt64] = [0, 0, 0, 0]
     private let memory: [UnsafeMutableRawPointer]
     private var nextUpkeep = Instant(nanoseconds: .min)
 
@@ -78,44 +78,9 @@ final class ClusterShard {
 
     var epoch: UInt64 { shard.epoch }
 
-    /// Mints versions in `epoch` from now on, if that is newer.
-    func adopt(_ epoch: UInt64, at now: Instant) {
-        if epoch > shard.epoch { shard.adopt(epoch: epoch) }
-        shard.fills.noteEpoch(epoch, at: now)
-    }
-
-    /// Runs one command as its bytes say; the reply as a client gets it, empty where it wants none.
-    func run(_ text: [UInt8], key: [UInt8], notBefore: Version, at now: ClockReading) -> [UInt8] {
-        let line = text.span.bytes
-        var command = Command(verb: .quit, lineCount: 0)
-        guard parser.parse(line, from: 0, into: &command) == .complete else {
-            preconditionFailure("a client said \(String(decoding: text, as: UTF8.self))")
-        }
-        let word = key.span.bytes
-        let now = Moment(now, notBefore: notBefore)
-        switch command.verb {
-        case .get, .gets:
-            shard.retrieve(
-                command.verb, key: word, hash: KeyHash(of: word), exptime: 0, at: now,
-                reply: &reply)
-            reply.bytes.append(ReplyText.end)
-        default:
-            shard.execute(
-                command, line: line, key: word, hash: KeyHash(of: word),
-                value: line.extracting(
-                    command.lineCount..<command.lineCount + command.valueCount),
-                at: now, reply: &reply)
-        }
-        return sent()
-    }
-
     /// Returns the value under `key`.
     func peek(_ key: [UInt8], notBefore: Version, at now: ClockReading) -> StoredValue? {
-        let word = key.span.bytes
-        shard.retrieve(
-            .gets, key: word, hash: KeyHash(of: word), exptime: 0,
-            at: Moment(now, notBefore: notBefore), reply: &reply)
-        return ClusterReply.hit(sent())
+        shard.peek(key, at: Moment(now, notBefore: notBefore))
     }
 
     // MARK: Flushes of prefixes
@@ -123,8 +88,6 @@ final class ClusterShard {
     var hasUnsweptFlushes: Bool { shard.store.hasUnsweptFlushes }
     var knownFlush: UInt64 { shard.knownFlush }
     var sweptFlush: UInt64 { shard.sweptFlush }
-
-    func learn(_ flushes: ClusterFlushes) -> Bool { shard.learn(flushes) }
 
     /// Does the upkeep that is due: now and then, as a node's loop does, and on and on while there
     /// is more of it.
@@ -163,113 +126,40 @@ final class ClusterShard {
         return true
     }
 
-    // MARK: Rights to fill missing keys
-
-    /// Counters of fill leases: how many ended with their connection, and how many were refused for
-    /// the origin's sake.
-    var fills: FillLeases.Statistics { shard.fills.statistics }
-
-    /// All connections whose clients have a right here are gone.
-    func releaseFills(at now: Instant) {
-        let connection: UInt64 = 1
-        if let grant = shard.fills.takeGrant() {
-            shard.fills.assign(grant, to: FillLeases.Holder(connection: connection, request: 0))
-        }
-        shard.fills.releaseAll(of: connection, at: now)
-    }
-
     // MARK: Hot copies
-
-    var hasRounds: Bool { shard.rounds.hasRounds }
-    var suspensions: UInt64 { shard.rounds.suspensions }
-    var loans: UInt64 { shard.rounds.loans }
-
-    /// Returns true if a command has to wait for the end of copies.
-    func mustWait(
-        _ text: [UInt8], key: [UInt8], notBefore: Version, _ sessions: ReadSessions,
-        at now: ClockReading
-    ) -> Bool {
-        guard shard.rounds.isActive else { return false }
-        var command = Command(verb: .quit, lineCount: 0)
-        guard parser.parse(text.span.bytes, from: 0, into: &command) == .complete else {
-            preconditionFailure("a client said \(String(decoding: text, as: UTF8.self))")
-        }
-        let word = key.span.bytes
-        return shard.mustWait(
-            command, key: word, hash: KeyHash(of: word), sessions,
-            at: Moment(now, notBefore: notBefore))
-    }
-
-    func enqueue(
-        _ command: QueuedCommand, at now: Instant, effects: inout [InvalidationRounds.Effect]
-    ) -> Bool {
-        let hash = KeyHash(of: command.key.span.bytes)
-        return shard.rounds.enqueue(command, hash, at: now, effects: &effects)
-    }
-
-    func acknowledge(_ copy: CoherenceMessage.Invalidation, by holder: NodeID) -> Bool {
-        shard.rounds.acknowledge(copy.hash, id: copy.id, by: holder, session: copy.session)
-    }
-
-    func stepRounds(_ sessions: inout ReadSessions, at now: Instant) -> [KeyHash] {
-        shard.rounds.step(&sessions, at: now)
-    }
-
-    func takeQueue(_ hash: KeyHash, at now: Instant) -> [QueuedCommand] {
-        shard.rounds.takeQueue(hash, at: now)
-    }
-
-    func answerFetch(
-        _ fetch: CoherenceMessage.Fetch, notBefore: Version, by holder: NodeID,
-        _ sessions: ReadSessions, at now: Instant
-    ) -> CoherenceMessage.Item? {
-        shard.answerFetch(
-            fetch, KeyHash(of: fetch.key.span.bytes), by: holder, sessions, at: now,
-            notBefore: notBefore)
-    }
 
     /// The session and the owner of the copy of a key.
     func copy(of key: [UInt8]) -> (session: UInt64, owner: Int32)? {
-        shard.shelf.find(key.span.bytes, KeyHash(of: key.span.bytes))
+        shard.remoteCopies.find(key.span.bytes, KeyHash(of: key.span.bytes))
     }
 
-    /// Answers a read from a copy; nil if there is none that may be served.
+    /// Answers a read from a copy; returns false if there is none that may be served.
     func readCopy(
-        _ text: [UInt8], key: [UInt8], under leases: LeaseCells, at now: ClockReading
-    ) -> [UInt8]? {
-        let line = text.span.bytes
-        var command = Command(verb: .quit, lineCount: 0)
-        guard parser.parse(line, from: 0, into: &command) == .complete else {
-            preconditionFailure("a client said \(String(decoding: text, as: UTF8.self))")
-        }
+        _ operation: ClusterOperation, _ key: [UInt8], under leases: LeaseCells,
+        _ now: ClockReading, _ reply: inout ReplyBuffer
+    ) -> Bool {
         let word = key.span.bytes
         let hash = KeyHash(of: word)
-        guard command.verb == .get || command.verb == .gets else {
-            return shard.hasCopy(word, hash, under: leases, at: now.instant)
-                ? run(text, key: key, notBefore: .lowest, at: now) : nil
+        guard !operation.isRetrieval else {
+            return shard.readCopy(
+                operation.command.verb, key: word, hash: hash, under: leases, at: now, reply: &reply
+            )
         }
-        guard
-            shard.readCopy(
-                command.verb, key: word, hash: hash, under: leases, at: now, reply: &reply)
-        else { return nil }
-        reply.bytes.append(ReplyText.end)
-        return sent()
+        guard shard.hasCopy(word, hash, under: leases, at: now.instant) else { return false }
+        let text = operation.text
+        shard.execute(
+            operation.command, line: text.span.bytes, key: word, hash: hash,
+            value: RawSpan(), at: Moment(now, notBefore: .lowest), reply: &reply)
+        return true
     }
+}
 
-    /// Clears up what is over of copies here, and of those of this shard's keys elsewhere.
-    func sweepCopies(under leases: LeaseCells, _ sessions: ReadSessions, at now: Instant) {
-        shard.rounds.sweep(sessions, at: now)
-        shard.sweepCopies(at: now) { !leases.covers($0, $1, at: now) }
-    }
-
-    func storeCopy(_ copy: CoherenceMessage.Copy, at now: ClockReading) {
-        shard.storeCopy(copy, KeyHash(of: copy.key.span.bytes), at: now)
-    }
-
-    private func sent() -> [UInt8] {
-        precondition(reply.splices.isEmpty, "values here are small")
-        let bytes = Array(reply.bytes.unsafeBytes)
-        reply.removeAll()
-        return bytes
+extension ShardInstance {
+    /// Returns the value under `key`.
+    mutating func peek(_ key: [UInt8], at now: Moment) -> StoredValue? {
+        var reply = ReplyBuffer(capacity: 128)
+        let word = key.span.bytes
+        retrieve(.gets, key: word, hash: KeyHash(of: word), exptime: 0, at: now, reply: &reply)
+        return ClusterReply.hit(Array(reply.bytes.unsafeBytes))
     }
 }

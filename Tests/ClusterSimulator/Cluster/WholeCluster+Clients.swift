@@ -62,7 +62,7 @@ extension WholeCluster {
     private func isBehind(_ connection: ClusterConnection) -> Bool {
         guard let process = nodes[connection.machine].process, process.life == connection.life
         else { return false }
-        return process.loops[connection.loop].gate?.table.epoch != process.table?.epoch
+        return process.loops[connection.loop].router.forwarder.epoch != process.table?.epoch ?? 0
     }
 
     /// Schedules what a client does next.
@@ -107,7 +107,7 @@ extension WholeCluster {
         let loop = process.loops[loop ?? choices.below(Self.loopsPerNode)]
         let connection = ClusterConnection(
             client: number, machine: index, life: process.life, loop: loop.number,
-            loop.router.connect(1))
+            loop.router.replies.connect(1))
         loop.ends[connection.number] = .client(connection)
         loop.connections.append(connection)
         clients[number].input = []

@@ -29,9 +29,11 @@ extension WholeCluster {
         }
     }
 
-    /// The shard of a loop learns of flushes.
-    func learnFlushes(_ loop: ClusterLoop, _ process: ClusterProcess) {
-        guard var news = process.news?.flushes else { return }
+    /// Returns the flushes that a loop is told of, which the observer takes note of.
+    func flushes(
+        _ news: ClusterFlushes, for loop: ClusterLoop, _ process: ClusterProcess
+    ) -> ClusterFlushes {
+        var news = news
         let shard = process.shards[loop.number]
         if let arrival = process.arrival, !arrival.received.isEmpty, news.newest > shard.knownFlush
         {
@@ -48,8 +50,7 @@ extension WholeCluster {
                 }
             }.map(\.element)
         }
-        let areCopied = shard.learn(news)
-        if areCopied && !has(.copiesOutliveFlushes) { process.hasFlushedCopies = true }
+        return news
     }
 
     /// Tells the control plane how far what was flushed is removed.

@@ -90,7 +90,7 @@ extension WholeCluster {
             // before their time, and so would that of an owner whose keys others hold copies of; a
             // member's leap ends its own.
             guard let process = nodes[index].process, !process.control.isLeader,
-                !process.sessions.hasOpen(at: clock(of: index))
+                !process.memory.sessions.hasOpen(at: clock(of: index))
             else { return }
             world.coverage.add(.clockLeaps)
             nodes[index].machine.clock.leap(by: lasting, at: world.now)

@@ -2,6 +2,7 @@
 
 import Coherence
 import ControlPlane
+import DataPlane
 import Placement
 import Primitives
 import Routing
@@ -57,17 +58,29 @@ extension WholeCluster {
         wake(address, after: delays.within(1_000...50_000))
     }
 
-    /// A loop takes the table that it is given, between two turns.
-    mutating func takeTable(
-        _ loop: ClusterLoop, _ process: ClusterProcess, on index: Int
-    ) throws(Finding) {
-        guard let table = loop.nextTable else { return }
-        loop.nextTable = nil
+    /// A loop does what its control thread has told it, between two turns.
+    mutating func takeOrders(_ loop: ClusterLoop, _ process: ClusterProcess) throws(Finding) {
+        let index = loop.address.machine
+        if let epoch = loop.nextEpoch.take() {
+            loop.router.adopt(epoch: epoch)
+            try carryOut(loop)
+            if process.loops.allSatisfy({ $0.nextEpoch == nil }) { acknowledge(loop) }
+        }
+        guard let table = loop.nextTable.take(), let news = process.news else { return }
         loop.newsTaken = process.newsCount
-        if table.epoch > loop.gate?.table.epoch ?? 0 {
-            try take(table, loop, process, on: index)
-        } else {
-            learnFlushes(loop, process)
+        let isNew = table.epoch != loop.router.forwarder.epoch
+        if isNew { noteArrival(by: table, on: index, process) }
+        loop.router.install(
+            ServeGate(table), OwnHandOffs(table, life: process.life),
+            flushes(news.flushes, for: loop, process))
+        try carryOut(loop)
+        if isNew {
+            // Owners tell of their hot keys a little later.
+            loop.advice = -1
+            try leaveFormerLives(loop)
+        }
+        for shard in process.shards where has(.adoptTooEarly) && shard.epoch < table.epoch {
+            shard.shard.adopt(epoch: table.epoch)
         }
         if has(.installedTooEarly) { try step(installed(process), on: index) }
         guard process.loops.allSatisfy({ $0.newsTaken == process.newsCount }) else { return }
@@ -80,8 +93,14 @@ extension WholeCluster {
         } else {
             world.coverage.add(.recallsSpared)
         }
+        acknowledge(loop)
+    }
+
+    /// The last loop tells the control thread that all have done as they were told.
+    private mutating func acknowledge(_ loop: ClusterLoop) {
         world.schedule(
-            .adopt(machine: index, life: process.life), after: delays.within(0...1_000_000))
+            .adopt(machine: loop.address.machine, life: loop.address.life),
+            after: delays.within(0...1_000_000))
     }
 
     /// The news for the control plane once the loops have done as they were told last.
@@ -90,30 +109,13 @@ extension WholeCluster {
             epoch: process.table?.epoch ?? 0, flush: process.news?.flushes.newest ?? 0)
     }
 
-    private mutating func take(
-        _ table: RoutingTable, _ loop: ClusterLoop, _ process: ClusterProcess, on index: Int
-    ) throws(Finding) {
-        loop.gate = ServeGate(table)
-        learnFlushes(loop, process)
-        let address = LoopAddress(machine: index, life: process.life, loop: loop.number)
-        loop.router.install(table, effects: &loop.effects)
-        loop.advice = -1
-        try carryOut(loop, process, address)
-        try leaveFormerLives(loop, address)
-        try takeUpHandOffs(table, loop, process, address)
-        if has(.adoptTooEarly) {
-            process.shards.forEach { $0.adopt(table.epoch, at: clock(of: index)) }
-        }
-    }
-
     /// Ends all sessions: nobody serves by an older table any more, and nobody may by copies that
     /// were made under it.
     private mutating func recallCopies(_ process: ClusterProcess, _ index: Int) {
         let address = LoopAddress(machine: index, life: process.life, loop: 0)
-        for (holder, session) in process.sessions.recallAll(at: clock(of: index)) {
+        for (holder, session) in process.memory.sessions.recallAll(at: clock(of: index)) {
             world.coverage.add(.recalls)
-            guard let link = openLink(process.loops[0], to: holder) else { continue }
-            say(.recall(session: session), over: link, process.loops[0], address)
+            process.loops[0].router.forwarder.tell(.recall(session: session), to: holder)
         }
         wake(address, after: 1_000)
     }
@@ -124,15 +126,18 @@ extension WholeCluster {
         guard let process = nodes[index].process, process.life == life,
             !postponeControl(action, for: index)
         else { return }
-        guard process.sessions.isRecallDone(at: clock(of: index)) else {
+        guard process.memory.sessions.isRecallDone(at: clock(of: index)) else {
             return world.schedule(action, after: 5_000_000)
-        }
-        if let epoch = process.tables.copiesHaveEnded() {
-            for shard in process.shards { shard.adopt(epoch, at: clock(of: index)) }
-            try finishHandOffs(process, on: index)
         }
         try judgeCopies(ofLostKeysOf: index, process)
         try judgeCopies(ofFlushedKeysOf: index, process)
+        if let epoch = process.tables.copiesHaveEnded() {
+            for loop in process.loops {
+                loop.nextEpoch = epoch
+                wake(loop.address, after: delays.within(1_000...2_000_000))
+            }
+            return
+        }
         guard let (installed, next) = process.tables.shardsFollow() else { return }
         if let next { try tellLoops(next, on: nodes[index], process) }
         try step(

@@ -10,7 +10,7 @@ import SWIM
 extension WholeCluster {
     /// One leader per term.
     mutating func judgeLeadership(of process: ClusterProcess) throws(Finding) {
-        guard process.control.isLeader else { return }
+        guard process.isLeader else { return }
         let (term, id) = (process.control.raft.term, process.control.id)
         guard let other = leaders[term] else {
             world.coverage.add(.leaders)
@@ -41,7 +41,8 @@ extension WholeCluster {
     /// be able to serve its keys, whether it does or not.
     mutating func judgeOwnership(_ loop: ClusterLoop, on index: Int) throws(Finding) {
         let isIdle =
-            loop.work.isEmpty && !loop.connections.contains { !$0.waiting.isEmpty }
+            !loop.work.contains(where: \.hasCommands)
+            && !loop.connections.contains { !$0.waiting.isEmpty }
             && !loop.peers.contains { !$0.waiting.isEmpty }
         guard !isIdle else { return }
         let asked = askedKeys(of: loop)
@@ -56,7 +57,10 @@ extension WholeCluster {
             let lease = lease(of: process)
             guard now < lease.end else { continue }
             for other in process.loops {
-                guard var gate = other.gate else { continue }
+                // Most loops agree on who owns these keys.
+                guard served.contains(where: { owns(other, $0) }), var gate = other.gate else {
+                    continue
+                }
                 gate.begin(lease, at: now)
                 guard let key = served.first(where: { serves($0, gate) }) else { continue }
                 throw Finding(
@@ -75,7 +79,7 @@ extension WholeCluster {
             case .request(_, let operation): asked[operation.key] = true
             case .frame(let frame):
                 for operation in frame.operations { asked[operation.key] = true }
-            case .answer, .message, .deferred: break
+            case .answer, .mail: break
             }
         }
         for connection in loop.connections {
@@ -87,6 +91,11 @@ extension WholeCluster {
             }
         }
         return asked
+    }
+
+    /// Returns true unless a loop would send a key to another node.
+    private func owns(_ loop: ClusterLoop, _ key: Int) -> Bool {
+        if case .forward? = verdict(loop, key) { false } else { true }
     }
 
     /// Returns true if a loop with that gate would serve a key.

@@ -6,6 +6,7 @@ import Coherence
 import ControlPlane
 import Placement
 import Primitives
+import Routing
 
 extension WholeCluster {
     /// The session of a copy that a node could answer a read from now.
@@ -88,14 +89,19 @@ extension WholeCluster {
     ///
     /// The loop that has brought it looks after that. What it stood still does not count:
     /// invalidations are looked at more often than that.
-    func judgeWaiting(_ process: ClusterProcess, _ loop: ClusterLoop) throws(Finding) {
+    mutating func judgeWaiting(_ process: ClusterProcess, _ loop: ClusterLoop) throws(Finding) {
         let bound = ReadSessions.longestLease * 102 / 100 + InvalidationRounds.patience + 30_000_000
         for ticket in process.deferred.keys.sorted() {
-            guard var command = process.deferred[ticket], !command.isOver,
-                command.loop == loop.number
-            else { continue }
+            guard var command = process.deferred[ticket], command.loop == loop.number else {
+                continue
+            }
+            guard loop.router.awaits(ticket: ticket) else {
+                if command.operation.executions == 0 { world.coverage.add(.queuedRefused) }
+                process.deferred[ticket] = nil
+                continue
+            }
             let gone = loop.clock.nanoseconds - command.counted.nanoseconds
-            guard gone > 0 else { continue }
+            guard gone > 0, !command.isOver else { continue }
             command.waited += min(gone, 10_000_000)
             command.counted = loop.clock
             process.deferred[ticket] = command

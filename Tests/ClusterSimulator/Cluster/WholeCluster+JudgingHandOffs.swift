@@ -7,6 +7,23 @@ import Primitives
 import Routing
 
 extension WholeCluster {
+    /// Notes the arcs that come to a process by a loop's new table.
+    mutating func noteArrival(by table: RoutingTable, on index: Int, _ process: ClusterProcess) {
+        let coming = table.topology.handOffs.first {
+            $0.target == nodes[index].id && $0.targetLife == process.life
+        }
+        guard let coming else { return }
+        if process.arrival?.handOff.id ?? 0 < coming.id {
+            process.arrival = ClusterArrival(handOff: coming)
+        } else if process.arrival?.handOff.id == coming.id {
+            process.arrival?.handOff = coming
+            // The source is some tables ahead, and has said its last word.
+            if coming.phase == .copying, process.arrival?.isOver == true {
+                world.coverage.add(.lateTables)
+            }
+        }
+    }
+
     /// Looks at what a target has when it says that a hand-off is over.
     mutating func judgeEnd(
         of report: HandOffReport, _ process: ClusterProcess, _ loop: ClusterLoop
@@ -73,12 +90,10 @@ extension WholeCluster {
             } else if item == nil, let source, let giver = source.process,
                 giver.life == handOff.sourceLife,
                 // Else the arcs are its own again, or somebody else's, and what it has is newer.
-                giver.loops.allSatisfy({ loop in
-                    loop.handOffs.departures.contains { $0.id == handOff.id }
-                }),
+                giver.loops.allSatisfy({ $0.router.sends(handOff: handOff.id) }),
                 case let number = key % Self.shardsPerNode,
                 !process.shards[number].hasFlushed(word, unknownTo: giver.shards[number]),
-                counts(latest, of: key, in: giver),
+                counts(latest, of: key, in: giver, sentTo: arrival),
                 stored(key, in: giver, at: clock(of: source.index)) == latest
             {
                 throw Finding(
@@ -91,22 +106,24 @@ extension WholeCluster {
     /// Returns true if a source would still serve an item.
     ///
     /// One that was stored between a flush and the moment in which the shards follow it has been
-    /// ended by it.
+    /// ended by it; so has one that came to a target which knew nothing yet of the `flush_all`
+    /// before it.
     private func counts(
-        _ item: StoredValue, of key: Int, in process: ClusterProcess
+        _ item: StoredValue, of key: Int, in process: ClusterProcess, sentTo arrival: ClusterArrival
     ) -> Bool {
         let word = keys[key]
         return process.loops.allSatisfy { loop in
             guard let table = loop.gate?.table else { return false }
             let route = table.route(word.span.bytes, KeyHash(of: word.span.bytes))
-            return table.minVersion(route).value <= item.version
+            let bound = table.minVersion(route).value
+            return bound <= item.version && bound >> Version.counterBits <= arrival.laggingEpoch
         }
     }
 
     /// Checks that the items of a hand-off are there when the table tells of it no more.
     mutating func judgeReceived(_ process: ClusterProcess, _ loop: ClusterLoop) throws(Finding) {
         guard let arrival = process.arrival, !arrival.received.isEmpty,
-            process.loops.allSatisfy(\.handOffs.isSettled)
+            process.loops.allSatisfy({ $0.router.areHandOffsSettled })
         else { return }
         process.arrival?.received = [:]
         for key in keys.indices {

@@ -9,16 +9,14 @@ import SWIM
 
 extension WholeCluster {
     /// Begins a link that a loop's router wants.
-    mutating func connect(
-        _ number: Int, to position: Int, _ loop: ClusterLoop, _ address: LoopAddress
-    ) {
-        guard let member = loop.gate?.table.topology.members[position],
+    mutating func connect(_ number: Int, _ loop: ClusterLoop) {
+        guard let (member, output) = loop.router.forwarder.links.end(of: number),
             let receiver = machine(at: SWIMInstance.Address(member.peer.text))
         else { return }
-        let link = ClusterLink(number: number, member: member.id, receiver: receiver)
+        let link = ClusterLink(number: number, member: member.id, receiver: receiver, output)
         while loop.slots.count <= number { loop.slots.append(nil) }
         loop.slots[number] = link
-        open(link, address)
+        open(link, loop.address)
     }
 
     /// Forgets a link whose member has left.
@@ -29,13 +27,13 @@ extension WholeCluster {
     }
 
     /// Leaves links that lead to an earlier life of a member: its kernel has closed them.
-    mutating func leaveFormerLives(_ loop: ClusterLoop, _ address: LoopAddress) throws(Finding) {
+    mutating func leaveFormerLives(_ loop: ClusterLoop) throws(Finding) {
         guard let topology = loop.gate?.table.topology else { return }
         for member in topology.members {
             guard let link = loop.links.first(where: { $0.member == member.id }),
                 link.state == .open, link.receiverLife < member.incarnation
             else { continue }
-            try drop(link, loop, address)
+            try drop(link, loop)
         }
     }
 
@@ -88,21 +86,18 @@ extension WholeCluster {
             link.lastArrival = world.now
             link.lastReturn = world.now
             link.leaps = nodes[event.owner.machine].leaps
-            loop.router.opened(
+            loop.router.forwarder.opened(
                 link.number, version: PeerVersions.latest, clock: clock,
-                heardAt: self.clock(of: event.owner.machine), output: &link.output, sent: 0,
-                effects: &loop.effects)
-            try carryOut(loop, process, event.owner)
-            lookForSilence(event)
-        case .silence: lookForSilence(event)
+                heardAt: self.clock(of: event.owner.machine))
+            try carryOut(loop)
         case .closed:
-            try drop(link, loop, event.owner)
+            try drop(link, loop)
             tellClosed(link, event.owner)
         case .hello: break
         }
         // Requests may have waited for that.
         wake(event.owner, after: 1_000)
-        try check(loop, event.owner)
+        try check(loop)
     }
 
     /// The other side answers a greeting.
@@ -119,24 +114,17 @@ extension WholeCluster {
         world.schedule(.link(answer), after: delay)
     }
 
-    private mutating func lookForSilence(_ event: LinkEvent) {
-        var next = event
-        next.kind = .silence
-        world.schedule(.link(next), after: ClusterLink.silenceCheck)
-    }
-
     /// Gives a link up until it is tried again.
-    mutating func drop(
-        _ link: ClusterLink, _ loop: ClusterLoop, _ owner: LoopAddress
-    ) throws(Finding) {
+    mutating func drop(_ link: ClusterLink, _ loop: ClusterLoop) throws(Finding) {
+        let owner = loop.address
         world.coverage.add(.linksDropped)
         world.note("m\(owner.machine).\(owner.loop) drops its link to m\(link.receiver)")
         link.state = .down
         link.connection += 1
-        link.output.removeAll()
+        link.output.bytes.removeAll()
         retry(link, owner)
-        loop.router.closed(link.number, effects: &loop.effects)
-        try carryOut(loop, nodes[owner.machine].process, owner)
+        loop.router.forwarder.closed(link.number)
+        try carryOut(loop)
     }
 
     /// The control plane hears that a member does not answer.
@@ -175,31 +163,23 @@ extension WholeCluster {
     // MARK: Bytes
 
     /// Lets the turn's requests leave.
-    mutating func sendFrames(of loop: ClusterLoop, _ address: LoopAddress) throws(Finding) {
-        for link in loop.links where link.state == .open && link.output.count > 0 {
-            let bytes = Array(link.output.unsafeBytes)
-            link.output.removeAll()
+    mutating func sendFrames(of loop: ClusterLoop) throws(Finding) {
+        for link in loop.links where link.state == .open && link.output.unsent > 0 {
+            let bytes = Array(link.output.bytes.unsafeBytes)
+            link.output.bytes.removeAll()
             var rest = bytes[...]
-            while link.state == .open, let header = frame(at: &rest) {
+            while link.state == .open, let header = PeerFrame(taking: &rest) {
                 let payload = Array(rest.prefix(header.payloadCount))
                 rest = rest.dropFirst(header.payloadCount)
-                try send(header, payload, over: link, loop, address)
+                try send(header, payload, over: link, loop)
             }
         }
     }
 
-    /// Takes the header that some bytes begin with.
-    func frame(at bytes: inout ArraySlice<UInt8>) -> PeerFrame? {
-        guard bytes.count >= PeerFrame.headerBytes else { return nil }
-        defer { bytes = bytes.dropFirst(PeerFrame.headerBytes) }
-        return bytes.withUnsafeBytes { $0.baseAddress.flatMap { PeerFrame(at: $0) } }
-    }
-
     private mutating func send(
-        _ header: PeerFrame, _ payload: [UInt8], over link: ClusterLink, _ loop: ClusterLoop,
-        _ address: LoopAddress
+        _ header: PeerFrame, _ payload: [UInt8], over link: ClusterLink, _ loop: ClusterLoop
     ) throws(Finding) {
-        let node = nodes[address.machine]
+        let (address, node) = (loop.address, nodes[loop.address.machine])
         var givenUpAt = world.now
         var operations: [ClusterOperation] = []
         // Hand-offs have numbers of their own.
@@ -208,8 +188,7 @@ extension WholeCluster {
         {
             let left = request.deadline.nanoseconds - clock(of: address.machine).nanoseconds
             givenUpAt += node.machine.clock.trueDuration(ofLocal: max(1, left))
-            operations = try self.operations(in: payload, of: request, loop)
-            wake(address, after: givenUpAt - world.now + 1_000)
+            operations = try self.operations(in: payload, request.connection, request.slot, loop)
         } else if header.kind == .request {
             world.coverage.add(.timeQuestions)
         }
@@ -217,13 +196,16 @@ extension WholeCluster {
             guard header.kind == .handOff else { return }
             // It is a stream: what is behind a gap is lost, and so is the link.
             world.coverage.add(.handOffsBegunAgain)
-            return try drop(link, loop, address)
+            return try drop(link, loop)
         }
         let frame = ClusterFrame(
             header, payload, operations, link, from: address, node.id, givenUpAt: givenUpAt,
             isMistimed: link.leaps != node.leaps)
         link.lastArrival = max(world.now + delay, link.lastArrival)
         world.coverage.add(.forwards)
+        if operations.count > 1 {
+            world.coverage.add(frame.lines.count > 1 ? .readsJoined : .framesOfSeveralKeys)
+        }
         if !operations.isEmpty {
             world.note(
                 "m\(address.machine).\(address.loop) asks m\(link.receiver).\(link.receiverLoop): "
@@ -234,11 +216,11 @@ extension WholeCluster {
 
     /// The commands that a request consists of, as the observer knows them.
     private func operations(
-        in payload: [UInt8], of request: PendingRequest, _ loop: ClusterLoop
+        in payload: [UInt8], _ number: ConnectionNumber, _ first: Int, _ loop: ClusterLoop
     ) throws(Finding) -> [ClusterOperation] {
-        guard case .client(let connection)? = loop.ends[request.connection] else { return [] }
+        guard case .client(let connection)? = loop.ends[number] else { return [] }
         let lines = payload.split(separator: 10)
-        var slot = request.slot
+        var slot = first
         var known = connection.asked[slot] ?? []
         guard payload.starts(with: "get".utf8) else {
             guard known.count == 1, known[0].text == payload else {
@@ -271,5 +253,16 @@ extension WholeCluster {
         let arrival = max(world.now + delay, peer.link.lastReturn)
         if peer.connection == peer.link.connection { peer.link.lastReturn = arrival }
         world.schedule(.answer(ClusterAnswer(bytes, over: peer)), after: arrival - world.now)
+    }
+}
+
+extension PeerFrame {
+    /// Takes the header that some bytes begin with.
+    init?(taking bytes: inout ArraySlice<UInt8>) {
+        guard bytes.count >= Self.headerBytes,
+            let header = bytes.withUnsafeBytes({ $0.baseAddress.flatMap { PeerFrame(at: $0) } })
+        else { return nil }
+        self = header
+        bytes = bytes.dropFirst(Self.headerBytes)
     }
 }

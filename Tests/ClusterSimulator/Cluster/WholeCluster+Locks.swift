@@ -60,9 +60,9 @@ extension WholeCluster {
     /// Moves clients that have a lock behind all others, for their next request: as their node does
     /// if the lock was over before that heard of it.
     mutating func noteTurns(on index: Int) {
-        guard index == leader, let control = nodes[index].process?.control else { return }
+        guard let process = nodes[index].process, process.isLeader, index == leader else { return }
         for number in lockers.indices where !lockers[number].before.isEmpty {
-            guard let lock = control.state.locks.lock(name(of: number)) else { continue }
+            guard let lock = process.control.state.locks.lock(name(of: number)) else { continue }
             lockers[number].before.removeAll { $0 == lock.holder.caller }
         }
     }

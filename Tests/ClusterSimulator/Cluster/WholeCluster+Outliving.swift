@@ -6,6 +6,7 @@
 import Coherence
 import Placement
 import Primitives
+import Routing
 
 /// A trap that lies in wait for a holder's question.
 struct LeaseTrap {
@@ -30,18 +31,18 @@ extension WholeCluster {
 
     /// Returns the time for which a loop stands still now, if a trap waits for what it is about to
     /// do.
-    mutating func ambush(
-        _ loop: ClusterLoop, _ process: ClusterProcess, _ address: LoopAddress
-    ) -> Int64? {
+    mutating func ambush(_ loop: ClusterLoop, _ process: ClusterProcess) -> Int64? {
+        let address = loop.address
         guard let trap, trap.caught == nil, trap.owner == address.machine else { return nil }
         let sessions: [UInt64] = loop.work.compactMap { item in
-            guard case .message(let message) = item, message.body.sender == trap.holder,
-                case .renewal(let renewal) = message.body.body
+            guard case .frame(let frame) = item, frame.node == trap.holder,
+                frame.header.kind == .coherence,
+                case .renewal(let renewal)? = try? CoherenceMessage(protobuf: frame.payload).body
             else { return nil }
             return renewal.session
         }
         guard let session = sessions.first,
-            let end = process.sessions.end(of: session, trap.holder, at: loop.clock)
+            let end = process.memory.sessions.end(of: session, trap.holder, at: loop.clock)
         else { return nil }
         let left = nodes[address.machine].machine.clock.trueDuration(
             ofLocal: end.nanoseconds - loop.clock.nanoseconds)

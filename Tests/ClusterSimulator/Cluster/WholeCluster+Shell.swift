@@ -59,12 +59,13 @@ extension WholeCluster {
         } catch {
             throw Finding("a node starts from what it wrote", "\(node.name): \(error)")
         }
-        let process = ClusterProcess(
-            life: node.machine.life, control: control,
-            shards: (0..<Self.shardsPerNode).map {
-                ClusterShard(index: $0, checksFences: !has(.fencesIgnored))
-            },
-            keys: keys, loops: Self.loopsPerNode, at: clock(of: index))
+        let shards = (0..<Self.shardsPerNode).map {
+            ClusterShard(index: $0, checksFences: !has(.fencesIgnored))
+        }
+        let memory = ClusterMemory(
+            shards, hashes: hashes, life: identity.life, at: clock(of: index))
+        memory.ignoresBounds = has(.minVersionIgnored)
+        let process = ClusterProcess(control, memory, machine: index, life: node.machine.life)
         node.process = process
         world.note("\(node.name) starts, life \(process.life), \(node.id)")
         world.schedule(
@@ -160,7 +161,7 @@ extension WholeCluster {
             if isSuspect { process.suspects.append(member) }
             for loop in process.loops {
                 let heardAt = loop.links.last { $0.member == member }?.heardAt ?? .min
-                loop.router.mark(
+                loop.router.forwarder.links.mark(
                     member, isSuspect: isSuspect,
                     isHeard: heardAt > world.now - ClusterLink.probeTime)
             }

@@ -13,6 +13,8 @@ import SWIM
 struct WholeCluster {
     /// A process looks at its clock this often, in nanoseconds of its own clock.
     static let tickInterval: Int64 = 10_000_000
+    /// It tells its control plane of its shards this often.
+    static let reportInterval: Int64 = 50_000_000
     static let loopsPerNode = 2
     static let shardsPerNode = 2
     /// The mean pause between two disturbances: longer than for consensus alone, for a cluster that
@@ -23,9 +25,10 @@ struct WholeCluster {
     let settings: ControlPlaneInstance.Settings
     let ring: RingSettings
     let keys: [[UInt8]]
+    let hashes: [KeyHash]
     /// True if messages of one stream arrive in order.
     let keepsOrder: Bool
-    /// True if every message is encoded and decoded on its way.
+    /// True if every message of control planes is encoded and decoded on its way.
     let passesWire: Bool
     let segmentLimit: Int
     /// The part of all pairs of key and node, in thousandths, that are told to hold a copy.
@@ -87,6 +90,7 @@ struct WholeCluster {
         self.settings = settings
         let count = Int(draw.within(4...16))
         keys = (0..<count).map { Array("key-\($0)".utf8) }
+        hashes = keys.map { KeyHash(of: $0.span.bytes) }
         ring = Self.drawRing(&draw, keys: count)
         keepsOrder = draw.chance(permille: 500)
         passesWire = draw.chance(permille: 250)
@@ -190,7 +194,6 @@ struct WholeCluster {
         case .requests(let batch): receive(batch)
         case .frame(let frame): receive(frame)
         case .answer(let answer): receive(answer)
-        case .message(let message): receive(message)
         case .handOff(let index, let life, let report):
             guard nodes[index].process?.life == life, !postponeControl(action, for: index) else {
                 return
@@ -225,11 +228,10 @@ struct WholeCluster {
         }
         try step(.tick, on: index)
         if let process = nodes[index].process, process.life == life,
-            clock(of: index) >= process.nextRenewal
+            clock(of: index) >= process.nextReport
         {
-            process.nextRenewal = clock(of: index).advanced(
-                by: .nanoseconds(Self.renewalCheck))
-            wake(LoopAddress(machine: index, life: life, loop: 0), after: 1_000)
+            process.nextReport = clock(of: index).advanced(
+                by: .nanoseconds(Self.reportInterval))
             try countRanges(on: index)
             try tellSwept(on: index)
         }
@@ -273,8 +275,8 @@ struct WholeCluster {
     var leader: Int? {
         var best: (index: Int, term: UInt64)?
         for node in nodes {
-            guard let control = node.process?.control, control.isLeader else { continue }
-            let term = control.raft.term
+            guard let process = node.process, process.isLeader else { continue }
+            let term = process.control.raft.term
             if term > best?.term ?? 0 { best = (node.index, term) }
         }
         return best?.index

@@ -11,7 +11,9 @@ enum NearSimulation {
         var (digest, ticks, coverage) = (UInt64(0), UInt64(0), Coverage())
         let pool = NearMemory.Pool()
         for episode in 0..<max(1, options.seconds / episodeSeconds) {
-            var near = NearWorld(options, episode: episode, in: pool)
+            guard var near = try? NearWorld(options, episode: episode, in: pool) else {
+                preconditionFailure("three members make no table")
+            }
             defer { for program in near.programs { program.unmap() } }
             var violation: Violation?
             do throws(Finding) {

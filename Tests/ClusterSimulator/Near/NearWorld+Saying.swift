@@ -1,221 +1,242 @@
-// What the owners and the near node do with what the other says.
+// What the owners and the near node do in their turns, and how their routers' messages travel.
 
 import Coherence
 import DataPlane
+import MemcacheProtocol
 import NearRegion
+import Placement
 import Primitives
+import Routing
 
 extension NearWorld {
     // MARK: Owners
 
     /// Writes a key, or deletes it.
-    mutating func write() {
+    mutating func write() throws(Finding) {
         guard !isMoving else { return }
         writes += 1
         let key = random.below(Self.keyCount)
-        let value = Self.value(key, writes)
+        let (name, isDeletion) = (Self.name(key), random.chance(permille: 150))
         let text =
-            random.chance(permille: 150)
-            ? "delete key-\(key)\r\n"
-            : "set key-\(key) 0 0 \(value.count)\r\n\(String(decoding: value, as: UTF8.self))\r\n"
-        let write = NearWrite(number: writes, key: key, text: Array(text.utf8))
-        let (now, owner) = (clock(owner), owners[owner])
-        owner.sessions.observe(now.instant)
-        guard
-            owner.shard.mustWait(
-                write.text, key: Self.name(key), notBefore: .lowest, owner.sessions, at: now)
-        else { return carryOut(write) }
-        world.coverage.add(.commandsQueued)
-        let ticket = UInt64(writes)
-        var effects: [InvalidationRounds.Effect] = []
-        let command = QueuedCommand(
-            ticket: ticket, bytes: write.text, key: Self.name(key),
-            deadline: Instant(nanoseconds: .max))
-        guard owner.shard.enqueue(command, at: now.instant, effects: &effects) else { return }
-        owner.waiting[ticket] = write
-        for case .invalidate(_, let session, let id, let hash) in effects {
-            world.coverage.add(.orders)
-            let copy = CoherenceMessage.Invalidation(session: session, id: id, hash: hash)
-            say(.ordered(owner: self.owner, .invalidation(copy)))
+            isDeletion
+            ? Array("delete key-\(key)\r\n".utf8) : Self.set(key, Self.value(key, writes))
+        let (station, hash) = (stations[owner], KeyHash(of: name.span.bytes))
+        station.beginTurn(at: clock(owner))
+        if !station.router.mustWait(
+            Command(verb: isDeletion ? .delete : .set, lineCount: 0), name.span.bytes, hash,
+            in: &station.shard.shard, at: Moment(clock(owner), notBefore: .lowest))
+        {
+            run(text, on: key)
+            note(NearWrite(number: writes, key: key))
+        } else if case .deferred(let ticket) = station.router.enqueue(
+            text, key: name.span.bytes, hash, isPart: false, of: station.client,
+            in: &station.shard.shard)
+        {
+            world.coverage.add(.commandsQueued)
+            waiting[owner][ticket] = NearWrite(number: writes, key: key)
         }
+        try finishTurn(of: owner)
     }
 
-    private mutating func carryOut(_ write: NearWrite) {
+    private static func set(_ key: Int, _ value: [UInt8]) -> [UInt8] {
+        Array("set key-\(key) 0 0 \(value.count)\r\n".utf8) + value + [13, 10]
+    }
+
+    private func run(_ text: [UInt8], on key: Int) {
+        var reply = ReplyBuffer(capacity: 64)
+        let command = QueuedCommand(
+            ticket: 0, bytes: text, key: Self.name(key), deadline: Instant(nanoseconds: .max))
+        stations[owner].shard.shard.run(
+            command, parser: RequestParser(), at: Moment(clock(owner), notBefore: .lowest),
+            reply: &reply)
+    }
+
+    private mutating func note(_ write: NearWrite) {
         world.coverage.add(.operations)
-        _ = owners[owner].shard.run(
-            write.text, key: Self.name(write.key), notBefore: .lowest, at: clock(owner))
         done[write.key] = write.number
     }
 
-    /// All copies of a key have ended: what waited for that is done, unless the key is another
-    /// owner's by now.
-    private mutating func runQueue(_ hash: KeyHash, of index: Int) {
-        for command in owners[index].shard.takeQueue(hash, at: clock(index).instant) {
-            guard let write = owners[index].waiting.removeValue(forKey: command.ticket),
-                index == owner, !isMoving
-            else { continue }
-            carryOut(write)
-        }
-    }
-
-    mutating func ownersTurn() {
-        for (index, owner) in owners.enumerated() {
-            let now = clock(index).instant
-            for hash in owner.shard.stepRounds(&owner.sessions, at: now) {
-                runQueue(hash, of: index)
-            }
-        }
-        let (present, now) = (owners[owner], clock(owner).instant)
+    mutating func ownersTurn() throws(Finding) {
+        let (present, now) = (stations[owner], clock(owner).instant)
         if isMoving {
-            if present.sessions.isRecallDone(at: now) { takeOver() }
+            if present.host.memory.sessions.isRecallDone(at: now) { try takeOver() }
         } else if random.chance(permille: 3) {
             // The keys go to the other owner, which knows nothing of copies.
             world.coverage.add(.recalls)
-            isMoving = true
-            for (_, session) in present.sessions.recallAll(at: now) {
-                say(.ordered(owner: owner, .recall(session: session)))
+            let members = NearStation.members(owner: 1 - owner)
+            nextTable = try Self.placing { try table.changing(members: members) }
+            items = (0..<Self.keyCount).map {
+                present.shard.peek(Self.name($0), notBefore: .lowest, at: clock(owner))?.value
+            }
+            try install(nextTable ?? table, on: owner)
+            for (holder, session) in present.host.memory.sessions.recallAll(at: now) {
+                present.router.forwarder.tell(.recall(session: session), to: holder)
             }
         } else if random.chance(permille: 10) {
             let key = Self.name(random.below(Self.keyCount))
             if present.shard.evict(key, at: now) { world.coverage.add(.evictions) }
         }
+        for index in 0..<NearStation.near {
+            stations[index].beginTurn(at: clock(index))
+            try finishTurn(of: index)
+        }
         world.schedule(.ownersTurn, after: 2_000_000)
     }
 
-    private mutating func takeOver() {
-        let former = owners[owner]
-        let time = clock(owner)
-        let items = (0..<Self.keyCount).map { key in
-            former.shard.peek(Self.name(key), notBefore: .lowest, at: time)?.value
-        }
-        (former.shard, former.waiting) = (ClusterShard(index: 0), [:])
+    private mutating func takeOver() throws(Finding) {
+        table = nextTable.take() ?? table
         owner = 1 - owner
-        owners[owner].shard = ClusterShard(index: 0)
-        for (key, value) in items.enumerated() {
-            guard let value else { continue }
-            let text = "set key-\(key) 0 0 \(value.utf8.count)\r\n\(value)\r\n"
-            _ = owners[owner].shard.run(
-                Array(text.utf8), key: Self.name(key), notBefore: .lowest, at: clock(owner))
+        for index in [owner, NearStation.near] { try install(table, on: index) }
+        for case (let key, let value?) in items.enumerated() {
+            run(Self.set(key, Array(value.utf8)), on: key)
         }
-        isMoving = false
     }
 
-    /// An owner hears something of the near node.
-    mutating func hear(_ body: CoherenceMessage.Body, _ index: Int, _ life: UInt64) {
-        let (owner, now) = (owners[index], clock(index).instant)
-        switch body {
-        case .renewal(let renewal):
-            let answer = owner.sessions.answer(
-                renewal, of: Self.holder, at: now, serveUntil: now.advanced(by: .seconds(10)))
-            guard let answer else { return }
-            world.coverage.add(.readLeases)
-            say(.answered(owner: index, life: life, answer))
-        case .fetch(let fetch):
-            var copy = CoherenceMessage.Copy(
-                number: fetch.number, session: fetch.session, key: fetch.key)
-            if index == self.owner, !isMoving {
-                owner.sessions.observe(now)
-                copy.item = owner.shard.answerFetch(
-                    fetch, notBefore: .lowest, by: Self.holder, owner.sessions, at: now)
-            }
-            world.coverage.add(copy.item == nil ? .fetchesRefused : .copiesKept)
-            say(.answered(owner: index, life: life, .copy(copy)))
-        case .acknowledged(let copy):
-            if owner.shard.acknowledge(copy, by: Self.holder) { runQueue(copy.hash, of: index) }
-        case .forgotten(let session): owner.sessions.forgotten(session, by: Self.holder)
-        default: break
+    /// Gives a station a table; both owners call all keys hot, and want copies on the near node.
+    func install(_ table: Topology, on index: Int) throws(Finding) {
+        try Self.placing { try stations[index].install(table, at: clock(index)) }
+        guard index == NearStation.near else { return }
+        let keys = (0..<Self.keyCount).map {
+            CoherenceMessage.HotKey(
+                hash: KeyHash(of: Self.name($0).span.bytes), holders: [NearStation.id(index)])
         }
+        stations[index].router.learn([owner, 1 - owner].map { (NearStation.id($0), keys) })
+    }
+
+    static func placing<Result>(_ body: () throws -> Result) throws(Finding) -> Result {
+        do { return try body() } catch { throw Finding("every topology makes a table", "\(error)") }
     }
 
     // MARK: The near node
 
-    /// The node asks for leases and copies.
-    mutating func nodesTurn() {
-        for change in node.postponed { change() }
-        node.postponed.removeAll()
-        let now = nodeClock
-        for index in owners.indices {
-            let renewal = node.leases.renewal(Int32(index), life: node.life, at: now)
-            guard let renewal else { continue }
-            say(.asked(owner: index, life: node.life, .renewal(renewal)))
-        }
+    /// The node renews its leases, and has a client that reads a key.
+    mutating func nodesTurn() throws(Finding) {
+        for change in postponed { change() }
+        postponed.removeAll()
+        let (node, now) = (stations[NearStation.near], clock(NearStation.near))
+        node.beginTurn(at: now)
         let name = Self.name(random.below(Self.keyCount))
-        let cells = node.leases.cells
-        let held = node.shard.copy(of: name)
-        let isHeld = held.map { cells.covers($0.owner, $0.session, at: now) } ?? false
-        if !isHeld, let session = cells.openSession(Int32(owner), at: now),
-            let fetch = node.shard.shard.beginFetch(
-                name.span.bytes, KeyHash(of: name.span.bytes), lease: Int32(owner),
-                session: session, isOfArc: false, at: now)
+        let hash = KeyHash(of: name.span.bytes)
+        if case .copy(let held) = node.router.route(
+            Command(verb: .get, lineCount: 0), name.span.bytes, hash, .other(owner), isAlone: true,
+            of: nil)
         {
-            world.coverage.add(.fetches)
-            say(.asked(owner: owner, life: node.life, .fetch(fetch)))
+            name.withUnsafeBytes { key in
+                _ = node.router.readCopy(key, hash, held, of: nil) {
+                    node.shard.shard.hasCopy(
+                        key.bytes, hash, under: node.host.memory.leases.cells, at: now.instant)
+                }
+            }
         }
-        if random.chance(permille: 15) { node.memory.crowdOut() }
+        try finishTurn(of: NearStation.near)
+        if random.chance(permille: 15) { memory.crowdOut() }
         world.schedule(.nodesTurn(life: node.life), after: 3_000_000)
     }
 
-    /// The node hears something of an owner.
-    mutating func obey(_ body: CoherenceMessage.Body, of index: Int) {
-        let (node, now) = (node, nodeClock)
-        switch body {
-        case .lease(let lease):
-            _ = node.leases.take(lease, from: NearOwner.id(index))
-            mirror(index)
-        case .copy(let copy):
-            node.shard.storeCopy(
-                copy, at: ClockReading(instant: now, unixSeconds: 1_800_000_000))
-            show(copy.key, at: now)
+    /// Repeats in shared memory what has become of the node's copies and of an owner's lease.
+    private mutating func mirror(_ news: [RouterNews], leaseOf cell: Int?, isRecall: Bool) {
+        let (node, memory) = (stations[NearStation.near], memory)
+        if let cell, case let lease = node.host.memory.leases.entries[cell].lease {
+            change(isLate: isRecall && has(.nearForgottenFirst)) {
+                memory.setLease((lease.session, lease.end), cell: cell)
+            }
+        }
+        for item in news {
+            if case .copyEnded(let hash) = item {
+                change(isLate: has(.nearObeysFirst)) { memory.part.forget(hash) }
+            }
+            guard case .copyStored(let key, let hash) = item, let held = node.shard.copy(of: key)
+            else { continue }
+            let today = node.host.memory.leases.entries[Int(held.owner)].lease.session
+            node.shard.shard.show(
+                key.span.bytes, hash, session: has(.nearCopyIsOfToday) ? today : held.session,
+                cell: Int(held.owner), in: &memory.part, at: nodeClock, clockDistance: 0)
+        }
+    }
+
+    private mutating func change(isLate: Bool, _ body: @escaping () -> Void) {
+        if isLate { postponed.append(body) } else { body() }
+    }
+
+    // MARK: Messages
+
+    /// Ends a station's turn: what its router has to say leaves, each message by itself.
+    private mutating func finishTurn(of index: Int) throws(Finding) {
+        let station = stations[index]
+        station.router.finishTurn()
+        for execution in station.host.executions {
+            guard let write = waiting[index].removeValue(forKey: execution.ticket) else {
+                throw Finding("what waits is known", "nobody knows command \(execution.ticket)")
+            }
+            note(write)
+        }
+        (station.host.executions, station.host.lessors, station.host.news) = ([], [], [])
+        for (receiver, _, output) in station.links where output.unsent > 0 {
+            var rest = Array(output.bytes.unsafeBytes)[...]
+            output.bytes.removeAll()
+            while let header = PeerFrame(taking: &rest) {
+                let message = NearMessage(
+                    asker: index, life: station.life, asked: receiver, header: header,
+                    payload: Array(rest.prefix(header.payloadCount)))
+                rest = rest.dropFirst(header.payloadCount)
+                say(.question(message))
+            }
+        }
+    }
+
+    /// A station is asked something, and may answer.
+    mutating func take(question message: NearMessage) throws(Finding) {
+        let station = stations[message.asked]
+        station.beginTurn(at: clock(message.asked))
+        var answer = ByteWriter(capacity: 128)
+        do {
+            try message.payload.withUnsafeBytes {
+                try station.router.take(
+                    message.header, $0, of: NearStation.id(message.asker), over: station.peer,
+                    answer: &answer)
+            }
+        } catch { throw Finding("messages survive their encoding", "\(error)") }
+        var forged: CoherenceMessage.Body?
+        switch message.body {
         case .invalidation(let copy):
-            let wasGiven =
-                node.leases.wereGiven(copy.session, by: NearOwner.id(index))
-                || has(.nearObeysForFormerLife)
-            guard
-                let answer = node.shard.shard.invalidateCopy(copy, wasGiven: wasGiven, at: now)
-            else { return }
-            if has(.nearObeysFirst) {
-                node.postponed.append { node.memory.part.forget(copy.hash) }
-            } else {
-                node.memory.part.forget(copy.hash)
-            }
-            say(.asked(owner: index, life: node.life, answer))
+            world.coverage.add(.orders)
+            mirror(station.host.news, leaseOf: nil, isRecall: false)
+            if has(.nearObeysForFormerLife) { forged = .acknowledged(copy) }
         case .recall(let session):
-            _ = node.leases.forget(session, of: NearOwner.id(index))
-            let lease = node.leases.entries[index].lease
-            if has(.nearForgottenFirst) {
-                node.postponed.append {
-                    node.memory.setLease((lease.session, lease.end), cell: index)
-                }
-            } else {
-                mirror(index)
-            }
-            let answer = node.leases.answer(toRecallOf: session, by: NearOwner.id(index))
-            guard
-                let answer = has(.nearForgetsForFormerLife)
-                    ? .forgotten(session: session) : answer
-            else { return }
-            say(.asked(owner: index, life: node.life, answer))
+            mirror([], leaseOf: message.asker, isRecall: true)
+            if has(.nearForgetsForFormerLife) { forged = .forgotten(session: session) }
         default: break
         }
+        var reply = message
+        reply.payload =
+            forged.map {
+                CoherenceMessage(sender: NearStation.id(message.asked), body: $0).protobuf
+            }
+            ?? Array(answer.unsafeBytes.dropFirst(PeerFrame.headerBytes))
+        if !reply.payload.isEmpty { say(.answer(reply)) }
+        try finishTurn(of: message.asked)
     }
 
-    private func mirror(_ index: Int) {
-        let lease = node.leases.entries[index].lease
-        node.memory.setLease((lease.session, lease.end), cell: index)
-    }
-
-    /// Lets programs read a copy that the node has.
-    private mutating func show(_ key: [UInt8], at now: Instant) {
-        guard let held = node.shard.copy(of: key) else { return }
-        let lease = node.leases.entries[Int(held.owner)].lease
-        var session = held.session
-        if has(.nearCopyIsOfToday) {
-            session = lease.session
-        } else if !lease.covers(session, at: now) {
-            return
+    /// A station gets the answer to its question.
+    mutating func take(answer message: NearMessage) throws(Finding) {
+        let (station, now) = (stations[message.asker], clock(message.asker))
+        var bytes = ByteWriter(capacity: 128)
+        message.header.encode(with: message.payload, into: &bytes)
+        guard let link = station.links.first(where: { $0.station == message.asked }),
+            (try? station.router.receive(bytes.unsafeBytes, over: link.number, at: now.instant))
+                == bytes.count
+        else { throw Finding("answers make sense", "\(message.payload)") }
+        station.beginTurn(at: now)
+        switch message.body {
+        case .lease:
+            world.coverage.add(.readLeases)
+            mirror([], leaseOf: message.asked, isRecall: false)
+        case .copy(let copy):
+            world.coverage.add(.fetches)
+            world.coverage.add(copy.item == nil ? .fetchesRefused : .copiesKept)
+            mirror(station.host.news, leaseOf: nil, isRecall: false)
+        default: break
         }
-        node.shard.shard.show(
-            key.span.bytes, KeyHash(of: key.span.bytes), session: session, cell: Int(held.owner),
-            in: &node.memory.part, at: now, clockDistance: 0)
+        try finishTurn(of: message.asker)
     }
 }

@@ -1,66 +1,39 @@
 // Two owners of some keys, a node that holds copies of them, and programs on its machine that read
 // the memory it shares, through near.h, and may stand still between any two loads.
 //
-// The rooms are those that nodes are made of; the shell between them is written here. It loses,
-// delays and reorders what is said.
+// Each of the three runs the router that nodes run. The world between them loses, delays and
+// reorders what is said.
 
 import Coherence
+import Placement
 import Primitives
-
-/// An owner of the keys, or the one that is to be.
-final class NearOwner {
-    var shard = ClusterShard(index: 0)
-    var sessions: ReadSessions
-    /// Writes that wait for the end of copies, by ticket.
-    var waiting: [UInt64: NearWrite] = [:]
-
-    static func id(_ owner: Int) -> NodeID { NodeID(UInt64(owner) + 1) }
-
-    init(at now: Instant) {
-        sessions = ReadSessions(
-            life: 1, at: Instant(nanoseconds: now.nanoseconds - 2 * ReadSessions.longestLease))
-    }
-}
+import Routing
 
 /// A change of a key; its number tells its value.
 struct NearWrite {
     var number: Int
     var key: Int
-    var text: [UInt8]
 }
 
-/// A process of the near node.
-final class NearNode {
+/// A message over a link between two stations, or the answer to it.
+struct NearMessage {
+    /// The station that has opened the link, its process, and the one at the far end.
+    let asker: Int
     let life: UInt64
-    let memory: NearMemory
-    let shard = ClusterShard(index: 0)
-    /// The leases of both owners, by their places.
-    var leases: ReadLeaseTable
-    private let leaseMemory: UnsafeMutableRawPointer
-    /// Planted bugs do this later.
-    var postponed: [() -> Void] = []
+    let asked: Int
+    let header: PeerFrame
+    var payload: [UInt8]
 
-    init(life: UInt64, _ memory: NearMemory) {
-        self.life = life
-        self.memory = memory
-        leaseMemory = .allocate(byteCount: 2 * LeaseCells.cellBytes, alignment: 64)
-        leases = ReadLeaseTable(
-            LeaseCells(at: UInt(bitPattern: leaseMemory), count: 2), limit: 2)
-        for owner in 0..<2 { _ = leases.slot(of: NearOwner.id(owner)) }
-    }
-
-    deinit { leaseMemory.deallocate() }
+    var body: CoherenceMessage.Body? { try? CoherenceMessage(protobuf: payload).body }
 }
 
 /// The world of one episode.
 struct NearWorld {
     enum Action {
-        /// The node says something to an owner.
-        case asked(owner: Int, life: UInt64, CoherenceMessage.Body)
-        /// An owner answers a process of the node.
-        case answered(owner: Int, life: UInt64, CoherenceMessage.Body)
-        /// An owner says something to the node, whichever process runs there.
-        case ordered(owner: Int, CoherenceMessage.Body)
+        /// A message reaches a station, whichever process runs there.
+        case question(NearMessage)
+        /// Its answer reaches the process that has asked.
+        case answer(NearMessage)
         case ownersTurn
         case nodesTurn(life: UInt64)
         case write
@@ -70,21 +43,28 @@ struct NearWorld {
 
     static let keyCount = 4
     static let programCount = 3
-    static let holder = NodeID(77)
 
     let options: SimulationOptions
     var world: World<Action>
     /// The owners' clocks, and that of the near node's machine.
     let clocks: [NodeClock]
-    var owners: [NearOwner] = []
-    var node: NearNode
-    /// Regions that programs may still read.
+    /// Both owners, and the process of the near node.
+    var stations: [NearStation] = []
+    /// Regions that programs may still read, and that of the present process among them.
+    var memory: NearMemory
     var memories: [NearMemory]
     let pool: NearMemory.Pool
     var programs: [NearProgram] = []
-    /// The owner of the keys, and whether the other one is about to take over.
+    /// Planted bugs do this later.
+    var postponed: [() -> Void] = []
+    /// The owner of the keys, and its table.
     var owner = 0
-    var isMoving = false
+    var table: Topology
+    /// The table by which the other owner is about to take over, and the items that it gets.
+    var nextTable: Topology?
+    var items: [String?] = []
+    /// Each owner's writes that wait for the end of copies, by ticket.
+    var waiting: [[UInt64: NearWrite]] = [[:], [:]]
     /// The number of writes, and of each key the last one that is done.
     var writes = 0
     var done = Array(repeating: 0, count: keyCount)
@@ -92,7 +72,11 @@ struct NearWorld {
     var (pausedUntil, cutUntil): (Int64, Int64) = (0, 0)
     var random: SeededGenerator
 
-    init(_ options: SimulationOptions, episode: Int, in pool: NearMemory.Pool) {
+    init(_ options: SimulationOptions, episode: Int, in pool: NearMemory.Pool) throws(Finding) {
+        table = try Self.placing {
+            try Topology(
+                founding: NearStation.members(owner: 0), ring: RingSettings(.xxh3, virtualNodes: 2))
+        }
         self.options = options
         self.pool = pool
         let seed = options.seed &* 1_000 &+ UInt64(episode)
@@ -103,8 +87,11 @@ struct NearWorld {
         self.clocks = clocks
         let memory = NearMemory(life: 1, in: pool.next(), &random)
         memories = [memory]
-        node = NearNode(life: 1, memory)
-        for number in 0..<2 { owners.append(NearOwner(at: clocks[number].local(at: 0))) }
+        self.memory = memory
+        for index in 0...NearStation.near {
+            stations.append(NearStation(index, life: 1, at: clocks[index].local(at: 0)))
+            try install(table, on: index)
+        }
         for number in 0..<Self.programCount {
             let program = NearProgram(memory, cachesTime: options.bug == .nearTimeIsCached)
             program.map(memory)
@@ -119,11 +106,14 @@ struct NearWorld {
 
     func has(_ bug: PlantedBug) -> Bool { options.bug == bug }
 
-    /// The time on the near node's machine.
-    var nodeClock: Instant { clocks[2].local(at: world.now) }
+    /// True while the keys are on their way to the other owner.
+    var isMoving: Bool { nextTable != nil }
 
-    func clock(_ owner: Int) -> ClockReading {
-        ClockReading(instant: clocks[owner].local(at: world.now), unixSeconds: 1_800_000_000)
+    /// The time on the near node's machine.
+    var nodeClock: Instant { clocks[NearStation.near].local(at: world.now) }
+
+    func clock(_ station: Int) -> ClockReading {
+        ClockReading(instant: clocks[station].local(at: world.now), unixSeconds: 1_800_000_000)
     }
 
     static func name(_ key: Int) -> [UInt8] { Array("key-\(key)".utf8) }
@@ -142,20 +132,23 @@ struct NearWorld {
     private mutating func take(_ action: Action) throws(Finding) {
         for memory in memories { memory.now = nodeClock }
         switch action {
-        case .asked(let owner, let life, let body): hear(body, owner, life)
-        case .answered(_, let life, _) where life != node.life: break
-        case .answered(let owner, _, let body), .ordered(let owner, let body):
-            guard !postpone(action) else { return }
-            obey(body, of: owner)
-        case .ownersTurn: ownersTurn()
+        case .question(let message):
+            guard message.asked != NearStation.near || !postpone(action) else { return }
+            try take(question: message)
+        case .answer(let message):
+            guard message.life == stations[message.asker].life,
+                message.asker != NearStation.near || !postpone(action)
+            else { return }
+            try take(answer: message)
+        case .ownersTurn: try ownersTurn()
         case .nodesTurn(let life):
-            guard life == node.life, !postpone(action) else { return }
-            nodesTurn()
+            guard life == memory.life, !postpone(action) else { return }
+            try nodesTurn()
         case .write:
-            write()
+            try write()
             world.schedule(.write, after: random.within(1_000_000...40_000_000))
         case .program(let number): try programActs(number)
-        case .trouble: makeTrouble()
+        case .trouble: try makeTrouble()
         }
     }
 
@@ -177,7 +170,7 @@ struct NearWorld {
             action, after: random.within(isSlow ? 1_000_000...300_000_000 : 50_000...2_000_000))
     }
 
-    private mutating func makeTrouble() {
+    private mutating func makeTrouble() throws(Finding) {
         switch random.below(4) {
         case 0:
             world.coverage.add(.pauses)
@@ -186,20 +179,22 @@ struct NearWorld {
             cutUntil = world.now + random.within(20_000_000...900_000_000)
         default:
             world.coverage.add(.kills)
-            restart()
+            try restart()
         }
         world.schedule(.trouble, after: random.within(300_000_000...1_500_000_000))
     }
 
     /// The node's process ends wherever it is, and the next one begins at once; programs go on
     /// reading what the former has left.
-    private mutating func restart() {
-        pausedUntil = 0
-        let pages = has(.nearMemoryIsReused) ? node.memory.pages : pool.next()
-        let memory = NearMemory(life: node.life + 1, in: pages, &random)
-        memories = [node.memory, memory]
-        node = NearNode(life: node.life + 1, memory)
-        world.schedule(.nodesTurn(life: node.life), after: random.within(1...20_000_000))
+    private mutating func restart() throws(Finding) {
+        (pausedUntil, postponed) = (0, [])
+        let (former, life) = (memory, memory.life + 1)
+        let pages = has(.nearMemoryIsReused) ? former.pages : pool.next()
+        memory = NearMemory(life: life, in: pages, &random)
+        memories = [former, memory]
+        stations[NearStation.near] = NearStation(NearStation.near, life: life, at: nodeClock)
+        try install(table, on: NearStation.near)
+        world.schedule(.nodesTurn(life: life), after: random.within(1...20_000_000))
     }
 
     // MARK: Programs
@@ -210,8 +205,8 @@ struct NearWorld {
             try judge(program)
             // Some are late to notice that their node is another one.
             let isGone = !memories.contains { $0 === program.memory }
-            if isGone || program.memory !== node.memory && random.chance(permille: 20) {
-                program.map(node.memory)
+            if isGone || program.memory !== memory && random.chance(permille: 20) {
+                program.map(memory)
             }
             let key = random.below(Self.keyCount)
             try program.begin(key, Self.name(key), floor: done[key])

@@ -25,7 +25,7 @@ struct RaftLedger {
     private var entries: [Place: UInt64] = [:]
     /// Marks of all committed entries, by index; nothing is ever taken out of it.
     private var committed = [Mark(term: 0, chain: 0)]
-    /// In which term each was committed, or a later one; by index, never falling.
+    /// The term in which each was committed, or a later one; by index, never falling.
     private var commitTerms: [UInt64] = [0]
     private var states: [UInt64: UInt64] = [:]
 

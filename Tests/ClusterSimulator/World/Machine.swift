@@ -18,7 +18,7 @@ struct Machine {
     /// True time until which the process stands still, and since when.
     var pausedUntil: Int64 = 0
     private(set) var pausedFrom: Int64 = 0
-    /// By how much the disk is slower than usual.
+    /// The amount by which the disk is slower than usual.
     var diskFactor: Int64 = 1
     /// The next sync fails.
     var failsNextSync = false

@@ -1,0 +1,124 @@
+// The node, as one loop's router sees it.
+internal import Coherence
+internal import DataPlane
+internal import Logging
+internal import MemcacheProtocol
+internal import NodeControl
+internal import NodeTransport
+internal import NodeViews
+internal import Placement
+internal import Primitives
+internal import Routing
+internal import Synchronization
+
+/// Gives a router the shards, sessions and leases of its node, and passes its news on.
+final class LoopHost: RouterHost {
+    private let shared: NodeShared
+    private let shards: ShardAccess
+    private let parser: RequestParser
+    let loop: Int
+    /// The clients that are to see copies on their way.
+    var awaited = AwaitedCopies()
+
+    init(_ shared: NodeShared, loop: Int, _ parser: RequestParser) {
+        (self.shared, self.loop, self.parser) = (shared, loop, parser)
+        shards = shared.shards.access
+    }
+
+    var loops: Int { shared.configuration.threads }
+    var now: Instant { shared.clock.now }
+    var lease: ServeLease { shared.cluster?.lease ?? ServeLease() }
+    var leaseCells: LeaseCells? { shared.coherence?.leases.cells }
+    var copiesHotKeys: Bool { shared.hotKeys.mode == .on }
+    var count: Int { shards.count }
+
+    /// The state of copies and hand-offs, which no router of a node that is alone asks for.
+    private var clustered: (cluster: ClusterShared, copies: CoherenceShared) {
+        guard let cluster = shared.cluster, let copies = shared.coherence else {
+            preconditionFailure("the node is alone")
+        }
+        return (cluster, copies)
+    }
+
+    func shard(of hash: KeyHash) -> Int { shards.shard(of: hash) }
+
+    func use<Result: Sendable>(_ number: Int, _ body: (inout ShardInstance) -> Result) -> Result {
+        shards.withShard(number) { body(&$0) }
+    }
+
+    func use(_ body: (inout HandOffProgress) -> Void) {
+        clustered.cluster.handOffs.withLock { body(&$0) }
+    }
+
+    func useSessions<Result: Sendable>(_ body: (inout ReadSessions) -> Result) -> Result {
+        clustered.copies.sessions.withLock { body(&$0) }
+    }
+
+    func useLeases<Result: Sendable>(
+        of owner: NodeID, _ body: (inout ReadLeaseTable) -> Result
+    ) -> Result {
+        clustered.copies.leases.use(of: owner, body)
+    }
+
+    func forbidsCopies(of key: UnsafeRawBufferPointer) -> Bool {
+        shared.hotKeys.forbidsCopies(of: key)
+    }
+
+    func run(
+        _ command: QueuedCommand, in shard: inout ShardInstance, at now: Moment,
+        reply: inout ReplyBuffer
+    ) -> (result: CommandResult, isRetrieval: Bool) {
+        shard.run(command, parser: parser, at: now, reply: &reply)
+    }
+
+    func take(_ message: CoherenceMessage) -> CoherenceMessage.Body? {
+        switch message.body {
+        case .hotKeys(let keys):
+            clustered.copies.learn(keys, of: message.sender) { all in
+                for box in shared.inboxes { box.post(.hotKeys(all)) }
+            }
+        case .heat(let heat): shared.hotKeys.put(heat, of: message.sender)
+        case .inquiry(let inquiry):
+            guard shared.hotKeys.isOn else { return .account(.init(number: inquiry.number)) }
+            shared.hotKeys.ask(inquiry, of: message.sender)
+        case .account(let account): shared.hotKeys.take(account, of: message.sender)
+        case .decided(let decisions):
+            clustered.cluster.post(.decided(decisions, by: message.sender, isActedOn: true))
+        default: break
+        }
+        return nil
+    }
+
+    func tell(_ news: RouterNews) {
+        switch news {
+        case .mail(let mail, let loop): shared.inboxes[loop].post(.router(mail))
+        case .handOff(.reached(let moment)): moment.reach()
+        case .handOff(.report(let report)): clustered.cluster.post(.handOff(report))
+        case .handOff(.stuck(let id)):
+            shared.logger.warning(
+                "hand-off \(id) is called off: its target accepts no items; the keys stay here")
+        case .sentHandOffBytes(let count): shared.counters[loop].add(.handOffBytes, count)
+        case .copyStored(let key, let hash):
+            for region in awaited.take(hash) {
+                key.withUnsafeBytes { show($0, hash, in: region, at: now) }
+            }
+        case .copyEnded(let hash): shared.regions?.forget(hash)
+        case .copiesRecalled: clustered.cluster.post(.copiesRecalled)
+        case .flushedCopies: clustered.cluster.hasFlushedCopies.store(true, ordering: .releasing)
+        }
+    }
+
+    /// Lets the programs of a region read a copy that this node has.
+    @inline(never)
+    func show(
+        _ key: UnsafeRawBufferPointer, _ hash: KeyHash, in region: SharedRegion, at time: Instant
+    ) {
+        guard let leases = leaseCells else { return }
+        shards.withShard(shards.shard(of: hash)) { shard in
+            guard let held = shard.remoteCopies.find(key.bytes, hash),
+                leases.covers(held.owner, held.session, at: time)
+            else { return }
+            region.show(key, hash, session: held.session, owner: held.owner, of: &shard, at: time)
+        }
+    }
+}

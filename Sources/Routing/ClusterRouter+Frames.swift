@@ -1,0 +1,221 @@
+// What other nodes send, over either end of a link, and what other loops do.
+internal import Coherence
+public import DataPlane
+public import Placement
+public import Primitives
+internal import Storage
+
+extension ClusterRouter {
+    // MARK: The link's far end answers
+
+    /// Takes the whole frames that `bytes` of a link begin with; returns their length.
+    ///
+    /// Whatever clock is in them was read before `heardAt`.
+    public mutating func receive(
+        _ bytes: UnsafeRawBufferPointer, over link: Int, at heardAt: Instant
+    ) throws(PeerFrameError) -> Int {
+        guard let node = forwarder.links[link]?.pointee.member.id else { throw .unasked }
+        var used = 0
+        while let base = bytes.baseAddress, bytes.count - used >= PeerFrame.headerBytes {
+            guard let frame = PeerFrame(at: base + used) else { throw .noFrame }
+            let start = used + PeerFrame.headerBytes
+            guard bytes.count - start >= frame.payloadCount else { break }
+            let payload = UnsafeRawBufferPointer(start: base + start, count: frame.payloadCount)
+            switch frame.kind {
+            case .refused: throw .refused(String(decoding: payload, as: UTF8.self))
+            case .coherence: answers.append(try Self.message(payload, of: node))
+            case .handOff:
+                var effects: [LoopHandOffs.Effect] = []
+                guard
+                    handOffs.takeAnswer(payload.bytes, in: host, at: now.instant, effects: &effects)
+                else { throw .unreadable }
+                tell(effects)
+            default:
+                if let request = try forwarder.receive(frame, payload, over: link, at: heardAt) {
+                    fills.take(
+                        PeerReply(payload), to: request, frame.identifier, from: node, &forwarder)
+                }
+            }
+            used = start + frame.payloadCount
+        }
+        return used
+    }
+
+    private static func message(
+        _ payload: UnsafeRawBufferPointer, of node: NodeID
+    ) throws(PeerFrameError) -> CoherenceMessage {
+        guard let message = try? CoherenceMessage(protobuf: Array(payload)), message.sender == node
+        else { throw .unreadable }
+        return message
+    }
+
+    /// Takes the answers about copies and fills that links have brought.
+    ///
+    /// Not as they come: what they set going is judged by clock and lease of the turn.
+    mutating func takeAnswers() {
+        for message in answers {
+            let (sender, time) = (message.sender, now.instant)
+            switch message.body {
+            case .lease(let lease): host.useLeases(of: sender) { _ = $0.take(lease, from: sender) }
+            case .copy(let copy): copies.store(copy, at: now)
+            case .acknowledged(let copy):
+                if deferred.acknowledge(copy, by: sender) { runQueue(copy.hash) }
+            case .forgotten(let session):
+                let isDone = host.useSessions(at: time) { sessions in
+                    sessions.forgotten(session, by: sender)
+                    return sessions.isRecallDone(at: time)
+                }
+                if isDone { host.tell(.copiesRecalled) }
+            case .fillOver(let hash, wasHeld: true): fills.endings.note(hash)
+            case .fillOver(let hash, wasHeld: false): fills.reads.leaseIsUnknown(hash, at: time)
+            // Of a node that counts nothing.
+            case .account: _ = host.take(message)
+            default: break
+            }
+        }
+        answers.removeAll(keepingCapacity: true)
+    }
+
+    // MARK: The connection's far end tells
+
+    /// Takes a message of a node that has opened a link to this one, and appends the answer.
+    public mutating func take(
+        _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, of node: NodeID,
+        over connection: ConnectionNumber, answer output: inout ByteWriter
+    ) throws(PeerFrameError) {
+        guard frame.kind == .handOff else {
+            let message = try Self.message(payload, of: node)
+            guard let body = answer(message, epoch: frame.epoch, connection) else { return }
+            let bytes = CoherenceMessage(sender: forwarder.id, body: body).protobuf
+            return PeerFrame(.coherence, epoch: forwarder.epoch).encode(with: bytes, into: &output)
+        }
+        var effects: [LoopHandOffs.Effect] = []
+        let answer = handOffs.receive(
+            payload.bytes, from: node, written: frame.deadline, in: host, host, at: now.instant,
+            effects: &effects)
+        tell(effects)
+        guard let answer else { throw .unreadable }
+        PeerFrame(
+            .handOff, payloadCount: answer.count, identifier: answer.id, epoch: forwarder.epoch
+        )
+        .encode(into: &output)
+        answer.encode(into: &output)
+    }
+
+    private mutating func answer(
+        _ message: CoherenceMessage, epoch: UInt64, _ connection: ConnectionNumber
+    ) -> CoherenceMessage.Body? {
+        let (sender, time) = (message.sender, now.instant)
+        switch message.body {
+        case .renewal(let renewal):
+            let end = host.lease.end
+            return host.useSessions(at: time) {
+                $0.answer(renewal, of: sender, at: time, serveUntil: end)
+            }
+        case .fetch(let fetch):
+            return .copy(deferred.answer(fetch, of: sender, epoch: epoch, gate?.pointee, at: time))
+        case .invalidation(let request): return copies.invalidate(request, of: sender, at: time)
+        case .recall(let session): return copies.forget(session, of: sender)
+        case .fillAwaited(let hash):
+            let isHeld = fills.endings.listen(hash, for: connection, in: host, at: time)
+            return isHeld ? nil : .fillOver(hash, wasHeld: false)
+        case .fillGivenUp(let hash, let request):
+            fills.release(hash, of: connection, request: request, at: time)
+            return nil
+        default: return host.take(message)
+        }
+    }
+
+    // MARK: The connection's far end asks
+
+    /// Returns the reason not to look at a request of another node; nil if there is none.
+    ///
+    /// The loop asks ``Forwarder/mustWaitForTable(_:_:)`` before.
+    public func refusal(of frame: PeerFrame) -> ServeGate.Refusal? {
+        guard let gate else { return .behind }
+        return gate.pointee.refusal(epoch: frame.epoch, deadline: frame.deadline, at: now.instant)
+    }
+
+    /// Appends the refusal of a request that was not looked at.
+    public func refuse(
+        _ identifier: UInt64, _ reason: ServeGate.Refusal, into output: inout ByteWriter
+    ) {
+        ServedRequest.refuse(
+            identifier, reason, UnsafeRawBufferPointer(start: nil, count: 0),
+            epoch: forwarder.epoch, at: now.instant, into: &output)
+    }
+
+    /// Begins the answer to a request, whose commands the loop executes next, unless it is overdue.
+    public mutating func beginRequest(
+        _ identifier: UInt64, deadline: Instant, isUnordered: Bool, into reply: inout ReplyBuffer
+    ) {
+        // The loop may have stood still since it looked at the clock, and others have changed the
+        // key. A read does no harm, however late it is.
+        let isOverdue = !isUnordered && host.now > deadline
+        served = ServedRequest(
+            identifier, deadline: deadline, isUnordered: isUnordered, isOverdue: isOverdue,
+            epoch: forwarder.epoch, at: now.instant, into: &reply)
+    }
+
+    /// Returns the request that is being executed, if it has come by this connection.
+    func request(of connection: ConnectionNumber) -> ServedRequest? {
+        replies.isPeer(connection) ? served : nil
+    }
+
+    /// Notes that a command of the request is not executed; of several keys of a line the others
+    /// are answered, and this one is a miss.
+    public mutating func refuseCommand(_ reason: ServeGate.Refusal, isPart: Bool) {
+        if !isPart { served?.refusal = reason }
+    }
+
+    /// Ends the answer to a request, which goes back as `text` if it was not executed.
+    public mutating func endRequest(
+        _ text: UnsafeRawBufferPointer, of connection: ConnectionNumber,
+        into reply: inout ReplyBuffer
+    ) {
+        guard let request = served.take() else { return }
+        let start = request.start
+        let isSlowed = request.isSlowed && request.refusal == nil && !request.isDeferred
+        let pins = request.finish(text, epoch: forwarder.epoch, at: now.instant, into: &reply)
+        for pin in pins { host.use(pin.shard) { $0.unpin(pin.value.token) } }
+        // What changes an item is answered by a line.
+        guard isSlowed, reply.splices.isEmpty else { return }
+        slowed.delay(Array(reply.bytes.unsafeBytes[start...]), to: connection, at: now.instant)
+        reply.bytes.truncate(to: start)
+    }
+
+    /// Forgets a request whose connection ends in the middle of it; returns false if there is none.
+    public mutating func abandonRequest() -> Bool { served.take() != nil }
+
+    // MARK: Other loops
+
+    /// Takes what another loop has sent.
+    public mutating func take(_ mail: RouterMail) {
+        switch mail {
+        case .results(let results): for result in results { complete(result) }
+        case .fillOver(let hash): fills.endings.note(hash)
+        }
+    }
+
+    /// Runs what has waited for the copies of a key to end, and hands the results to their loops.
+    mutating func runQueue(_ hash: KeyHash) {
+        let (host, gate, now) = (host, gate?.pointee, now)
+        let results = host.use(hash) { shard in
+            defer { fills.endings.collect(from: &shard) }
+            return shard.runQueue(hash, gate, at: now, host)
+        }
+        for loop in Set(results.compactMap(\.loop)).sorted() {
+            let mail = RouterMail.results(results.filter { $0.loop == loop })
+            if loop == host.loop { take(mail) } else { host.tell(.mail(mail, loop: loop)) }
+        }
+    }
+
+    private mutating func complete(_ result: DeferredResult) {
+        let (host, reply) = (host, deferred.finish(result, &forwarder))
+        hasDeferred = !deferred.replies.isEmpty
+        guard let reply, let grant = result.grant else { return }
+        host.use(grant.hash) {
+            fills.bind(grant, to: reply.connection, request: reply.request, in: &$0, forwarder)
+        }
+    }
+}

@@ -1,0 +1,147 @@
+// Answers of other nodes, and what clients are told where there is none.
+internal import MemcacheProtocol
+internal import Placement
+internal import Primitives
+
+extension Forwarder {
+    // MARK: Frames
+
+    /// Takes the answer to a request.
+    ///
+    /// One that comes late finds nobody: its client was told that the outcome is unknown.
+    ///
+    /// - Parameters:
+    ///   - frame: The header.
+    ///   - payload: The bytes behind it.
+    ///   - link: The link that it came by.
+    ///   - heardAt: A time after which it came.
+    /// - Returns: The request, if the reply may tell its client to fill the key, or to wait: the
+    ///   caller looks at that, and calls ``complete(_:with:)``.
+    /// - Throws: ``PeerFrameError/unasked`` if the frame answers no request.
+    mutating func receive(
+        _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, over link: Int,
+        at heardAt: Instant
+    ) throws(PeerFrameError) -> PendingRequest? {
+        guard frame.kind == .reply || frame.kind == .notExecuted,
+            let open = links[link]?.pointee.state.open
+        else { throw .unasked }
+        guard let request = open.pointee.takeAnswered(by: frame, heardAt: heardAt) else {
+            return nil
+        }
+        guard frame.kind == .reply else {
+            takeBack(request, payload, frame.epoch, link)
+            return nil
+        }
+        effects.append(.finished(FinishedRequest(request, .answered, at: heardAt)))
+        guard request.mayFill else {
+            complete(request, with: payload)
+            return nil
+        }
+        replies.connections.find(request.connection)?.pointee.setReserved(request.slot, true)
+        return request
+    }
+
+    /// Gives a client the reply to a request.
+    mutating func complete(
+        _ request: PendingRequest, with payload: UnsafeRawBufferPointer
+    ) {
+        guard let queue = replies.connections.find(request.connection) else { return }
+        replies.markDirty(queue)
+        guard !hasOvertaken(request) else { return answerFailure(request, isKnown: true) }
+        // A part that went wrong is a part without hits.
+        var bytes = request.isPart ? PeerReply(payload).hits : payload
+        if request.failure == .silent { bytes = UnsafeRawBufferPointer(start: nil, count: 0) }
+        if request.verb.mayReturnValue {
+            queue.pointee.fit(bytes.count, Int(max(request.readCount, request.keyCount)))
+        }
+        guard request.part == PendingRequest.noPart else {
+            return queue.pointee.complete(request.slot, part: Int(request.part), with: bytes)
+        }
+        queue.pointee.complete(request.slot, with: bytes, count: Int(request.readCount))
+    }
+
+    // MARK: Failures
+
+    /// Tells a client that its request has failed; `isKnown` says that it was not executed.
+    mutating func fail(_ request: PendingRequest, isKnown: Bool) {
+        effects.append(
+            .finished(FinishedRequest(request, isKnown ? .refused : .silent, at: now)))
+        answerFailure(request, isKnown: isKnown)
+    }
+
+    mutating func answerFailure(_ request: PendingRequest, isKnown: Bool) {
+        guard let queue = replies.connections.find(request.connection) else { return }
+        replies.markDirty(queue)
+        if request.failure == .close { queue.pointee.cut(behind: request.slot) }
+        guard request.part == PendingRequest.noPart else {
+            let none = UnsafeRawBufferPointer(start: nil, count: 0)
+            return queue.pointee.complete(request.slot, part: Int(request.part), with: none)
+        }
+        let text = request.failure.reply(isKnown: isKnown, repeating: request.echo)
+        for slot in request.slot..<request.slot + Int(request.readCount) {
+            text.withUnsafeBytes { queue.pointee.complete(slot, with: $0) }
+        }
+    }
+
+    // MARK: Requests that come back
+
+    /// Takes back a request that was not executed: the payload says why, and is the request itself.
+    private mutating func takeBack(
+        _ request: PendingRequest, _ payload: UnsafeRawBufferPointer, _ epoch: UInt64,
+        _ link: Int
+    ) {
+        if request.isToHolder, let holder = links[link]?.pointee.member.id {
+            refusals.note(request.hash.value, by: holder, at: now)
+        }
+        guard request.readCount > 1 else {
+            if !retry(request, payload, epoch, link) {
+                fail(request, isKnown: true)
+            }
+            return
+        }
+        // Each of several reads is sent again by itself.
+        var rest = payload.dropFirst()
+        for number in 0..<Int(request.readCount) {
+            let line = rest.prefix { $0 != UInt8(ascii: "\n") }
+            rest = rest.dropFirst(line.count + 1)
+            var text = Array(payload.prefix(1))
+            text += line
+            text.append(UInt8(ascii: "\n"))
+            var single = request.single(number, request.hash)
+            if let key = parser.key(of: Array(text.dropFirst())) {
+                single = request.single(number, KeyHash(of: key.span.bytes))
+                if single.keyBits & request.keyBits != 0,
+                    text.withUnsafeBytes({ retry(single, $0, epoch, link) })
+                {
+                    continue
+                }
+            }
+            fail(single, isKnown: true)
+        }
+    }
+
+    /// Keeps a request that its owner did not execute, to send it again; returns false if it has
+    /// failed.
+    private mutating func retry(
+        _ request: PendingRequest, _ payload: UnsafeRawBufferPointer, _ epoch: UInt64,
+        _ link: Int
+    ) -> Bool {
+        guard let reason = payload.first.flatMap({ ServeGate.Refusal(rawValue: $0) }),
+            payload.count > 1, reason == .moved || reason == .unsettled,
+            let queue = replies.connections.find(request.connection)
+        else { return false }
+        // A read must not see what came behind it. That may be answered by now: a read that came
+        // alone may have gone to a holder, what came behind it to the owner.
+        let isFollowed =
+            links[link]?.pointee.hasBeside(request) == true
+            || queue.pointee.keys.isFollowed(request.hash)
+        guard request.failure.isOfChange || !isFollowed else { return false }
+        // What another node gives back is sent on: it must be about the key that it was asked for.
+        let text = Array(payload.dropFirst())
+        guard
+            request.isPart
+                || parser.key(of: text).map({ KeyHash(of: $0.span.bytes) }) == request.hash
+        else { return false }
+        return keepForRetry(request, text, epoch: reason == .moved ? epoch : 0)
+    }
+}

@@ -1,0 +1,117 @@
+// Requests that wait until a change of the table is over.
+internal import MemcacheProtocol
+internal import Placement
+internal import Primitives
+
+extension Forwarder {
+    /// Keeps a request until a change of the table is over; returns false if that may not be.
+    mutating func keepForRetry(
+        _ request: PendingRequest, _ text: [UInt8], epoch: UInt64
+    ) -> Bool {
+        // Without a table nobody looks at them again.
+        guard table != nil, now < request.lastSending,
+            let queue = replies.connections.find(request.connection)
+        else { return false }
+        var request = request
+        request.attempts += 1
+        request.isUnordered = false
+        // Who names another owner twice may do so for long: it is not asked again at once.
+        let isFirst = epoch > 0 && request.attempts == 1
+        let due = isFirst ? now : request.nextSending(at: now)
+        guard retries.add(Retry(request: request, text: text, due: due, epoch: epoch)) else {
+            return false
+        }
+        // Its further commands might be about the same key.
+        queue.pointee.pauseUntilAnswered()
+        effects.append(.pause(request.connection))
+        return true
+    }
+
+    /// Sends the requests again whose time has come, each to the owner of its key by now.
+    mutating func resend() {
+        guard !retries.isEmpty else { return }
+        var waiting = RetryList()
+        swap(&waiting, &retries)
+        let due = waiting.take(at: now, epoch: epoch) { isBeside($0) }
+        swap(&waiting, &retries)
+        for retry in due where replies.connections.find(retry.request.connection) != nil {
+            guard now < retry.request.lastSending, let key = parser.key(of: retry.text),
+                let link = way(to: key.span.bytes)
+            else {
+                fail(retry.request, isKnown: true)
+                continue
+            }
+            retry.text.withUnsafeBytes { _ = dispatch(retry.request, $0, over: link) }
+        }
+    }
+
+    /// Returns true if something else of the same connection and key is under way, or waits.
+    private func isBeside(_ request: PendingRequest) -> Bool {
+        // Most connections have asked for nothing else.
+        guard let queue = replies.connections.find(request.connection),
+            queue.pointee.waitingCount > 1
+        else { return false }
+        return queue.pointee.deferred.contains { $0.hash == request.hash }
+            || links.places.contains { $0?.pointee.hasBeside(request) ?? false }
+    }
+
+    /// Returns true if a request that was answered came behind one that has yet to be sent again.
+    ///
+    /// A plain read is a miss then. Anything else may have changed the item: what should have come
+    /// before it has failed.
+    mutating func hasOvertaken(_ request: PendingRequest) -> Bool {
+        guard !retries.isEmpty, retries.holds(before: request) else { return false }
+        guard request.failure.isOfChange else { return true }
+        for earlier in retries.take(before: request) { fail(earlier, isKnown: true) }
+        return false
+    }
+
+    /// Returns the link to the owner of a key, which may be this node itself; nil if there is none.
+    mutating func way(to key: RawSpan) -> Int? {
+        guard let table else { return nil }
+        let route = table.route(key, KeyHash(of: key))
+        guard let own = table.ownIndex, table.isOwn(route) else {
+            return links.number(at: Int(route.owner))
+        }
+        if let link = links.own { return link }
+        let link = links.add(to: table.topology.members[own])
+        links.own = link
+        effects.append(.connect(link: link))
+        return link
+    }
+}
+
+extension RequestParser {
+    /// Returns the parts of a meta get that its reply repeats, whatever becomes of it; nil if there
+    /// are none.
+    func echo(of text: [UInt8]) -> [UInt8]? {
+        var command = Command(verb: .version, lineCount: 0)
+        guard text.starts(with: "mg ".utf8),
+            case .complete = parse(text.span.bytes, from: 0, into: &command)
+        else { return nil }
+        return command.echo(in: text.span.bytes)
+    }
+
+    /// Returns the one key of a request; nil if another node has sent what is none.
+    func key(of text: [UInt8]) -> [UInt8]? {
+        var command = Command(verb: .version, lineCount: 0)
+        guard !text.isEmpty,
+            case .complete = parse(text.span.bytes, from: 0, into: &command)
+        else { return nil }
+        switch command.verb {
+        case .get, .gets, .gat, .gats:
+            return text.withUnsafeBytes { bytes in
+                guard let base = bytes.baseAddress else { return nil }
+                var keys = KeyList(command)
+                let key = keys.next(at: base)
+                return Array(text[key.start..<key.start + key.count])
+            }
+        default: break
+        }
+        let key = Array(text[command.key])
+        guard command.meta.keyIsBase64 else { return key }
+        return withUnsafeTemporaryAllocation(byteCount: key.count, alignment: 1) { space in
+            Base64.decode(key.span.bytes, into: space).map { Array(space[..<$0]) }
+        }
+    }
+}

@@ -1,0 +1,137 @@
+// The target's side of a hand-off: what comes over any of the source's links is applied at once.
+internal import DataPlane
+internal import Placement
+internal import Primitives
+
+extension LoopHandOffs {
+    /// Takes a message from the source of a hand-off.
+    ///
+    /// - Parameters:
+    ///   - payload: The message.
+    ///   - node: The node that has sent it.
+    ///   - moment: The time that this node's clock had certainly reached when it was written.
+    ///   - shards: The node's shards.
+    ///   - progress: What its loops know together.
+    ///   - now: The time of the turn.
+    ///   - effects: Receives what the caller has to do before it answers.
+    /// - Returns: The answer; nil if the message can't be read, or is another node's to send.
+    mutating func receive(
+        _ payload: RawSpan, from node: NodeID?, written moment: Instant,
+        in shards: borrowing some ShardSet, _ progress: borrowing some SharedHandOffProgress,
+        at now: Instant, effects: inout [Effect]
+    ) -> HandOffHeader? {
+        guard let header = HandOffHeader(payload) else { return nil }
+        // This loop's table may be older than the source's.
+        let source = sources.first { $0.id == header.id }?.node
+        guard source == nil || source == node,
+            let kind = answer(
+                header, payload, written: moment, shards, progress, at: now, &effects)
+        else { return nil }
+        var knownFlush = UInt64(0)
+        if header.knownFlush != nil {
+            knownFlush = .max
+            shards.forEach { knownFlush = min(knownFlush, $0.knownFlush) }
+        }
+        return header.answer(kind, knownFlush: knownFlush)
+    }
+
+    private mutating func answer(
+        _ header: HandOffHeader, _ bytes: RawSpan, written moment: Instant,
+        _ shards: borrowing some ShardSet, _ progress: borrowing some SharedHandOffProgress,
+        at now: Instant, _ effects: inout [Effect]
+    ) -> HandOffHeader.Kind? {
+        var refusal: HandOffHeader.Kind?
+        progress.use { refusal = $0.hear(header, at: now) }
+        if let refusal { return refusal }
+        switch header.kind {
+        case .open: return open(header, shards, progress, &effects)
+        case .elements:
+            guard apply(header, bytes, written: moment, shards, at: now) else { return nil }
+            if bytes.byteCount > header.count { effects.append(.reached(.targetApplies)) }
+            return .applied
+        case .final:
+            guard apply(header, bytes, written: moment, shards, at: now) else { return nil }
+            // What a broken link brings late is not all: another attempt is under way.
+            guard shards.allSatisfy({ $0.counts(header) }) else { return .applied }
+            var isComplete = false
+            progress.use { isComplete = $0.complete(header) }
+            if isComplete {
+                effects.append(.reached(.targetComplete))
+                shards.forEach { $0.endReceiving(header.id, isDelivered: true) }
+                progress.use { $0.deliver(header.id) }
+                tell(header.id, progress, at: now, &effects)
+            }
+            return .applied
+        case .changes:
+            progress.use { $0.takeChanges(header, bytes) }
+            return .notReady
+        case .ready, .notReady, .applied, .refused, .askChanges: return nil
+        }
+    }
+
+    /// Returns the answer for one of the source's shards that is about to send.
+    private func open(
+        _ header: HandOffHeader, _ shards: borrowing some ShardSet,
+        _ progress: borrowing some SharedHandOffProgress, _ effects: inout [Effect]
+    ) -> HandOffHeader.Kind {
+        var step = WarmReturn.Step.wait
+        progress.use { step = $0.open(header) }
+        switch step {
+        case .ask: return .askChanges
+        case .wait: return .notReady
+        case .purge(let kept): shards.forEach { $0.beginPurge(header.id, keeping: kept) }
+        }
+        guard shards.allSatisfy({ $0.isReadyToReceive(header.id) }) else { return .notReady }
+        shards.forEach { $0.openStream(header) }
+        effects.append(.reached(.targetReady))
+        return .ready
+    }
+
+    /// Applies all elements of a message; returns false if one can't be read.
+    private func apply(
+        _ header: HandOffHeader, _ bytes: RawSpan, written moment: Instant,
+        _ shards: borrowing some ShardSet, at now: Instant
+    ) -> Bool {
+        var reader = HandOffReader(header, written: moment)
+        while true {
+            switch reader.next(in: bytes) {
+            case .key(let hash):
+                let element = reader
+                shards.use(shards.shard(of: hash)) { _ = $0.apply(element, in: bytes, at: now) }
+            case .all:
+                let element = reader
+                shards.forEach { _ = $0.apply(element, in: bytes, at: now) }
+            case .end: return true
+            case .unreadable: return false
+            }
+        }
+    }
+
+    /// Looks whether the source is still there, and repeats what the control plane has to know; one
+    /// loop of a node does so for all.
+    mutating func watch(
+        in shards: borrowing some ShardSet, _ progress: borrowing some SharedHandOffProgress,
+        at now: Instant, effects: inout [Effect]
+    ) {
+        guard let incoming else { return }
+        var isLost = false
+        progress.use {
+            isLost = $0.giveUpIfLost(isSourceMember: incoming.hasSource, at: now)
+        }
+        if isLost {
+            // From now on nothing of the source's is taken, by any loop.
+            shards.forEach { $0.endReceiving(incoming.handOff.id, isDelivered: false) }
+            isPurging = true
+        }
+        tell(incoming.handOff.id, progress, at: now, &effects)
+    }
+
+    private func tell(
+        _ id: UInt64, _ progress: borrowing some SharedHandOffProgress, at now: Instant,
+        _ effects: inout [Effect]
+    ) {
+        var news: HandOffReport.News?
+        progress.use { news = $0.takeNews(of: id, at: now) }
+        if let news { effects.append(.report(HandOffReport(id: id, news: news))) }
+    }
+}

@@ -1,0 +1,64 @@
+// A simulated node, as one loop's router sees it.
+
+import Coherence
+import DataPlane
+import Placement
+import Primitives
+import Routing
+
+/// Gives a router the memory of its process, and keeps what it tells until the world takes it.
+final class ClusterHost: RouterHost {
+    let memory: ClusterMemory
+    let loop, loops: Int
+    let copiesHotKeys = true
+    var lease = ServeLease()
+    /// The machine's clock; each look finds it later by `pace` nanoseconds, as work takes time.
+    var clock = (time: Instant(nanoseconds: 0), pace: Int64(0))
+    var news: [RouterNews] = []
+    /// For the observer: what was executed, and the owners whose read leases have grown.
+    var executions: [ClusterExecution] = []
+    var lessors: [NodeID] = []
+
+    init(_ memory: ClusterMemory, loop: Int, of loops: Int) {
+        (self.memory, self.loop, self.loops) = (memory, loop, loops)
+    }
+
+    var count: Int { memory.shards.count }
+    var leaseCells: LeaseCells? { memory.leases.cells }
+    var now: Instant {
+        defer { clock.time = clock.time.advanced(by: .nanoseconds(clock.pace)) }
+        return clock.time
+    }
+
+    func shard(of hash: KeyHash) -> Int { memory.shard(of: hash) }
+    func forbidsCopies(of key: UnsafeRawBufferPointer) -> Bool { false }
+    func take(_ message: CoherenceMessage) -> CoherenceMessage.Body? { nil }
+    func tell(_ news: RouterNews) { self.news.append(news) }
+    func use(_ body: (inout HandOffProgress) -> Void) { body(&memory.progress) }
+
+    func use<Result: Sendable>(_ number: Int, _ body: (inout ShardInstance) -> Result) -> Result {
+        body(&memory.shards[number].shard)
+    }
+
+    func useSessions<Result: Sendable>(_ body: (inout ReadSessions) -> Result) -> Result {
+        body(&memory.sessions)
+    }
+
+    func useLeases<Result: Sendable>(
+        of owner: NodeID, _ body: (inout ReadLeaseTable) -> Result
+    ) -> Result {
+        let before = memory.endOfLease(from: owner)
+        defer { if memory.endOfLease(from: owner) > before { lessors.append(owner) } }
+        return body(&memory.leases)
+    }
+
+    func run(
+        _ command: QueuedCommand, in shard: inout ShardInstance, at now: Moment,
+        reply: inout ReplyBuffer
+    ) -> (result: CommandResult, isRetrieval: Bool) {
+        let now = memory.ignoresBounds ? Moment(now.clocks, notBefore: .lowest) : now
+        let execution = ClusterExecution(command, in: &shard, at: now, reply: &reply)
+        executions.append(execution)
+        return execution.outcome
+    }
+}

@@ -1,0 +1,186 @@
+// What a node's `DataLoop` does with commands: it executes those on its own keys, and gives all
+// others to its router, which decides about them.
+
+import Coherence
+import DataPlane
+import MemcacheProtocol
+import Placement
+import Primitives
+import Routing
+
+extension WholeCluster {
+    /// Takes a command of a client, or one key of its line.
+    mutating func serve(
+        _ operation: ClusterOperation, _ connection: ClusterConnection, _ loop: ClusterLoop
+    ) throws(Finding) {
+        guard connection.isOpen, isRead(operation, of: connection, loop) else { return }
+        loop.compose(for: connection.number)
+        let isPart = connection.isInLine || operation.keysBehind > 0
+        connection.isInLine = operation.keysBehind > 0
+        let isAnswered = try execute(operation, isPart: isPart, .client(connection), nil, loop)
+        guard operation.isRetrieval, isPart ? !connection.isInLine : isAnswered else { return }
+        sendGathered(connection, loop)
+        loop.reply.bytes.append(ReplyText.end)
+    }
+
+    /// Takes a frame that another node has sent unasked.
+    mutating func serve(_ frame: ClusterFrame, _ loop: ClusterLoop) throws(Finding) {
+        let peer = loop.peer(of: frame)
+        guard !peer.isPaused else { return peer.waiting.append(frame) }
+        loop.compose(for: peer.number)
+        var header = frame.header
+        guard header.kind == .request || header.kind == .unorderedRead else {
+            return try take(frame, from: peer, loop)
+        }
+        if has(.epochIgnored) { header.epoch = 0 }
+        if has(.forwardAfterDeadline) { header.deadline = Instant(nanoseconds: .max) }
+        if loop.router.forwarder.mustWaitForTable(header.epoch, peer.number) {
+            return peer.waiting.append(frame)
+        }
+        if let refusal = loop.router.refusal(of: header) {
+            world.coverage.add(refusal == .behind ? .refusedBehind : .refusedExpired)
+            return loop.router.refuse(header.identifier, refusal, into: &loop.reply.bytes)
+        }
+        loop.router.beginRequest(
+            header.identifier, deadline: header.deadline,
+            isUnordered: header.kind == .unorderedRead,
+            into: &loop.reply)
+        for line in loop.router.served?.isOverdue == true ? [] : frame.lines {
+            for operation in line {
+                _ = try execute(operation, isPart: line.count > 1, .peer(peer), frame, loop)
+            }
+            if line.first?.isRetrieval == true { loop.reply.bytes.append(ReplyText.end) }
+        }
+        frame.payload.withUnsafeBytes {
+            loop.router.endRequest($0, of: peer.number, into: &loop.reply)
+        }
+    }
+
+    private mutating func take(
+        _ frame: ClusterFrame, from peer: ClusterPeer, _ loop: ClusterLoop
+    ) throws(Finding) {
+        let start = loop.reply.bytes.count
+        do {
+            try frame.payload.withUnsafeBytes {
+                try loop.router.take(
+                    frame.header, $0, of: frame.node, over: peer.number, answer: &loop.reply.bytes)
+            }
+        } catch { throw Finding("messages survive their encoding", "\(frame.header): \(error)") }
+        try judge(frame, answer: Array(loop.reply.bytes.unsafeBytes[start...]), loop)
+    }
+
+    /// Executes a command, or has the router deal with it; returns true in the first case.
+    private mutating func execute(
+        _ operation: ClusterOperation, isPart: Bool, _ end: ClusterEnd,
+        _ frame: ClusterFrame?, _ loop: ClusterLoop
+    ) throws(Finding) -> Bool {
+        let (key, hash, number) = (keys[operation.key], hashes[operation.key], end.number)
+        var place = verdict(loop, operation.key).map { KeyPlace($0, isPeer: frame != nil) }
+        place = place?.seen(byRead: operation.command.isCopyRead)
+        if has(.epochIgnored), place == .moved { place = .here(notBefore: .lowest) }
+        if case .here(let notBefore) = place {
+            if let frame { try judgeDeadline(frame, loop) }
+            return try execute(operation, notBefore, isPart: isPart, end, frame, loop)
+        }
+        var route: KeyRoute? = loop.router.route(
+            operation.command, key.span.bytes, hash, place ?? .withheld,
+            isAlone: !isPart && loop.isAlone(end), of: number)
+        if case .copy(let held) = route { route = try readCopy(operation, held, end, loop) }
+        var command = operation.forPeer(hash, isPart: isPart)
+        switch (route, end) {
+        case (.member(let member, _), .client(let connection)) where isPart:
+            connection.gathered.append(operation)
+            key.withUnsafeBytes {
+                loop.router.gather(
+                    $0, hash, command.verb, exptime: 0, for: member, of: number, behind: &loop.reply
+                )
+            }
+        case (.member(let member, let isToHolder), .client(let connection)):
+            command.isToHolder = isToHolder
+            if !awaitFill(operation, lostFrom: nil, end, loop) {
+                operation.text.withUnsafeBytes {
+                    loop.router.forward(command, $0, to: member, of: number, behind: &loop.reply)
+                }
+                connection.note([operation], loop)
+            }
+        case (.refused(let reason), .peer):
+            world.coverage.add(reason == .moved ? .refusedMoved : .refusedWithheld)
+            loop.router.refuseCommand(reason, isPart: isPart)
+        case (.refused, .client(let connection)):
+            world.coverage.add(.withheld)
+            if !command.failure.refuse(into: &loop.reply.bytes) { try cutOff(connection, loop) }
+        case (nil, _): return true
+        default: throw Finding("a request is forwarded once", operation.brief)
+        }
+        return false
+    }
+
+    /// Executes a command on a key of this node's, unless it has to wait.
+    private mutating func execute(
+        _ operation: ClusterOperation, _ notBefore: Version, isPart: Bool, _ end: ClusterEnd,
+        _ frame: ClusterFrame?, _ loop: ClusterLoop
+    ) throws(Finding) -> Bool {
+        let (key, hash, number) = (keys[operation.key], hashes[operation.key], end.number)
+        let (shard, moment) = (loop.shard(of: hash), Moment(loop.clocks, notBefore: notBefore))
+        if loop.router.mustWait(behindEarlier: hash, of: number)
+            || loop.router.mustWait(
+                operation.command, key.span.bytes, hash, in: &shard.shard, at: moment)
+        {
+            let deferral = loop.router.enqueue(
+                operation.text, key: key.span.bytes, hash, isPart: isPart, of: number,
+                in: &shard.shard)
+            let goesOn = loop.router.expect(
+                deferral, operation.forPeer(hash, isPart: isPart), isPart: isPart, of: number,
+                behind: &loop.reply)
+            note(deferral, of: operation, end, frame, loop)
+            if !goesOn, case .client(let connection) = end { try cutOff(connection, loop) }
+            return false
+        }
+        let start = loop.reply.bytes.count
+        let result = loop.host.run(
+            operation.queued(key), in: &shard.shard, at: moment, reply: &loop.reply
+        ).result
+        if shard.shard.fills.hasNews { loop.router.collectFills(from: &shard.shard, for: number) }
+        // Here no client outruns a hand-off: now and then one is taken to.
+        if !isAtPeace, !operation.isPlainRead, delays.chance(permille: 20) {
+            loop.router.slowDown(number)
+        }
+        try judge(operation, of: end, loop)
+        return result.fill != .lost || !awaitFill(operation, lostFrom: start, end, loop)
+    }
+
+    private mutating func readCopy(
+        _ operation: ClusterOperation, _ held: HeldKey, _ end: ClusterEnd, _ loop: ClusterLoop
+    ) throws(Finding) -> KeyRoute? {
+        let (key, hash) = (keys[operation.key], hashes[operation.key])
+        let (shard, now) = (loop.shard(of: hash), loop.clocks)
+        let seen = shard.peek(key, notBefore: .lowest, at: now)
+        let route = key.withUnsafeBytes {
+            loop.router.readCopy($0, hash, held, of: end.number) {
+                shard.readCopy(
+                    operation, key, under: loop.host.memory.leases.cells, now, &loop.reply)
+            }
+        }
+        if route == nil { try judgeCopy(seen, readBy: operation, end, loop) }
+        return route
+    }
+
+    private mutating func awaitFill(
+        _ operation: ClusterOperation, lostFrom start: Int?, _ end: ClusterEnd, _ loop: ClusterLoop
+    ) -> Bool {
+        guard operation.command.meta.waitMilliseconds > 0,
+            loop.router.awaitFill(
+                operation.command, operation.text, lostFrom: start, of: end.number,
+                behind: &loop.reply)
+        else { return false }
+        world.coverage.add(.fillsAwaited)
+        if case .client(let connection) = end { connection.note([operation], loop) }
+        return true
+    }
+
+    private func sendGathered(_ connection: ClusterConnection, _ loop: ClusterLoop) {
+        guard loop.router.isGathering else { return }
+        loop.router.sendGathered(behind: &loop.reply)
+        connection.noteGathered(loop)
+    }
+}

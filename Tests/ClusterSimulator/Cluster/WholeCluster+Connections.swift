@@ -1,0 +1,84 @@
+// What the kernel keeps for a loop while it reads nothing of a connection, and clients that hang
+// up.
+
+import Routing
+
+extension WholeCluster {
+    /// Returns true if a command is read now; else it is kept, as its connection is paused.
+    ///
+    /// A node decides where a batch of commands goes before it executes the first: what that asks
+    /// the connection to wait for keeps none of them from being executed.
+    mutating func isRead(
+        _ operation: ClusterOperation, of connection: ClusterConnection, _ loop: ClusterLoop
+    ) -> Bool {
+        if connection.readAhead > 0 {
+            if connection.isPaused { world.coverage.add(.commandsRunPaused) }
+            connection.readAhead -= 1
+            return true
+        }
+        guard !connection.isPaused || connection.isInLine else {
+            connection.waiting.append(operation)
+            return false
+        }
+        let count = loop.work[loop.workHead...].prefix { $0.connection === connection }.count
+        if count > 0, delays.chance(permille: 500) { connection.readAhead = count }
+        return true
+    }
+
+    mutating func pause(_ number: ConnectionNumber, _ loop: ClusterLoop) {
+        switch loop.ends[number] {
+        case .client(let connection):
+            connection.isPaused = true
+            world.coverage.add(.connectionsHeld)
+            world.note("client \(connection.client) waits at m\(loop.address.machine)")
+        case .peer(let peer):
+            peer.isPaused = true
+            world.coverage.add(.peersHeld)
+            world.note("m\(peer.sender.machine) waits for m\(loop.address.machine)'s table")
+        case nil: break
+        }
+    }
+
+    mutating func resume(_ number: ConnectionNumber, _ loop: ClusterLoop) {
+        var waiting: [ClusterLoop.Item] = []
+        switch loop.ends[number] {
+        case .client(let connection) where connection.isPaused:
+            connection.isPaused = false
+            waiting = connection.waiting.map { .request(connection, $0) }
+            connection.waiting = []
+        case .peer(let peer) where peer.isPaused:
+            peer.isPaused = false
+            waiting = peer.waiting.map { .frame($0) }
+            peer.waiting = []
+        default: return
+        }
+        guard !waiting.isEmpty else { return }
+        // What has come since is behind them.
+        if loop.workHead < loop.work.count {
+            loop.work.insert(contentsOf: waiting, at: loop.workHead)
+        } else {
+            loop.inbox.insert(contentsOf: waiting, at: 0)
+            wake(loop.address, after: 1_000)
+        }
+    }
+
+    /// Closes connections whose clients have hung up.
+    ///
+    /// Most have said nothing more, and are closed when all they asked for is answered; some were
+    /// reset, which a node sees at once.
+    mutating func closeUnwanted(_ loop: ClusterLoop) throws(Finding) {
+        for connection in loop.connections where !connection.isWanted && connection.isOpen {
+            if loop.router.replies.hasOutstanding(connection.number) {
+                let isReset = connection.isReset ?? delays.chance(permille: 300)
+                connection.isReset = isReset
+                guard isReset else {
+                    if connection.waiting.isEmpty { loop.router.endWait(of: connection.number) }
+                    continue
+                }
+                world.coverage.add(.connectionsReset)
+            }
+            try close(connection, loop)
+        }
+        loop.connections.removeAll { !$0.isOpen }
+    }
+}

@@ -1,0 +1,235 @@
+// What the observer makes of a loop's doings: each command that is executed, and the router's news.
+
+import Coherence
+import ControlPlane
+import DataPlane
+import MemcacheProtocol
+import Placement
+import Primitives
+import Routing
+
+/// A command as it was executed, with the values under its key before and after.
+struct ClusterExecution {
+    private static let parser = RequestParser(limits: ProtocolLimits(valueBytes: 1 << 10))
+
+    let ticket: UInt64
+    let outcome: (result: CommandResult, isRetrieval: Bool)
+    let reply: [UInt8]
+    let before, after: StoredValue?
+
+    init(
+        _ command: QueuedCommand, in shard: inout ShardInstance, at now: Moment,
+        reply output: inout ReplyBuffer
+    ) {
+        ticket = command.ticket
+        before = shard.peek(command.key, at: now)
+        let whatever = Moment(now.clocks, notBefore: .lowest)
+        let (beneath, start) = (shard.peek(command.key, at: whatever), output.bytes.count)
+        outcome = shard.run(command, parser: Self.parser, at: now, reply: &output)
+        reply = Array(output.bytes.unsafeBytes[start...])
+        // Under a new table an old shard's version may lie below the bound, and be lost at once.
+        let left = shard.peek(command.key, at: whatever)
+        after = left == beneath ? before : left
+    }
+}
+
+/// A command that waits until all copies of its key have ended, as the observer knows it.
+struct ClusterDeferred {
+    let operation: ClusterOperation
+    /// The loop that it belongs to.
+    let loop: Int
+    /// The request of another node that it is.
+    let frame: ClusterFrame?
+    /// The time that it has waited for copies to end, without the time that its node stood still;
+    /// and the time until which that was counted.
+    var waited: Int64 = 0
+    var counted: Instant
+    /// True if it has been run, or refused, and its loop may have yet to hear of it.
+    var isOver = false
+}
+
+extension WholeCluster {
+    // MARK: Commands
+
+    /// Judges the command that a loop has just executed as it came.
+    mutating func judge(
+        _ operation: ClusterOperation, of end: ClusterEnd, _ loop: ClusterLoop
+    ) throws(Finding) {
+        let execution = loop.host.executions.removeLast()
+        if case .client(let connection) = end, let token = ClusterReply.fillToken(execution.reply) {
+            connection.tokens.append((operation.key, token))
+        }
+        try judge(execution, of: operation, loop)
+    }
+
+    private mutating func judge(
+        _ execution: ClusterExecution, of operation: ClusterOperation, _ loop: ClusterLoop
+    ) throws(Finding) {
+        let (node, before, after) = (nodes[loop.address.machine], execution.before, execution.after)
+        guard let process = node.process else { return }
+        world.note(
+            "\(node.name).\(loop.number) executes \(operation.brief): "
+                + "\(String(describing: before)) -> \(String(describing: after))")
+        try judgeTime(operation, before, after, loop)
+        try judgeFence(operation, before, after, execution.reply, on: node, process)
+        try ledger.executed(operation, before, after, at: world.now)
+        // What a turn that stood still past its lease has changed is told nobody, nor served.
+        if after != before, process.lease.end > clock(of: node.index) {
+            try judgeChange(of: operation.key, on: node.index)
+        }
+    }
+
+    /// Judges a read that a copy has answered.
+    mutating func judgeCopy(
+        _ seen: StoredValue?, readBy operation: ClusterOperation, _ end: ClusterEnd,
+        _ loop: ClusterLoop
+    ) throws(Finding) {
+        world.coverage.add(.copyReads)
+        if case .peer = end { world.coverage.add(.holderReads) }
+        world.note("m\(loop.address.machine).\(loop.number) reads a copy: \(operation.brief)")
+        try judgeTime(operation, seen, seen, loop)
+        try ledger.executed(operation, seen, seen, at: world.now)
+    }
+
+    /// Notes a command that may wait for copies to end.
+    func note(
+        _ deferral: Deferral, of operation: ClusterOperation, _ end: ClusterEnd,
+        _ frame: ClusterFrame?, _ loop: ClusterLoop
+    ) {
+        guard case .deferred(let ticket) = deferral else { return }
+        if case .client(let connection) = end {
+            // The router has sent the keys before it of its line.
+            if !connection.gathered.isEmpty { connection.noteGathered(loop, before: 1) }
+            connection.note([operation], loop)
+        }
+        process(loop.address)?.deferred[ticket] = ClusterDeferred(
+            operation: operation, loop: loop.number, frame: frame, counted: loop.clock)
+    }
+
+    /// Checks that no right to fill a key outlives the connection that has won it on its own node.
+    func judgeFills(ofClosed connection: ClusterConnection, _ loop: ClusterLoop) throws(Finding) {
+        for (key, token) in connection.tokens {
+            let shard = loop.shard(of: hashes[key])
+            var leases = shard.shard.fills
+            guard shard.version(of: keys[key], at: loop.clock)?.value == token,
+                // One that has left with its arc and come back ends with its time.
+                case .serve? = verdict(loop, key), shard.epoch == token >> Version.counterBits,
+                leases.listen(hashes[key], loop: 0, at: loop.clock)
+            else { continue }
+            throw Finding(
+                "a right to fill ends with its connection",
+                "client \(connection.client) is gone, and still has token \(token) of key-\(key)")
+        }
+    }
+
+    // MARK: News
+
+    /// Judges what a router has had executed, and passes its news on.
+    mutating func takeNews(of loop: ClusterLoop) throws(Finding) {
+        let (host, index) = (loop.host, loop.address.machine)
+        guard !(host.executions.isEmpty && host.lessors.isEmpty && host.news.isEmpty),
+            let process = process(loop.address)
+        else { return }
+        let (executions, lessors, news) = (host.executions, host.lessors, host.news)
+        (host.executions, host.lessors, host.news) = ([], [], [])
+        for execution in executions {
+            guard let deferred = process.deferred[execution.ticket] else {
+                throw Finding("what waits is known", "nobody knows command \(execution.ticket)")
+            }
+            world.coverage.add(.commandsQueued)
+            process.deferred[execution.ticket]?.isOver = true
+            if let frame = deferred.frame { try judgeDeadline(frame, loop) }
+            try judgeQueued(deferred.operation, loop, on: index)
+            try judge(execution, of: deferred.operation, loop)
+        }
+        for owner in lessors {
+            world.coverage.add(.readLeases)
+            try judgeLease(from: owner, on: nodes[index])
+        }
+        for item in news { try take(item, loop, process) }
+    }
+
+    private mutating func take(
+        _ news: RouterNews, _ loop: ClusterLoop, _ process: ClusterProcess
+    ) throws(Finding) {
+        switch news {
+        case .mail(let mail, let other):
+            if case .results(let results) = mail {
+                for result in results { process.deferred[result.ticket]?.isOver = true }
+            } else {
+                world.coverage.add(.fillsEnded)
+            }
+            put(.mail(mail), process.loops[other].address)
+        // What the process has just got may be gone soon.
+        case .handOff(.reached(.sourceBegins)): process.arrival?.received = [:]
+        case .handOff(.report(var report)):
+            if report.news == .delivered || report.news == .undelivered {
+                try judgeEnd(of: report, process, loop)
+            } else if !isAtPeace, delays.chance(permille: 60) {
+                // Now and then a source has had enough of it.
+                report.news = .failed
+            }
+            world.schedule(
+                .handOff(machine: loop.address.machine, life: process.life, report),
+                after: delays.within(5_000...500_000))
+        case .flushedCopies: if !has(.copiesOutliveFlushes) { process.hasFlushedCopies = true }
+        case .handOff, .sentHandOffBytes, .copyStored, .copyEnded, .copiesRecalled: break
+        }
+    }
+
+    /// Counts what a loop's shard has met since this was done last.
+    mutating func countEvents(in shard: ClusterShard) {
+        let (fills, counted) = (shard.shard.fills.statistics, shard.counted)
+        let counts = [
+            fills.released, fills.shielded, shard.shard.rounds.loans,
+            shard.shard.rounds.suspensions,
+        ]
+        let events: [CoverageEvent] = [
+            .fillsReleased, .fillsHeldBack, .copiesLent, .roundsSuspended,
+        ]
+        for place in events.indices {
+            world.coverage.add(events[place], counts[place] - counted[place])
+        }
+        shard.counted = counts
+    }
+
+    // MARK: Messages
+
+    /// Judges a message that a loop has taken, and its answer.
+    mutating func judge(_ frame: ClusterFrame, answer: [UInt8], _ loop: ClusterLoop) throws(Finding)
+    {
+        let answer = Array(answer.dropFirst(PeerFrame.headerBytes))
+        guard frame.header.kind == .handOff else { return count(frame, answer: answer, loop) }
+        world.coverage.add(.handOffMessages)
+        guard HandOffHeader(answer.span.bytes)?.kind == .applied,
+            frame.payload.count > HandOffHeader.longByteCount, let process = process(loop.address)
+        else { return }
+        world.coverage.add(.elementsApplied)
+        if let epoch = process.shards.map(\.epoch).min(), epoch < frame.header.epoch,
+            epoch < process.arrival?.laggingEpoch ?? 0
+        {
+            process.arrival?.laggingEpoch = epoch
+        }
+        try judgeFlushes(of: frame, process)
+    }
+
+    private mutating func count(_ frame: ClusterFrame, answer: [UInt8], _ loop: ClusterLoop) {
+        world.coverage.add(.copyMessages)
+        func body(_ bytes: [UInt8]) -> CoherenceMessage.Body? {
+            try? CoherenceMessage(protobuf: bytes).body
+        }
+        world.note(
+            "m\(loop.address.machine).\(loop.number) hears from m\(frame.sender.machine):"
+                + " \(String(describing: body(frame.payload))),"
+                + " says \(String(describing: body(answer)))"
+        )
+        guard passesWire else { return }
+        switch body(answer) {
+        case .copy(let copy):
+            world.coverage.add(.fetches)
+            world.coverage.add(copy.item == nil ? .fetchesRefused : .copiesKept)
+        case .acknowledged: world.coverage.add(.orders)
+        default: break
+        }
+    }
+}

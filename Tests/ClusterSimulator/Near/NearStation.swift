@@ -1,0 +1,69 @@
+// A node of the near world: one loop with its router, whose links are always open.
+
+import Coherence
+import DataPlane
+import Placement
+import Primitives
+import Routing
+
+/// A process of an owner, or of the near node.
+final class NearStation {
+    /// The place of the near node among the stations; the owners have those before it.
+    static let near = 2
+
+    let life: UInt64
+    let shard = ClusterShard(index: 0)
+    let host: ClusterHost
+    var router: ClusterRouter
+    /// The connection that other nodes' messages come by, and that of a client.
+    let peer, client: ConnectionNumber
+    private let id: NodeID
+    /// The links to the other stations, by their places.
+    private(set) var links: [(station: Int, number: Int, output: SendBuffer)] = []
+
+    static func id(_ station: Int) -> NodeID { Member.id(ofName: "n\(station)") }
+
+    /// Returns the members of a table by which one station owns all keys.
+    static func members(owner: Int) -> [Member] {
+        (0...near).map { station in
+            let address = NodeAddress(host: "n\(station)", port: 1)
+            return Member(
+                name: address.host, weight: station == owner ? 1 : 0, client: address, peer: address
+            )
+        }
+    }
+
+    init(_ station: Int, life: UInt64, at now: Instant) {
+        (self.life, id) = (life, Self.id(station))
+        let memory = ClusterMemory([shard], hashes: [], life: life, at: now)
+        for owner in 0..<Self.near { _ = memory.leases.slot(of: Self.id(owner)) }
+        host = ClusterHost(memory, loop: 0, of: 1)
+        host.lease = ServeLease(end: Instant(nanoseconds: .max / 2), settled: .max, delivered: .max)
+        var router = ClusterRouter(host, id: id, life: life)
+        peer = router.replies.connect(1, isPeer: true)
+        client = router.replies.connect(2)
+        self.router = router
+    }
+
+    func beginTurn(at now: ClockReading) {
+        host.clock = (now.instant, 0)
+        router.beginTurn(at: now)
+    }
+
+    /// Takes a table, and mints versions in its epoch.
+    func install(_ topology: Topology, at now: ClockReading) throws(PlacementError) {
+        let table = try RoutingTable(topology, for: id)
+        router.install(ServeGate(table), OwnHandOffs(table, life: life), ClusterFlushes())
+        beginTurn(at: now)
+        router.adopt(epoch: table.epoch)
+        while let effect = router.nextEffect() {
+            guard case .connect(let number) = effect,
+                let (member, output) = router.forwarder.links.end(of: number),
+                let station = (0...Self.near).first(where: { Self.id($0) == member.id })
+            else { continue }
+            links.append((station, number, output))
+            router.forwarder.opened(
+                number, version: PeerVersions.latest, clock: now.instant, heardAt: now.instant)
+        }
+    }
+}

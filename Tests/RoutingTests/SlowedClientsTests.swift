@@ -1,0 +1,55 @@
+import DataPlane
+import Primitives
+import Testing
+
+@testable import Routing
+
+/// Clients that change keys faster than those can be sent to their next owner.
+@Suite struct SlowedClientsTests {
+    private let bench: Bench
+
+    init() throws { bench = try Bench() }
+
+    /// Has a client behind another node make such a change.
+    private func change(of node: ConnectionNumber) {
+        let deadline = bench.now.advanced(by: .seconds(1))
+        bench.router.beginRequest(1, deadline: deadline, isUnordered: false, into: &bench.reply)
+        bench.reply.bytes.append("STORED\r\n")
+        bench.router.slowDown(node)
+        bench.router.endRequest(
+            UnsafeRawBufferPointer(start: nil, count: 0), of: node, into: &bench.reply)
+        bench.router.holdBack(&bench.reply, of: node)
+    }
+
+    @Test func aClientOfThisNodeIsNotReadForAMoment() {
+        let client = bench.connect()
+        bench.router.slowDown(client)
+        bench.pass(milliseconds: 4)
+        let wait = bench.router.waitMilliseconds(longest: 100)
+        #expect(bench.paused == [client] && wait == 1)
+        bench.pass(milliseconds: 1)
+        #expect(bench.paused.isEmpty)
+    }
+
+    @Test func oneThatAnAnswerHasLetGoOnIsPausedAgain() {
+        let client = bench.connect()
+        bench.router.slowDown(client)
+        bench.forward("delete a\r\n", of: client, to: 1)
+        bench.answer(1, 1, "DELETED\r\n")
+        #expect(bench.paused.isEmpty)
+        bench.router.slowDown(client)
+        bench.settle()
+        #expect(bench.paused == [client])
+    }
+
+    @Test func anotherNodeIsReadOnAndGetsItsAnswersOneAfterTheOther() {
+        let node = bench.connect(isPeer: true)
+        for _ in 0..<10_000 { change(of: node) }
+        let counts = [4, 1, 8, 387].map { (milliseconds: Int64) in
+            bench.pass(milliseconds: milliseconds)
+            return bench.frames(over: node).count
+        }
+        #expect(counts == [0, 1, 100, 9_899], "none waits for more than 400 ms")
+        #expect(bench.paused.isEmpty)
+    }
+}
