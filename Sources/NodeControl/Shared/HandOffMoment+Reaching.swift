@@ -5,9 +5,13 @@ internal import Glibc
 internal import Routing
 
 extension HandOffMoment {
-    /// The folder in which a test leaves files named like the places; none in any other
-    /// environment.
-    private static let directory = getenv("KILN_FAULT_POINTS").map { String(cString: $0) }
+    #if KILN_TEST_SWITCHES
+        /// The folder in which a test leaves files named like the places.
+        private static let directory = getenv("KILN_FAULT_POINTS").map { String(cString: $0) }
+    #else
+        /// No folder: only builds for tests end themselves.
+        private static let directory: String? = nil
+    #endif
 
     /// Ends the process, as `kill -9` does, if a test has left a file for this place.
     ///
