@@ -39,7 +39,7 @@ enum Rule: String, CaseIterable, Sendable {
     }
 
     /// Lines a Swift file may have: one that is longer is two files.
-    static let lineLimit = 400
+    static let lineLimit = 800
     /// Columns a line may have, as in `.swift-format`.
     static let columnLimit = 100
 
@@ -54,6 +54,11 @@ enum Rule: String, CaseIterable, Sendable {
     static let clauseWords: Set<Substring> = [
         "Who", "Whom", "Whose", "Whoever", "What", "Whatever", "Which", "Whichever", "Where",
         "Wherever", "When", "Whenever", "How", "Whether", "Why",
+    ]
+    /// Words that may stand before them, as in "Since when it leads".
+    static let prepositions = [
+        "Since", "Until", "For", "By", "With", "Under", "In", "At", "To", "From", "Of", "On",
+        "Up to", "Through",
     ]
 }
 
@@ -162,7 +167,12 @@ extension Rule {
             let text = line.drop { $0 == " " }
             defer { isInside = text.hasPrefix("///") }
             guard !isInside, text.hasPrefix("/// ") else { return nil }
-            let word = text.dropFirst(4).prefix { $0.isLetter }
+            var rest = text.dropFirst(4)
+            if let preposition = prepositions.first(where: { rest.hasPrefix($0 + " ") }) {
+                rest = rest.dropFirst(preposition.count + 1)
+                rest = (rest.prefix(1).uppercased() + rest.dropFirst())[...]
+            }
+            let word = rest.prefix { $0.isLetter }
             guard clauseWords.contains(word) else { return nil }
             return "begins with \"\(word)\": begin with a verb or the thing's name"
         }

@@ -80,6 +80,7 @@ extension Rule {
             ]
         case .docCommentsNameTheirSubject:
             [
+                Self.swift("Raft", "/// Since when it leads."),
                 Self.swift("Raft", "/// Who leads the term.\nlet leader: Int"),
                 Self.swift("Raft", "let term = 1\n    /// What's left of the log."),
                 SourceFile(path: "Tests/RaftTests/A.swift", text: "/// Whether it leads."),

@@ -30,6 +30,24 @@ import Testing
         #expect(violations == ["Sources/Storage/A.swift:6: Storage is pure and uses print("])
     }
 
+    @Test func typesAreSmall() {
+        #expect(TypeSizes.violations(in: Repository.files) == [])
+    }
+
+    @Test func aTypeIsCountedWithItsExtensions() {
+        func file(_ head: String, lines: Int) -> SourceFile {
+            let body = String(repeating: "    func f() {}\n", count: lines - 2)
+            return SourceFile(
+                path: "Sources/Routing/A.swift", text: "\(head) {\n\(body)}\nlet x = 1")
+        }
+        let files = [
+            file("public struct A: ~Copyable", lines: 400), file("extension A", lines: 400),
+        ]
+        #expect(TypeSizes.violations(in: files + [file("enum B", lines: 800)]) == [])
+        let more = TypeSizes.violations(in: files + [file("extension A", lines: 2)])
+        #expect(more == ["Routing.A: 802 lines, at most 800"])
+    }
+
     /// A scan that reads nothing would find nothing wrong.
     @Test func theScanSeesTheRepository() {
         let paths = Set(Repository.files.map(\.path))
