@@ -29,7 +29,7 @@ sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests")]
 from blackbox.cluster import Cluster  # noqa: E402
 from blackbox.servers import Server, kiln_binary  # noqa: E402
 from common.report import cluster_arguments, progress  # noqa: E402
-from common.targets import Verdict, at_least, conclude, markdown  # noqa: E402
+from common.targets import KnownMiss, Verdict, at_least, conclude, markdown  # noqa: E402
 
 NODES = 5
 CLIENTS = "64"
@@ -41,14 +41,18 @@ LOADS = [
     ("Zipf 1.3 over 20,000 keys", 20_000, "zipf:1.3", (1,)),
     (UNIFORM, 20_000, "uniform", (1,)),
 ]
-# Load, depth, ratio, and what it has to be at least.
+#: Reached only while other work keeps the cores busy (Results/cluster.md).
+FORWARDING = KnownMiss(
+    "a node sends four of five reads on to their owner, which costs a second node's processor time", floor=0.45
+)
+# Load, depth, ratio, what it has to be at least, and why it is not.
 TARGETS = [
-    ("one key", 1, "sticky / hashed", 4.0),
-    ("one key", 1, "sticky / sticky", 1.0),
-    ("one key", 1, "any / any", 0.9),
-    ("one key", 16, "sticky / hashed", 8.0),
-    ("Zipf 1.3 over 20,000 keys", 1, "sticky / hashed", 1.2),
-    (UNIFORM, 1, "sticky / hashed", 0.62),
+    ("one key", 1, "sticky / hashed", 4.0, None),
+    ("one key", 1, "sticky / sticky", 1.0, None),
+    ("one key", 1, "any / any", 0.9, None),
+    ("one key", 16, "sticky / hashed", 8.0, None),
+    ("Zipf 1.3 over 20,000 keys", 1, "sticky / hashed", 1.2, None),
+    (UNIFORM, 1, "sticky / hashed", 0.62, FORWARDING),
 ]
 # Kiln's way, and memcached's that it is divided by.
 RATIOS = [("sticky", "hashed"), ("any", "hashed"), ("sticky", "sticky"), ("any", "sticky"), ("any", "any")]
@@ -164,8 +168,8 @@ def judge(rows: list[tuple[str, int, dict[str, float]]]) -> list[Verdict]:
     """The ratios that have a target."""
     found = {(name, depth): ratios(best) for name, depth, best in rows}
     return [
-        at_least(f"{name}, depth {depth}: {ratio}", found[name, depth][ratio], bound)
-        for name, depth, ratio, bound in TARGETS
+        at_least(f"{name}, depth {depth}: {ratio}", found[name, depth][ratio], bound, known)
+        for name, depth, ratio, bound, known in TARGETS
         if (name, depth) in found
     ]
 

@@ -84,16 +84,15 @@ def test_each_target_of_a_crowd_is_judged(row: int, way: str, rate: float, figur
 
 
 def test_what_forwarding_costs_is_a_known_miss() -> None:
-    rows = crowd_rows()
-    rows[3][2]["memcached, hashed"] = 1837
-    (miss,) = [one for one in crowd.judge(rows) if not one.is_reached]
-    assert miss.passes and "second node" in miss.known
+    rates = {"memcached, hashed": 100.0, "Kiln, sticky": 49.0, "Kiln, any": 60.0}
+    (miss,) = crowd.judge([(crowd.UNIFORM, 1, rates)])
+    assert not miss.is_reached and miss.passes and "second node" in miss.known
 
 
 def test_private_copies_are_shown_as_they_are_asked() -> None:
     lines = crowd.table(crowd_rows()).splitlines()
-    assert lines[0].endswith("| sticky / hashed | sticky / sticky | any / sticky | any / any |")
-    assert lines[2].endswith("| 9.00 | 2.25 | 0.75 | 1.00 |")
+    assert lines[0].endswith("| sticky / hashed | any / hashed | sticky / sticky | any / sticky | any / any |")
+    assert lines[2].endswith("| 9.00 | 3.00 | 2.25 | 0.75 | 1.00 |")
 
 
 def test_a_crowd_has_to_be_balanced_in_each_round() -> None:
