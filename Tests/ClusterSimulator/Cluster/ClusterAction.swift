@@ -107,6 +107,8 @@ enum ClusterAction {
     case lockAnswer(UInt64, Answer)
     case disturb(Disturbance, lasting: Int64)
     case relieve(Int)
+    /// Something happens to a process at a moment of a hand-off.
+    case interrupt(machine: Int, life: UInt64, HandOffMoment)
     case start(machine: Int)
     case operate
 }
@@ -139,6 +141,7 @@ extension ClusterAction {
         case .linkClosed(let machine, _, let member): 13 &<< 32 ^ UInt64(machine) ^ member.value
         case .disturb(let kind, _): 14 &<< 32 | UInt64(kind.rawValue.utf8.count)
         case .relieve(let number): 15 &<< 32 | UInt64(number)
+        case .interrupt(let machine, _, _): 25 &<< 32 | UInt64(machine)
         case .start(let machine): 16 &<< 32 | UInt64(machine)
         case .operate: 17 &<< 32
         case .lockClient(let client, let sequence):

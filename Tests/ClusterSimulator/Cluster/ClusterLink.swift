@@ -1,6 +1,7 @@
 // What goes between the loops of two nodes: links, the bytes on them, and the connections at both
 // ends.
 
+import DataPlane
 import Placement
 import Primitives
 import Routing
@@ -33,6 +34,12 @@ final class ClusterLink {
     /// The arrival of the last message that was sent: what follows comes behind it.
     var lastArrival: Int64 = 0
     var lastReturn: Int64 = 0
+    /// Messages of hand-offs that a connection has kept back, and the time at which it began to.
+    var heldBack: [ClusterFrame] = []
+    var stalledAt: Int64 = 0
+
+    /// True if the present connection keeps messages back.
+    var isStalled: Bool { heldBack.last?.connection == connection }
 
     init(number: Int, member: NodeID, receiver: Int, _ output: SendBuffer) {
         self.output = output
@@ -75,6 +82,12 @@ final class ClusterFrame {
             machine: link.receiver, life: link.receiverLife, loop: link.receiverLoop)
         self.givenUpAt = givenUpAt
         self.isMistimed = isMistimed
+    }
+
+    /// The header of its payload, if it is a message of a hand-off.
+    var handOffHeader: HandOffHeader? {
+        let bytes = payload
+        return header.kind == .handOff ? HandOffHeader(bytes.span.bytes) : nil
     }
 
     /// Its operations by lines: several reads may have come together, and each may have several

@@ -49,6 +49,8 @@ struct ClusterArrival {
     var handOff: HandOff
     /// True once the target has all, or has given up.
     var isOver = false
+    /// True from when the process has given up waiting until it has a table without the hand-off.
+    var isAbandoned = false
     /// The oldest epoch in which the target has minted versions for items of a newer table.
     var laggingEpoch = UInt64.max
     /// Keys that were let go meanwhile as memory was short.

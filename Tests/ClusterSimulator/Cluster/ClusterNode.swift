@@ -83,6 +83,8 @@ final class ClusterProcess {
     var sweptFlush: UInt64 = 0
     /// Arcs that come from another node.
     var arrival: ClusterArrival?
+    /// The number of hand-offs that it has proposed, as the leader, under the table of an epoch.
+    var proposedHandOffs: (epoch: UInt64, count: Int) = (0, 0)
     /// Writes that are not on disk yet.
     var writes: [Write] = []
     var isSyncing = false

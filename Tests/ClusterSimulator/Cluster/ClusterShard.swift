@@ -101,9 +101,10 @@ final class ClusterShard {
         shard.store.isFlushed(key.span.bytes, version)
     }
 
-    /// Tells whether the shard knows a flush of this key that another does not.
+    /// Tells whether the shard knows a flush of this key, or of all, that another does not.
     func hasFlushed(_ key: [UInt8], unknownTo other: ClusterShard) -> Bool {
         shard.store.isFlushed(key.span.bytes, after: other.knownFlush)
+            || shard.store.minVersion > other.shard.store.minVersion
     }
 
     /// The version by which the shard judges the item of a key; nil where it serves none.

@@ -42,6 +42,7 @@ enum ClusterSimulation {
             try cluster.drill()
             try cluster.rejoin()
             try cluster.returnWarm()
+            try cluster.interruptDrain()
         } catch {
             violation = Violation(
                 property: error.property, detail: error.detail, tick: cluster.world.tick,

@@ -69,7 +69,10 @@ extension WholeCluster {
         guard let table = loop.nextTable.take(), let news = process.news else { return }
         loop.newsTaken = process.newsCount
         let isNew = table.epoch != loop.router.forwarder.epoch
-        if isNew { noteArrival(by: table, on: index, process) }
+        if isNew {
+            try judgeAbandoned(by: table, process, loop)
+            noteArrival(by: table, on: index, process)
+        }
         loop.router.install(
             ServeGate(table), OwnHandOffs(table, life: process.life),
             flushes(news.flushes, for: loop, process))

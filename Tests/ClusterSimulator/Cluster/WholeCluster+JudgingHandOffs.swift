@@ -1,12 +1,33 @@
 // What was there when its arc changed its owner is still there afterwards: a hand-off that loses
 // items breaks no promise to a client, but then nobody needs it.
 
+import ControlPlane
 import DataPlane
 import Placement
 import Primitives
+import Raft
 import Routing
 
 extension WholeCluster {
+    /// Checks that a leader does not keep proposing hand-offs that change no table: all else that it
+    /// has to do would wait behind them.
+    func judgeProposals(
+        _ entries: [RaftInstance.Entry], of node: ClusterNode, _ process: ClusterProcess
+    ) throws(Finding) {
+        guard process.isLeader, let epoch = process.control.topology?.epoch else { return }
+        for entry in entries {
+            guard case .command(let bytes) = entry.payload,
+                case .beginHandOff? = try? Command(protobuf: bytes)
+            else { continue }
+            let before = process.proposedHandOffs
+            process.proposedHandOffs = (epoch, before.epoch == epoch ? before.count + 1 : 1)
+            guard process.proposedHandOffs.count > 8 else { continue }
+            throw Finding(
+                "a leader does not insist on what is refused",
+                "\(node.name) proposes one hand-off after another under table \(epoch)")
+        }
+    }
+
     /// Notes the arcs that come to a process by a loop's new table.
     mutating func noteArrival(by table: RoutingTable, on index: Int, _ process: ClusterProcess) {
         let coming = table.topology.handOffs.first {
@@ -32,16 +53,39 @@ extension WholeCluster {
         else { return }
         process.arrival?.isOver = true
         world.note("hand-off \(report.id) is \(report.news)")
+        process.arrival?.isAbandoned = report.news == .undelivered
         guard report.news == .delivered else { return }
         noteTokens(of: arrival.handOff)
         try judgeKeptItems(of: arrival, process, loop)
         try judgeDelivery(process, loop)
     }
 
+    /// Checks that the table which ends an abandoned hand-off voids all that it has brought.
+    ///
+    /// The target also removes those items, but that takes long in a large shard.
+    mutating func judgeAbandoned(
+        by table: RoutingTable, _ process: ClusterProcess, _ loop: ClusterLoop
+    ) throws(Finding) {
+        guard let arrival = process.arrival, arrival.isAbandoned, table.epoch > arrival.handOff.id,
+            !table.topology.handOffs.contains(where: { $0.id == arrival.handOff.id })
+        else { return }
+        process.arrival?.isAbandoned = false
+        let arcs = ArcSet(arrival.handOff.arcs, on: ring.kind)
+        for key in keys.indices {
+            let word = keys[key]
+            guard arcs.contains(word.span.bytes, hashes[key]),
+                let item = stored(key, in: process, at: loop.clock),
+                item.version >= table.minVersion(table.route(word.span.bytes, hashes[key])).value
+            else { continue }
+            throw Finding(
+                "an abandoned hand-off leaves nothing that counts",
+                "key-\(key) is \(item) under table \(table.epoch)")
+        }
+    }
+
     /// Checks that nobody is sent items who does not know of a flush before them.
     func judgeFlushes(of frame: ClusterFrame, _ process: ClusterProcess) throws(Finding) {
-        let payload = frame.payload
-        guard let header = HandOffHeader(payload.span.bytes), payload.count > header.count,
+        guard let header = frame.handOffHeader, frame.payload.count > header.count,
             header.kind == .elements || header.kind == .final
         else { return }
         let known = process.shards.map(\.knownFlush).min() ?? 0

@@ -201,7 +201,9 @@ extension WholeCluster {
         let frame = ClusterFrame(
             header, payload, operations, link, from: address, node.id, givenUpAt: givenUpAt,
             isMistimed: link.leaps != node.leaps)
+        if header.kind == .handOff, holdsBack(frame) { return }
         link.lastArrival = max(world.now + delay, link.lastArrival)
+        if header.kind == .handOff { releaseStragglers(before: frame) }
         world.coverage.add(.forwards)
         if operations.count > 1 {
             world.coverage.add(frame.lines.count > 1 ? .readsJoined : .framesOfSeveralKeys)

@@ -160,8 +160,10 @@ extension WholeCluster {
                 world.coverage.add(.fillsEnded)
             }
             put(.mail(mail), process.loops[other].address)
-        // What the process has just got may be gone soon.
-        case .handOff(.reached(.sourceBegins)): process.arrival?.received = [:]
+        case .handOff(.reached(let moment)):
+            // What the process has just got may be gone soon.
+            if moment == .sourceBegins { process.arrival?.received = [:] }
+            interrupt(loop, at: moment)
         case .handOff(.report(var report)):
             if report.news == .delivered || report.news == .undelivered {
                 try judgeEnd(of: report, process, loop)

@@ -143,7 +143,9 @@ extension WholeCluster {
         _ effect: ControlPlaneInstance.Effect, on node: ClusterNode, _ process: ClusterProcess
     ) throws(Finding) {
         switch effect {
-        case .persist(let persistence): try persist(persistence, on: node, process)
+        case .persist(let persistence):
+            try judgeProposals(persistence.entries, of: node, process)
+            try persist(persistence, on: node, process)
         case .remember(let identity): remember(identity, on: node, process)
         case .sendDatagram(let message, let address):
             try send(message, from: node.index, to: address, isStream: false)

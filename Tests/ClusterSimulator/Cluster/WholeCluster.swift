@@ -73,6 +73,8 @@ struct WholeCluster {
     var isAtPeace = true
     /// The machine that half of the clients go to, in a drill.
     var lure: Int?
+    /// The machine whose hand-offs are interrupted, in a drill.
+    var drained: Int?
     /// The trap of a drill.
     var trap: LeaseTrap?
     /// The invariants of a drill.
@@ -212,6 +214,7 @@ struct WholeCluster {
             try step(.linkClosed(member), on: index)
         case .disturb(let kind, let lasting): try disturb(kind, lasting: lasting)
         case .relieve(let number): relieve(number)
+        case .interrupt(let index, let life, let moment): try interrupt(index, life, at: moment)
         case .start(let index): try start(index)
         case .operate: try operate()
         }

@@ -42,7 +42,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case handOffsBegun, handOffsSwitched, handOffsEnded, handOffsAborted, coldBeginnings
     case handOffsBegunAgain, handOffMessages, elementsApplied, keysKept, timesToLive
     case leftEmpty, leftInHaste, itemsKept, itemsDelivered, itemsSettled
-    case lateTables, weightsChanged
+    case lateTables, weightsChanged, linksStalled, stragglers, killsInHandOffs
     // Whole nodes: rights to fill missing keys.
     case fillsGranted, fillsStored, fillsRefused, fillsReleased, fillsHeldBack
     case fillsAwaited, fillsEnded
@@ -109,7 +109,7 @@ extension CoverageEvent {
         .handOffsBegun, .handOffsSwitched, .handOffsEnded, .handOffsAborted, .coldBeginnings,
         .handOffsBegunAgain, .handOffMessages, .elementsApplied, .keysKept, .timesToLive,
         .leftEmpty, .itemsKept, .itemsDelivered, .itemsSettled,
-        .lateTables, .weightsChanged,
+        .lateTables, .weightsChanged, .linksStalled, .stragglers, .killsInHandOffs,
         .lockGrants, .lockWaits, .lockRenewals, .locksForsaken, .lockRetries, .locksRefused,
         .fencedWrites, .lateWritesRefused, .tokensLostWithOwners, .leasesOutlived,
     ]
