@@ -34,6 +34,8 @@ public struct Rebalancing: Equatable, Sendable {
     static let goal = LoadBounds(capPercent: 103, floorPercent: 97)
     /// With more overrides arcs go home first, where the ring has them: every node keeps the table.
     static let overrideLimit = Topology.overrideLimit / 2
+    /// A transfer below this part of what another one would move at once is a sliver beside it.
+    private static let sliver = 0.05
 
     /// The transfers, the most urgent first; none if all is as it should be.
     public let transfers: [Transfer]
@@ -107,10 +109,11 @@ public struct Rebalancing: Equatable, Sendable {
         part: Double, drainsOnly: Bool = false,
         after lastFailure: (NodeID, NodeID) -> Int = { _, _ in 0 }, _ isReady: (NodeID) -> Bool
     ) -> Command? {
-        let free = transfers.filter { transfer in
-            (transfer.isDrain || !drainsOnly)
-                && !handOffs.contains { $0.source == transfer.from || $0.target == transfer.to }
-                && isReady(transfer.from) && isReady(transfer.to)
+        let ready = transfers.filter {
+            ($0.isDrain || !drainsOnly) && isReady($0.from) && isReady($0.to)
+        }
+        let free = Self.withoutSlivers(ready, part: part).filter { transfer in
+            !handOffs.contains { $0.source == transfer.from || $0.target == transfer.to }
         }
         // Of those that failed equally late the first: it is the most urgent.
         let next = free.min {
@@ -120,6 +123,20 @@ public struct Rebalancing: Equatable, Sendable {
             .beginHandOff(
                 Self.first(part, of: transfer), from: transfer.from, to: transfer.to,
                 transfer.isDrain ? .drain : .balance)
+        }
+    }
+
+    /// Leaves out each transfer that is a sliver beside a more urgent one of the same source.
+    ///
+    /// Every plan may have new slivers, by rounding. A large transfer that has failed once would
+    /// stand behind them for thousands of hand-offs. If it keeps failing they still get their turn:
+    /// its target is paused after each failure.
+    private static func withoutSlivers(_ transfers: [Transfer], part: Double) -> [Transfer] {
+        var largest: [NodeID: Double] = [:]
+        return transfers.filter { transfer in
+            let before = largest[transfer.from] ?? 0
+            largest[transfer.from] = max(before, transfer.share)
+            return transfer.share >= min(before, part) * sliver
         }
     }
 
