@@ -101,10 +101,11 @@ final class ClusterShard {
         shard.store.isFlushed(key.span.bytes, version)
     }
 
-    /// Tells whether the shard knows a flush of this key, or of all, that another does not.
-    func hasFlushed(_ key: [UInt8], unknownTo other: ClusterShard) -> Bool {
-        shard.store.isFlushed(key.span.bytes, after: other.knownFlush)
-            || shard.store.minVersion > other.shard.store.minVersion
+    /// Tells whether the shard knows a flush of an item, or of all, that another does not.
+    func hasFlushed(_ key: [UInt8], _ item: StoredValue, unknownTo other: ClusterShard) -> Bool {
+        let bound = shard.store.minVersion
+        return shard.store.isFlushed(key.span.bytes, after: other.knownFlush)
+            || item.version < bound.value && other.shard.store.minVersion < bound
     }
 
     /// The version by which the shard judges the item of a key; nil where it serves none.

@@ -44,8 +44,23 @@ extension WholeCluster {
         }
         drained = nil
         for key in keys.indices { try read(key, through: 0) }
+        try awaitDrain(of: index, life: life)
         try settle(within: ClusterSimulation.recovery, "an interrupted drain comes to rest")
         for key in keys.indices { try read(key, through: 0) }
+    }
+
+    /// Lets time pass until a drained process owns nothing, or has ended.
+    private mutating func awaitDrain(of index: Int, life: UInt64) throws(Finding) {
+        let (node, end) = (nodes[index], world.now + ClusterSimulation.recovery)
+        while let process = node.process, process.life == life {
+            guard process.control.topology?.owns(node.id) == true else {
+                return world.coverage.add(.drainsDone)
+            }
+            guard world.now < end else {
+                throw Finding("a drain comes to its end", "\(node.name) still owns arcs")
+            }
+            try run(until: world.now + 50_000_000)
+        }
     }
 
     /// Returns the keys that a node serves.

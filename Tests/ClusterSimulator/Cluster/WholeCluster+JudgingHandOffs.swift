@@ -74,9 +74,11 @@ extension WholeCluster {
         for key in keys.indices {
             let word = keys[key]
             guard arcs.contains(word.span.bytes, hashes[key]),
-                let item = stored(key, in: process, at: loop.clock),
-                item.version >= table.minVersion(table.route(word.span.bytes, hashes[key])).value
+                let item = stored(key, in: process, at: loop.clock)
             else { continue }
+            world.coverage.add(.itemsAbandoned)
+            let bound = table.minVersion(table.route(word.span.bytes, hashes[key]))
+            guard item.version >= bound.value else { continue }
             throw Finding(
                 "an abandoned hand-off leaves nothing that counts",
                 "key-\(key) is \(item) under table \(table.epoch)")
@@ -136,7 +138,7 @@ extension WholeCluster {
                 // Else the arcs are its own again, or somebody else's, and what it has is newer.
                 giver.loops.allSatisfy({ $0.router.sends(handOff: handOff.id) }),
                 case let number = key % Self.shardsPerNode,
-                !process.shards[number].hasFlushed(word, unknownTo: giver.shards[number]),
+                !process.shards[number].hasFlushed(word, latest, unknownTo: giver.shards[number]),
                 counts(latest, of: key, in: giver, sentTo: arrival),
                 stored(key, in: giver, at: clock(of: source.index)) == latest
             {

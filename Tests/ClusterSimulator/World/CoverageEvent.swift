@@ -41,7 +41,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     // Whole nodes: arcs that change their owner with their items.
     case handOffsBegun, handOffsSwitched, handOffsEnded, handOffsAborted, coldBeginnings
     case handOffsBegunAgain, handOffMessages, elementsApplied, keysKept, timesToLive
-    case leftEmpty, leftInHaste, itemsKept, itemsDelivered, itemsSettled
+    case leftEmpty, leftInHaste, drainsDone, itemsAbandoned, itemsKept, itemsDelivered, itemsSettled
     case lateTables, weightsChanged, linksStalled, stragglers, killsInHandOffs
     // Whole nodes: rights to fill missing keys.
     case fillsGranted, fillsStored, fillsRefused, fillsReleased, fillsHeldBack
@@ -108,7 +108,7 @@ extension CoverageEvent {
         .fillsAwaited, .fillsEnded,
         .handOffsBegun, .handOffsSwitched, .handOffsEnded, .handOffsAborted, .coldBeginnings,
         .handOffsBegunAgain, .handOffMessages, .elementsApplied, .keysKept, .timesToLive,
-        .leftEmpty, .itemsKept, .itemsDelivered, .itemsSettled,
+        .leftEmpty, .drainsDone, .itemsAbandoned, .itemsKept, .itemsDelivered, .itemsSettled,
         .lateTables, .weightsChanged, .linksStalled, .stragglers, .killsInHandOffs,
         .lockGrants, .lockWaits, .lockRenewals, .locksForsaken, .lockRetries, .locksRefused,
         .fencedWrites, .lateWritesRefused, .tokensLostWithOwners, .leasesOutlived,
