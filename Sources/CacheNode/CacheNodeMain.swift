@@ -63,8 +63,8 @@ public enum CacheNodeMain {
         UnsafeSwitches.active.announce(to: logger)
         warn(ofConnections: limit, configuration, logger)
         if !configuration.ignoredOptions.isEmpty {
-            logger.notice(
-                "accepted without effect: \(configuration.ignoredOptions.joined(separator: " "))")
+            let options = configuration.ignoredOptions.joined(separator: " ")
+            logger.notice("these options are accepted without effect: \(options)")
         }
         if configuration.leavesCoreDumps && !leavesDumps {
             logger.warning("a crash will leave no core dump: the system's limit is 0 (ulimit -Hc)")

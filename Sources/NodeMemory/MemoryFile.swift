@@ -236,7 +236,7 @@ package final class MemoryFile: Sendable {
         logger.warning(
             """
             the cache is smaller than its limit of \(shape.limitBytes >> 20) MiB: the file system \
-            of \(path) has \(bytes.partialValue >> 20)
+            of \(path) has \(bytes.partialValue >> 20) MiB in all
             """)
     }
 

@@ -217,8 +217,8 @@ extension DataLoop {
             refuseLargeValue(command, window: window, slot: slot)
         }
         if shared.verbosity.value > 0 {
-            let number = windows[window].connection.pointee.number
-            shared.logger.info("client error on connection \(number): \(error)")
+            let place = windows[window].connection.pointee.peer.placeText
+            shared.logger.info("refused a command of a client at \(place): \(error)")
         }
         if command.tellsErrors && error.reply.utf8CodeUnitCount > 0 {
             clients.reply.bytes.append(error.reply)

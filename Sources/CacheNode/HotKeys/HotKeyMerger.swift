@@ -61,7 +61,10 @@ enum HotKeyMerger {
         if let arc = outcome.arc {
             let count = arc.replicas.count
             shared.logger.notice(
-                "this node asks for \(count) replicas of the arc at \(arc.mark) (\(arc.reason))")
+                """
+                this node asks for the keys of its arc at \(arc.mark) to be replicated on \
+                \(count) other nodes (\(arc.reason))
+                """)
             shared.cluster?.post(.replicate(arc.mark, arc.replicas))
         }
         if let heat = outcome.heat {

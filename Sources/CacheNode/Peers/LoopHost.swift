@@ -95,8 +95,9 @@ final class LoopHost: RouterHost {
         case .handOff(.reached(let moment)): moment.reach()
         case .handOff(.report(let report)): clustered.cluster.post(.handOff(report))
         case .handOff(.stuck(let id)):
+            let handOff = clustered.cluster.moves.withLock { $0.name(of: id) }
             shared.logger.warning(
-                "hand-off \(id) is called off: its target accepts no items; the keys stay here")
+                "\(handOff) is called off: its target accepts no items; the keys stay here")
         case .sentHandOffBytes(let count): shared.counters[loop].add(.handOffBytes, count)
         case .copyStored(let key, let hash):
             for region in awaited.take(hash) {

@@ -15,10 +15,12 @@ extension ControlThread {
         learnNames(from: event)
         let date = time.unixMilliseconds.map { $0 / 1_000 }
         let seconds = date ?? node.clock.reading.unixSeconds
+        // A hand-off that is called off is described before it is forgotten.
+        let text = describe(event)
         if case .tableChanged(let epoch, let command) = event, date != nil || !time.isHistory {
             remember(command, epoch: epoch, unixSeconds: seconds)
         }
-        guard let text = describe(event) else { return }
+        guard let text else { return }
         if case .flushed = event {
             // Applications flush as often as they like: that is no news for the log.
             guard date != nil || !time.isHistory else { return }
@@ -124,7 +126,7 @@ extension ControlThread {
         case .flushPrefixes: "keys with some prefixes were flushed on all nodes"
         case .renew: "a new epoch has begun, as the versions of items ran short"
         case .tell: "the list of members for clients was updated"
-        case .split(let mark): "an arc is cut at \(mark)"
+        case .split(let mark): "an arc of the ring is split in two at \(mark)"
         case .arrange(let change):
             "key ranges were split at \(change.cuts.count) keys;"
                 + " \(change.overrides.count) have another owner than by the ring"
@@ -136,10 +138,10 @@ extension ControlThread {
         case .beginHandOff(let arcs, let source, let target, _):
             "\(arcs.count) arcs begin to go from \(name(of: source)) to \(name(of: target))"
                 + (move(command, epoch: 0, unixSeconds: 0).map { " (\($0.because))" } ?? "")
-        case .switchHandOff(let id): "the arcs of hand-off \(id) have their new owner"
-        case .endHandOff(let id): "hand-off \(id) is complete"
-        case .abortHandOff(let id): "hand-off \(id) is called off"
-        case .beginCold(let id): "the new owner of hand-off \(id) begins with nothing"
+        case .switchHandOff(let id): "the keys of \(handOff(id)) have their new owner"
+        case .endHandOff(let id): "\(handOff(id)) is complete"
+        case .abortHandOff(let id): "\(handOff(id)) is called off"
+        case .beginCold(let id): "\(handOff(id)) has lost its last changes: its keys are misses"
         case .pin(let pin):
             "\(node.shownName(pin.key)) is pinned, copies \(pin.copies)"
         case .unpin(let key): "\(node.shownName(key)) is pinned no longer"
@@ -147,6 +149,8 @@ extension ControlThread {
         case .lock: "a lock was granted or released"
         }
     }
+
+    private func handOff(_ id: UInt64) -> String { cluster.moves.withLock { $0.name(of: id) } }
 
     // MARK: Moves
 

@@ -64,6 +64,11 @@ extension [ArcMove] {
     /// One was called off: nothing has moved.
     package mutating func forget(_ id: UInt64) { removeAll { $0.id == id } }
 
+    /// Returns a hand-off's name for a log line, with its nodes if they are remembered.
+    package func name(of id: UInt64) -> String {
+        "hand-off \(id)" + (last { $0.id == id }.map { " from \($0.from) to \($0.to)" } ?? "")
+    }
+
     /// The last one that took this position along.
     package func last(with position: UInt64) -> ArcMove? {
         last { move in move.arcs.contains { $0.contains(.position(position)) } }
