@@ -9,8 +9,8 @@ import Raft
 import Routing
 
 extension WholeCluster {
-    /// Checks that a leader does not keep proposing hand-offs that change no table: all else that it
-    /// has to do would wait behind them.
+    /// Checks that a leader does not keep proposing hand-offs that change no table: all else that
+    /// it has to do would wait behind them.
     func judgeProposals(
         _ entries: [RaftInstance.Entry], of node: ClusterNode, _ process: ClusterProcess
     ) throws(Finding) {
