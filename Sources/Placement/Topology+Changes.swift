@@ -18,6 +18,9 @@ extension Topology {
     }
 
     /// Does the same with other hand-offs; those that the change makes impossible are dropped.
+    ///
+    /// If one of these has switched, its target may lack the last changes: it begins cold in the
+    /// arcs that it keeps.
     func changing(
         members: [Member]? = nil, overrides: [Override]? = nil, splits: [[UInt8]]? = nil,
         arrived: [Arc] = [], handOffs: [HandOff]
@@ -28,14 +31,20 @@ extension Topology {
             epoch: epoch + 1, ring: ring, members: members ?? self.members,
             overrides: overrides ?? self.overrides, records: records, after: self)
         let (before, after) = (layout, unfinished.layout)
-        // With the ends of arrived arcs among the marks, each stretch is either wholly arrived or
-        // not at all.
-        let ends = arrived.flatMap(\.marks).sorted()
+        let kept = handOffs.filter { unfinished.allows($0, after) }
+        let broken = handOffs.filter { $0.phase == .switched && !kept.contains($0) }.flatMap(\.arcs)
+        // With the ends of these arcs among the marks, each stretch is either wholly in one or not
+        // at all.
+        let ends = (arrived + broken).flatMap(\.marks).sorted()
         let marks = ArcLayout.union(before.marks, after.marks, ends)
         let (past, owners) = (records.indices(covering: marks), owners(of: marks, in: unfinished))
         let (hasArrived, former) = (ArcSet(arrived, on: ring.kind), before.indices(covering: marks))
+        let isBroken = ArcSet(broken, on: ring.kind)
         let updated = marks.indices.map { index in
             let (mark, record) = (marks[index], records[past[index]])
+            if isBroken.contains(mark) {
+                return ArcRecord(mark, startingAt: epoch + 1)
+            }
             if owners.before[index] == owners.after[index] {
                 return ArcRecord(mark, epoch: record.epoch, minVersion: record.minVersion)
             }
@@ -48,8 +57,7 @@ extension Topology {
             }
             return ArcRecord(mark, epoch: epoch + 1, minVersion: record.minVersion)
         }
-        return try unfinished.recording(
-            updated, handOffs: handOffs.filter { unfinished.allows($0, after) })
+        return try unfinished.recording(updated, handOffs: kept)
     }
 
     /// Returns the topology after a flush: no item stored so far counts any more.

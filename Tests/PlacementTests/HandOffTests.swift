@@ -136,6 +136,20 @@ import Testing
         #expect(record(Self.within, lost).minVersion == Version(epoch: 5, counter: 0))
     }
 
+    @Test func aTargetBeginsColdWhenAChangeTakesPartOfItsArcs() throws {
+        let switched = try #require(try Self.begun().switchingHandOff(3))
+        let part = Arc.positions(after: 1 << 61, through: 1 << 62)
+        var plan = try OverridePlan(switched, cuts: part.marks)
+        plan.give([part], to: Self.c)
+        let next = try switched.changing(overrides: plan.overrides)
+        #expect(next.handOffs.isEmpty)
+        #expect(try owner(Self.within, next) == "b" && owner(Self.last, next) == "c")
+        #expect(record(Self.within, next).minVersion == Version(epoch: 5, counter: 0))
+        for mark in [Self.before, Self.behind] {
+            #expect(record(mark, next).minVersion == record(mark, switched).minVersion)
+        }
+    }
+
     @Test func tablesTellOfHandOffsAndRefuseNonsense() throws {
         let begun = try Self.begun()
         let switched = try #require(try begun.switchingHandOff(3))
