@@ -36,5 +36,7 @@ extension WholeCluster {
             nodes[leader].machine.pause(from: world.now, until: world.now + Self.absence)
             try awaitOtherLeader(than: leader)
         }
+        // A node that stands still looks healthy while its lease lasts, and may yet be taken out.
+        try run(until: nodes.map(\.machine.pausedUntil).max() ?? 0)
     }
 }
