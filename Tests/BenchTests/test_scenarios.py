@@ -165,10 +165,11 @@ def test_a_server_that_hangs_leaves_the_balance_unknown() -> None:
 
 
 def test_kiln_balances_a_crowd() -> None:
+    """At a fixed rate: at full speed a node's share of 100 ms depends on how the nodes share the cores."""
     with Cluster([1, 1, 1], disks=False) as cluster:
         done = bench("hotspot", "--server", ",".join(node.name for node in cluster.nodes), "--phases", "1,6,1",
                      "--key-count", "1000", "--load", "--clients", "30", "--share", "90", "--ratio", "0:1",
-                     "-o", "json", "--quiet")  # fmt: skip
+                     "--rate", "20000", "-o", "json", "--quiet")  # fmt: skip
         assert done.report["balance"]["verdict"] == "balanced", done.report["balance"]
         assert 0 < done.report["balance"]["seconds_to_balance"] < 6
 
