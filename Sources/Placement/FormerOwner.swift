@@ -104,14 +104,8 @@ extension Topology {
 
     /// Returns true if an arc keeps its items although its owner was started anew: the new process
     /// has those of the one before.
-    ///
-    /// It does not if that one was still to get the last changes from another member.
-    func isInherited(_ mark: ArcMark, from former: Member, by owner: Member) -> Bool {
+    func isInherited(from former: Member, by owner: Member) -> Bool {
         former.id == owner.id && owner.heirOf != 0 && owner.heirOf == former.incarnation
-            && !handOffs.contains { handOff in
-                handOff.phase == .switched && handOff.target == owner.id
-                    && handOff.arcs.contains { $0.contains(mark) }
-            }
     }
 
     /// Removes former owners whose process has ended, and those whose arcs have all changed owners

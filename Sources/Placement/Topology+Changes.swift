@@ -20,7 +20,7 @@ extension Topology {
     /// Does the same with other hand-offs; those that the change makes impossible are dropped.
     ///
     /// If one of these has switched, its target may lack the last changes: it begins cold in the
-    /// arcs that it keeps.
+    /// arcs that it keeps, or inherits after a restart.
     func changing(
         members: [Member]? = nil, overrides: [Override]? = nil, splits: [[UInt8]]? = nil,
         arrived: [Arc] = [], handOffs: [HandOff]
@@ -51,7 +51,7 @@ extension Topology {
             let (former, next) = (layout.owners[former[index]], owners.after[index])
             guard
                 hasArrived.contains(mark)
-                    || isInherited(mark, from: self.members[former], by: unfinished.members[next])
+                    || isInherited(from: self.members[former], by: unfinished.members[next])
             else {
                 return ArcRecord(mark, startingAt: epoch + 1)
             }
