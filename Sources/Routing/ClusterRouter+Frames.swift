@@ -1,4 +1,4 @@
-// What other nodes send, over either end of a link, and what other loops do.
+// Frames from other nodes, over either end of a link, and mail from other loops.
 internal import Coherence
 public import DataPlane
 public import Placement
@@ -178,7 +178,7 @@ extension ClusterRouter {
         let isSlowed = request.isSlowed && request.refusal == nil && !request.isDeferred
         let pins = request.finish(text, epoch: forwarder.epoch, at: now.instant, into: &reply)
         for pin in pins { host.use(pin.shard) { $0.unpin(pin.value.token) } }
-        // What changes an item is answered by a line.
+        // A change of an item is answered by a line.
         guard isSlowed, reply.splices.isEmpty else { return }
         slowed.delay(Array(reply.bytes.unsafeBytes[start...]), to: connection, at: now.instant)
         reply.bytes.truncate(to: start)

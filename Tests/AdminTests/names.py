@@ -43,7 +43,7 @@ def members(value: object, path: str) -> Iterator[str]:
 
 
 def of_node(node: Server) -> Iterator[str]:
-    """What a node tells of itself."""
+    """Yields the names that a node reports of itself."""
     for group in STATISTICS:
         for name in node.statistics(group):
             # Sizes of items have other numbers in other releases.

@@ -101,7 +101,7 @@ extension LoopClients {
     /// Lets a client wait no longer for another one's value if it says nothing more: most of them
     /// are gone, and their places are others'.
     mutating func endWaitIfGone(_ connection: ConnectionPointer) {
-        // What it has sent behind the read is still to be done.
+        // Commands that it has sent behind the read are still to be executed.
         guard let queue = connection.pointee.routed, router.awaitsFill(queue),
             connection.pointee.input.count == 0, connection.pointee.saysNothingMore
         else { return }

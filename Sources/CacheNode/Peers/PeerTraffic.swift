@@ -1,4 +1,4 @@
-// What goes between one loop and the other nodes of its cluster: the router decides, this does it.
+// Traffic between one loop and the other nodes of its cluster: the router decides, this does it.
 internal import Coherence
 internal import MemcacheProtocol
 internal import NodeControl

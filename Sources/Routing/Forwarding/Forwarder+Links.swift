@@ -17,7 +17,7 @@ extension Forwarder {
         _ link: Int, version: UInt16, clock: Instant, heardAt: Instant
     ) {
         guard let opened = links[link] else { return }
-        // What was asked over a connection before this one has no answer.
+        // Requests over an earlier connection get no answer.
         if opened.pointee.state.open != nil { closed(link) }
         opened.pointee.openings += 1
         // Another process may answer now, whose clock has begun anew.

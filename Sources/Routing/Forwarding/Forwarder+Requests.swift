@@ -94,8 +94,8 @@ extension Forwarder {
     private mutating func pauseIfNeeded(
         _ queue: UnsafeMutablePointer<ReplyQueue>, after request: borrowing PendingRequest
     ) {
-        // What comes behind a holder's answer goes to the owner: that must not be older, nor a
-        // change be seen by what came before it.
+        // Commands behind a holder's answer go to the owner: their answers must not be older, nor
+        // their changes be seen by the read before them.
         if request.isToHolder { queue.pointee.pauseUntilAnswered() }
         if queue.pointee.isFull(afterRead: request.verb.mayReturnValue) {
             effects.append(.pause(queue.pointee.number))

@@ -80,8 +80,8 @@ struct GatheredLine: ~Copyable {
 
     /// Returns true if the keys gathered so far have to be sent before another one is added.
     ///
-    /// Where copies of a key have to end first, its owner lets a command wait that asks for nothing
-    /// else. And the line before may be that of a connection that was closed in the middle of it.
+    /// An owner lets a command wait for the end of copies only if it asks for no other key.
+    /// And the line before may be that of a connection that was closed in the middle of it.
     func mustSend(before member: Int, of next: ConnectionNumber) -> Bool {
         connection != nil && (changes && texts[member].keyCount > 0 || connection != next)
     }

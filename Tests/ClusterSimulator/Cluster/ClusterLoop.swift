@@ -124,7 +124,7 @@ final class ClusterLoop {
     func peer(of frame: ClusterFrame) -> ClusterPeer {
         let known = peers.first { $0.link === frame.link && $0.connection == frame.connection }
         if let known { return known }
-        // What an earlier connection still brings is soon over.
+        // An earlier connection soon brings nothing more.
         for old in peers where old.link === frame.link && old.connection + 2 < frame.connection {
             forget(old.number)
         }

@@ -1,4 +1,4 @@
-// What the loops of a simulated process share.
+// The state that the loops of a simulated process share.
 
 import Coherence
 import Placement

@@ -1,4 +1,4 @@
-// Which keys are hot, and who is to hold copies of them: nodes count, here it is drawn.
+// Hot keys and the holders of their copies: nodes count, here they are drawn.
 
 import Coherence
 import Placement

@@ -1,5 +1,4 @@
-// What the kernel keeps for a loop while it reads nothing of a connection, and clients that hang
-// up.
+// Input that the kernel keeps while a loop reads nothing of a connection, and clients that hang up.
 
 import Routing
 
@@ -53,7 +52,7 @@ extension WholeCluster {
         default: return
         }
         guard !waiting.isEmpty else { return }
-        // What has come since is behind them.
+        // Later arrivals are behind them.
         if loop.workHead < loop.work.count {
             loop.work.insert(contentsOf: waiting, at: loop.workHead)
         } else {

@@ -1,4 +1,4 @@
-// What the observer makes of a loop's doings: each command that is executed, and the router's news.
+// The observer's view of a loop: each command that is executed, and the router's news.
 
 import Coherence
 import ControlPlane
@@ -73,7 +73,7 @@ extension WholeCluster {
         try judgeTime(operation, before, after, loop)
         try judgeFence(operation, before, after, execution.reply, on: node, process)
         try ledger.executed(operation, before, after, at: world.now)
-        // What a turn that stood still past its lease has changed is told nobody, nor served.
+        // Changes by a turn that stood still past its lease are neither acknowledged nor served.
         if after != before, process.lease.end > clock(of: node.index) {
             try judgeChange(of: operation.key, on: node.index)
         }
@@ -161,7 +161,7 @@ extension WholeCluster {
             }
             put(.mail(mail), process.loops[other].address)
         case .handOff(.reached(let moment)):
-            // What the process has just got may be gone soon.
+            // Items that the process has just received may leave again.
             if moment == .sourceBegins { process.arrival?.received = [:] }
             interrupt(loop, at: moment)
         case .handOff(.report(var report)):

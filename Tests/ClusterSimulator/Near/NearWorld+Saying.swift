@@ -1,4 +1,4 @@
-// What the owners and the near node do in their turns, and how their routers' messages travel.
+// The turns of the owners and the near node, and the way of their routers' messages.
 
 import Coherence
 import DataPlane

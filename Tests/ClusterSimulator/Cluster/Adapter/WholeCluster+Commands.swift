@@ -1,4 +1,4 @@
-// What a node's `DataLoop` does with commands: it executes those on its own keys, and gives all
+// The stand-in for a node's `DataLoop`: it executes commands on its own keys, and gives all
 // others to its router, which decides about them.
 
 import Coherence

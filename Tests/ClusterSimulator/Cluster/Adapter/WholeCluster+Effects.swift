@@ -1,5 +1,5 @@
-// What a node's `PeerTraffic` does: it carries out the effects of a router, and gives it the bytes
-// of links.
+// The stand-in for a node's `PeerTraffic`: it carries out the effects of a router, and gives it the
+// bytes of links.
 
 import Primitives
 import Routing
