@@ -218,7 +218,9 @@ extension DataLoop {
         }
         if shared.verbosity.value > 0 {
             let place = windows[window].connection.pointee.peer.placeText
-            shared.logger.info("refused a command of a client at \(place): \(error)")
+            // A malformed line may have no verb.
+            let what = error.reason == .forbidden ? "the command \(command.verb)" : "a command"
+            shared.logger.info("refused \(what) of a client at \(place): \(error)")
         }
         if command.tellsErrors && error.reply.utf8CodeUnitCount > 0 {
             clients.reply.bytes.append(error.reply)

@@ -85,7 +85,8 @@ extension ControlThread {
         case .tableRestored(let epoch):
             "epoch \(epoch): this node has restored the table from a snapshot"
         case .leaderChanged(let leader, let term):
-            leader.map { "\(name(of: $0)) leads in term \(term)" } ?? "no leader in term \(term)"
+            leader.map { "\(name(of: $0)) leads in term \(term): it coordinates the cluster" }
+                ?? "no leader in term \(term): the cluster has to elect a coordinator"
         case .votersChanged(let voters):
             "the voters are now \(voters.map { name(of: $0) }.joined(separator: ", "))"
         case .memberRefused(let member):
@@ -143,8 +144,8 @@ extension ControlThread {
         case .abortHandOff(let id): "\(handOff(id)) is called off"
         case .beginCold(let id): "\(handOff(id)) has lost its last changes: its keys are misses"
         case .pin(let pin):
-            "\(node.shownName(pin.key)) is pinned, copies \(pin.copies)"
-        case .unpin(let key): "\(node.shownName(key)) is pinned no longer"
+            "the key \(node.shownName(pin.key)) is pinned, copies \(pin.copies)"
+        case .unpin(let key): "the key \(node.shownName(key)) is pinned no longer"
         case .steer(let change): describe(change)
         case .lock: "a lock was granted or released"
         }

@@ -274,7 +274,8 @@ final class ControlThread {
             return try RoutingTable(topology, for: instance.id)
         } catch {
             // The state machine has checked it: this is a bug, and serving on would be another.
-            node.logger.critical("the table of epoch \(topology.epoch) cannot be made: \(error)")
+            node.logger.critical(
+                "this node exits on a bug: it can't use table \(topology.epoch): \(error)")
             exit(70)
         }
     }
