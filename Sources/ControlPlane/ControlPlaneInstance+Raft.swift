@@ -129,8 +129,7 @@ extension ControlPlaneInstance {
             guard hasDisk else { return }
             writesUnderWay += 1
             writeBegan = now
-            writtenIndex =
-                persistence.entries.last?.index ?? persistence.snapshot?.index ?? writtenIndex
+            writtenIndex = persistence.lastIndex(after: writtenIndex)
             effects.append(.persist(persistence))
         case .send(let message, let peer), .sendAtOnce(let message, let peer):
             sendRaft(message, to: peer, &effects)

@@ -154,6 +154,13 @@ extension RaftInstance {
         public var isEmpty: Bool {
             hardState == nil && snapshot == nil && entries.isEmpty
         }
+
+        /// Returns the last index of a log that ended at `former` before these changes.
+        ///
+        /// A server's own snapshot leaves the entries behind it where they are.
+        public func lastIndex(after former: LogIndex) -> LogIndex {
+            entries.last?.index ?? max(resetsLog ? 0 : former, snapshot?.index ?? 0)
+        }
     }
 }
 

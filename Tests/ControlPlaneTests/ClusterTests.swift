@@ -248,6 +248,23 @@ import Testing
         #expect(cluster.mayServe("b", since: 1))
     }
 
+    /// With a full disk it sends learners only what it believes to have written.
+    @Test func aSnapshotLeavesLaterEntriesCountedAsWritten() throws {
+        var cluster = TestNodes()
+        cluster.settings.raft.snapshotThresholdEntries = 4
+        cluster.settings.raft.keptEntries = 0
+        try cluster.start("a", .found(RingSettings()))
+        cluster.run(milliseconds: 1_000)
+        cluster.nodes["a"]?.persists = false
+        for ticket in UInt64(1)...40 {
+            let before = cluster["a"].instance.persistedIndex
+            cluster.step(.request(.flush, ticket: ticket), on: "a")
+            if ticket % 2 == 0 { cluster.finishOneWrite(on: "a") }
+            #expect(cluster["a"].instance.persistedIndex >= before)
+        }
+        #expect(cluster["a"].instance.raft.firstIndex > 10, "snapshots were taken")
+    }
+
     @Test func aLoneNodeThatBeginsWithAFullDiskServes() throws {
         var cluster = try TestNodes.cluster(["a"])
         cluster.run(milliseconds: 1_000)

@@ -100,6 +100,13 @@ struct TestNodes: CustomTestStringConvertible {
         nodes[name]?.waitingWrites = 0
     }
 
+    /// Lets a node's disk be done with its oldest write, if there is one.
+    mutating func finishOneWrite(on name: String) {
+        guard self[name].waitingWrites > 0 else { return }
+        nodes[name]?.waitingWrites -= 1
+        step(.persisted, on: name)
+    }
+
     /// Restores the disk of a founder that ended after it wrote the state of its cluster and before
     /// its own.
     mutating func forgetFounding(_ name: String) {
