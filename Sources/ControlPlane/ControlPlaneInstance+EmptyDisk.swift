@@ -6,7 +6,7 @@
 //    that with its request for a lease, which tells the leader not to count on it.
 // 2. Then it takes the log as a learner, but neither votes nor stands for election: what it has of
 //    the log may be from a time when it was a voter, even the only one.
-// 3. Once it has all that was committed when it was told so, its log knows what it is.
+// 3. Once its disk has all that was committed when it was told so, its log knows what it is.
 //
 // The identity on the disk says that it has not come to the third step, for a term that it has
 // heard meanwhile makes the disk look used. The disk has the end of the void before anybody hears
@@ -23,10 +23,13 @@ extension ControlPlaneInstance {
         catchesUpTo = commitIndex
     }
 
-    /// Begins to end the void where the log has come far enough.
+    /// Begins to end the void where the log on the disk has come far enough.
+    ///
+    /// Entries are applied behind their writes. Raft's commit index may be far ahead of a slow
+    /// disk, and the next start would vote by the older log that it finds there.
     mutating func trustLogIfCaughtUp(at now: Instant, _ effects: inout [Effect]) {
         guard identity.isVoteVoid, writesUntilTrust == nil, let catchesUpTo,
-            raft.commitIndex >= catchesUpTo
+            appliedIndex >= catchesUpTo
         else { return }
         guard hasDisk else { return identity.isVoteVoid = false }
         if writesUnderWay == 0 { writeBegan = now }

@@ -65,12 +65,13 @@ import Testing
         let id = Member.id(ofName: victim)
         cluster.empty(victim)
         try cluster.start(victim, .join([SWIMInstance.Address("\(leader):21211")]), life: 2)
-        for _ in 0..<4_000 where cluster[victim].instance.catchesUpTo == nil {
-            cluster.run(milliseconds: 1)
-        }
         cluster.nodes[victim]?.persists = false
+        for _ in 0..<4_000 where cluster[victim].instance.writesUntilTrust == nil {
+            cluster.finishOneWrite(on: victim)
+            if cluster[victim].instance.writesUntilTrust == nil { cluster.run(milliseconds: 1) }
+        }
         cluster.run(milliseconds: 1_000)
-        #expect(cluster[victim].instance.raft.commitIndex > 0, "it has the log")
+        #expect(cluster[victim].instance.writesUntilTrust != nil, "it has the log")
         #expect(cluster[victim].instance.identity.isVoteVoid)
         #expect(!cluster[leader].instance.raft.configuration.voters.contains(id))
         cluster.finishWrites(on: victim)
@@ -134,6 +135,55 @@ import Testing
             #expect(cluster.members(name) == Self.names)
             #expect(cluster[name].instance.raft.configuration.voters.contains(id))
         }
+    }
+
+    /// Starts the founder with an empty disk, whose writes the test completes one by one.
+    ///
+    /// It has flushed three times while it voted alone, and gets the log entry by entry.
+    private func founderOnASlowDisk(inFlight: Int) throws -> TestNodes {
+        var cluster = TestNodes()
+        cluster.settings.raft.appendLimitEntries = 1
+        cluster.settings.raft.inFlightLimitMessages = inFlight
+        try cluster.start("a", .found(RingSettings()))
+        try cluster.start("b", Self.join("a"))
+        for ticket in UInt64(1)...3 {
+            cluster.run(milliseconds: 500)
+            cluster.step(.request(.flush, ticket: ticket), on: "a")
+        }
+        try cluster.start("c", Self.join("a"))
+        cluster.run(milliseconds: 2_000)
+        cluster.isolated = ["a"]
+        cluster.run(milliseconds: 1_000)
+        cluster.isolated = []
+        cluster.empty("a")
+        try cluster.start("a", Self.join("b"), life: 2)
+        cluster.nodes["a"]?.persists = false
+        return cluster
+    }
+
+    private static func join(_ name: String) -> Start {
+        .join([SWIMInstance.Address("\(name):21211")])
+    }
+
+    /// Memory is ahead of a slow disk, whose log may still name the founder as the only voter.
+    @Test func aStartBetweenAnyTwoWritesMakesItNoLeader() throws {
+        var cluster = try founderOnASlowDisk(inFlight: 32)
+        let number = cluster["b"].instance.identity.cluster
+        var startsAsOnlyVoter = 0
+        for _ in 0..<200 where cluster["a"].instance.identity.isVoteVoid {
+            cluster.run(milliseconds: 40)
+            var ended = cluster
+            ended.isolated = ["a"]
+            try ended.start("a", Self.join("b"), life: 3, cluster: number)
+            ended.run(milliseconds: 20)
+            let raft = ended["a"].instance.raft
+            if raft.configuration.voters == [raft.id] { startsAsOnlyVoter += 1 }
+            let leads = raft.role == .leader
+            try #require(!leads)
+            cluster.finishOneWrite(on: "a")
+        }
+        #expect(startsAsOnlyVoter > 0)
+        #expect(!cluster["a"].instance.identity.isVoteVoid)
     }
 
     /// Its data directory would be of no use for ever.

@@ -17,6 +17,10 @@ final class ClusterNode {
     var generation = 0
     /// True if a disk of it was ever lost: then it founds no cluster.
     var hasLostDisk = false
+    /// The last entry that any node knew to be committed when that happened last.
+    var committedAtLoss: RaftInstance.LogIndex = 0
+    /// The last entry that its disk was given, synced or not.
+    var writtenIndex: RaftInstance.LogIndex = 0
     /// True if it has a disk for term, vote and log.
     let hasDisk: Bool
     let weight: Int

@@ -168,6 +168,7 @@ extension WholeCluster {
         guard canLoseDisk(of: index) else { return }
         world.coverage.add(.wipes)
         let node = nodes[index]
+        node.committedAtLoss = nodes.compactMap { $0.process?.control.raft.commitIndex }.max() ?? 0
         stop(index, losingPower: true, forHowLong: lasting / 2)
         node.hasLostDisk = true
         node.machine.disk.wipe()

@@ -74,20 +74,6 @@ extension WholeCluster {
         try step(.resolved(clientIP: "192.0.2.\(index + 1)"), on: index)
     }
 
-    private func openDisk(
-        of node: ClusterNode
-    ) throws(Finding) -> RaftInstance.PersistedState? {
-        guard node.hasDisk else { return nil }
-        do throws(RaftFiles.Corruption) {
-            let opened = try RaftFiles.open(
-                &node.machine.disk, segmentLimit: segmentLimit, care: RaftFiles.Care())
-            node.files = opened.files
-            return opened.state
-        } catch {
-            throw Finding("sound disks are accepted", "\(node.name): \(error)")
-        }
-    }
-
     // MARK: Steps
 
     /// Gives a control plane an input and carries out what it asks for; it takes `time` for now.
@@ -146,7 +132,7 @@ extension WholeCluster {
         case .persist(let persistence):
             try judgeProposals(persistence.entries, of: node, process)
             try persist(persistence, on: node, process)
-        case .remember(let identity): remember(identity, on: node, process)
+        case .remember(let identity): try remember(identity, on: node, process)
         case .sendDatagram(let message, let address):
             try send(message, from: node.index, to: address, isStream: false)
         case .sendStream(let message, let address):
@@ -213,67 +199,6 @@ extension WholeCluster {
         case .deaf(true): world.coverage.add(.deafMembers)
         default: break
         }
-    }
-
-    // MARK: Disks
-
-    private mutating func persist(
-        _ persistence: RaftInstance.Persistence, on node: ClusterNode, _ process: ClusterProcess
-    ) throws(Finding) {
-        guard !node.isDiskFull else {
-            world.note("\(node.name)'s disk is full")
-            world.coverage.add(.fullDisks)
-            return try step(.diskFailed, on: node.index)
-        }
-        var number = 0
-        for write in node.files.writes(persistence) { number = node.machine.disk.write(write) }
-        sync(through: number, isAwaited: true, on: node, process)
-    }
-
-    private mutating func remember(
-        _ identity: Identity, on node: ClusterNode, _ process: ClusterProcess
-    ) {
-        guard node.hasDisk, !node.isDiskFull else { return }
-        let number = node.machine.disk.write(.replace(ClusterNode.identityFile, identity.framed))
-        sync(through: number, isAwaited: false, on: node, process)
-    }
-
-    private mutating func sync(
-        through number: Int, isAwaited: Bool, on node: ClusterNode, _ process: ClusterProcess
-    ) {
-        process.writes.append(ClusterProcess.Write(number: number, isAwaited: isAwaited))
-        beginSync(on: node, process)
-    }
-
-    /// One sync at a time; it covers all that was written when it began.
-    private mutating func beginSync(on node: ClusterNode, _ process: ClusterProcess) {
-        guard !process.isSyncing, let last = process.writes.last else { return }
-        process.isSyncing = true
-        world.schedule(
-            .synced(machine: node.index, life: process.life, write: last.number),
-            after: disks.within(Machine.syncTime) * node.machine.diskFactor)
-    }
-
-    mutating func synced(
-        _ index: Int, _ life: UInt64, _ write: Int, _ action: ClusterAction
-    ) throws(Finding) {
-        let node = nodes[index]
-        guard let process = node.process, process.life == life, !postponeControl(action, for: index)
-        else {
-            return
-        }
-        guard !node.machine.failsNextSync else {
-            world.coverage.add(.syncErrors)
-            world.note("\(node.name) sync fails")
-            return stop(index, losingPower: true, forHowLong: havoc.within(0...2_000_000_000))
-        }
-        world.coverage.add(.syncs)
-        node.machine.disk.sync(through: write)
-        process.isSyncing = false
-        let done = process.writes.filter { $0.number <= write }
-        process.writes.removeAll { $0.number <= write }
-        for write in done where write.isAwaited { try step(.persisted, on: index) }
-        if node.process === process { beginSync(on: node, process) }
     }
 
     // MARK: Messages

@@ -1,0 +1,92 @@
+// The nodes' disks: control planes write to them, and find them again at their next start.
+
+import ControlPlane
+import Primitives
+import Raft
+
+extension WholeCluster {
+    func openDisk(
+        of node: ClusterNode
+    ) throws(Finding) -> RaftInstance.PersistedState? {
+        guard node.hasDisk else { return nil }
+        do throws(RaftFiles.Corruption) {
+            let opened = try RaftFiles.open(
+                &node.machine.disk, segmentLimit: segmentLimit, care: RaftFiles.Care())
+            node.files = opened.files
+            node.writtenIndex = opened.state.entries.last?.index ?? opened.state.snapshot.index
+            return opened.state
+        } catch {
+            throw Finding("sound disks are accepted", "\(node.name): \(error)")
+        }
+    }
+
+    mutating func persist(
+        _ persistence: RaftInstance.Persistence, on node: ClusterNode, _ process: ClusterProcess
+    ) throws(Finding) {
+        guard !node.isDiskFull else {
+            world.note("\(node.name)'s disk is full")
+            world.coverage.add(.fullDisks)
+            return try step(.diskFailed, on: node.index)
+        }
+        var number = 0
+        for write in node.files.writes(persistence) { number = node.machine.disk.write(write) }
+        node.writtenIndex = persistence.lastIndex(after: node.writtenIndex)
+        sync(through: number, isAwaited: true, on: node, process)
+    }
+
+    mutating func remember(
+        _ identity: Identity, on node: ClusterNode, _ process: ClusterProcess
+    ) throws(Finding) {
+        guard node.hasDisk, !node.isDiskFull else { return }
+        try judgeVote(identity, of: node)
+        let number = node.machine.disk.write(.replace(ClusterNode.identityFile, identity.framed))
+        sync(through: number, isAwaited: false, on: node, process)
+    }
+
+    /// A disk that replaces a lost one gives a vote only behind all that the cluster had committed:
+    /// the process may end after any write.
+    private func judgeVote(_ identity: Identity, of node: ClusterNode) throws(Finding) {
+        guard !identity.isVoteVoid, node.writtenIndex < node.committedAtLoss else { return }
+        throw Finding(
+            "a new disk gives no vote before it has the log",
+            "\(node.name) has written \(node.writtenIndex) of \(node.committedAtLoss) entries")
+    }
+
+    private mutating func sync(
+        through number: Int, isAwaited: Bool, on node: ClusterNode, _ process: ClusterProcess
+    ) {
+        process.writes.append(ClusterProcess.Write(number: number, isAwaited: isAwaited))
+        beginSync(on: node, process)
+    }
+
+    /// One sync at a time; it covers all that was written when it began.
+    private mutating func beginSync(on node: ClusterNode, _ process: ClusterProcess) {
+        guard !process.isSyncing, let last = process.writes.last else { return }
+        process.isSyncing = true
+        world.schedule(
+            .synced(machine: node.index, life: process.life, write: last.number),
+            after: disks.within(Machine.syncTime) * node.machine.diskFactor)
+    }
+
+    mutating func synced(
+        _ index: Int, _ life: UInt64, _ write: Int, _ action: ClusterAction
+    ) throws(Finding) {
+        let node = nodes[index]
+        guard let process = node.process, process.life == life, !postponeControl(action, for: index)
+        else {
+            return
+        }
+        guard !node.machine.failsNextSync else {
+            world.coverage.add(.syncErrors)
+            world.note("\(node.name) sync fails")
+            return stop(index, losingPower: true, forHowLong: havoc.within(0...2_000_000_000))
+        }
+        world.coverage.add(.syncs)
+        node.machine.disk.sync(through: write)
+        process.isSyncing = false
+        let done = process.writes.filter { $0.number <= write }
+        process.writes.removeAll { $0.number <= write }
+        for write in done where write.isAwaited { try step(.persisted, on: index) }
+        if node.process === process { beginSync(on: node, process) }
+    }
+}
