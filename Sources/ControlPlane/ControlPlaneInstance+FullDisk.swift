@@ -28,8 +28,11 @@ extension ControlPlaneInstance {
     /// It goes on to give leases by what is decided. Nobody can take its place: its disk says that
     /// it votes alone, so it would lead again. One that begins with a full disk still takes its own
     /// place in the table where no other node serves: else nobody would.
+    ///
+    /// One whose vote is void only reads of a time when it decided alone, and must apply all of it.
     var decidesNothing: Bool {
-        guard gaveUpVoteAt != nil, raft.configuration.voters == [id], let topology = state.topology
+        guard gaveUpVoteAt != nil, !identity.isVoteVoid, raft.configuration.voters == [id],
+            let topology = state.topology
         else { return false }
         return topology.members.contains { member in
             member.id == id

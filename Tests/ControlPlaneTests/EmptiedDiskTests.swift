@@ -186,6 +186,25 @@ import Testing
         #expect(!cluster["a"].instance.identity.isVoteVoid)
     }
 
+    /// A sole voter drops what its full disk did not take; these entries are others' decisions.
+    @Test func aDiskThatFillsWhileItCatchesUpLosesNoEntry() throws {
+        var cluster = try founderOnASlowDisk(inFlight: 1)
+        var failuresAsOnlyVoter = 0
+        for _ in 0..<200 where cluster["a"].instance.identity.isVoteVoid {
+            cluster.run(milliseconds: 40)
+            if cluster["a"].instance.raft.configuration.voters == [Member.id(ofName: "a")] {
+                failuresAsOnlyVoter += 1
+                var full = cluster
+                full.step(.diskFailed, on: "a")
+                full.run(milliseconds: 3_000)
+                let agrees = full["a"].instance.state == full["b"].instance.state
+                try #require(agrees)
+            }
+            cluster.finishOneWrite(on: "a")
+        }
+        #expect(failuresAsOnlyVoter > 3)
+    }
+
     /// Its data directory would be of no use for ever.
     @Test func aFounderThatEndedWhileItFoundedGoesOn() throws {
         var cluster = try TestNodes.cluster(["a"])
