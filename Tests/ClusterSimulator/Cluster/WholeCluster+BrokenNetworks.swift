@@ -4,6 +4,7 @@
 
 import ControlPlane
 import Primitives
+import Raft
 import SWIM
 
 /// The invariants of a drill, which hold at every moment for nodes without a fault.
@@ -16,11 +17,14 @@ struct Vigil {
 extension WholeCluster {
     /// The length of a fault: several rounds of probes, suspicions and verdicts.
     private static let faultTime: Int64 = 8_000_000_000
+    /// A cluster is calm when its voters have stayed the same for this long.
+    private static let calmTime: Int64 = 1_000_000_000
 
     /// One of the drills, by the seed.
     mutating func breakNetwork() throws(Finding) {
         guard nodes.count > 1 else { return }
         try settle(within: ClusterSimulation.recovery, "a healed cluster becomes whole")
+        try awaitCalm()
         switch havoc.below(4) {
         case 0: try blockDatagrams()
         case 1: try blindMember()
@@ -29,6 +33,34 @@ extension WholeCluster {
         }
         vigil = nil
         try settle(within: ClusterSimulation.recovery, "who was hard to reach is a member again")
+    }
+
+    /// Lets the aftermath of earlier faults pass, so that a drill's fault is the only one.
+    ///
+    /// A cluster is whole before the last suspicion is refuted, and before a member that has
+    /// returned votes: on the way from one voter to three, the loss of either of two stops all.
+    private mutating func awaitCalm() throws(Finding) {
+        let end = world.now + ClusterSimulation.recovery
+        var last = (voters: [NodeID](), since: world.now)
+        while true {
+            let voters = leader.flatMap { nodes[$0].process?.control.raft.configuration.voters }
+            if let voters, voters != last.voters { last = (voters, world.now) }
+            let reason =
+                world.now < last.since + Self.calmTime ? "voters change" : suspicion ?? unrest
+            guard let reason else { return }
+            guard world.now < end else { throw Finding("a healed cluster becomes calm", reason) }
+            try run(until: world.now + 50_000_000)
+        }
+    }
+
+    /// The first doubt that one node has of another, even if it goes on asking it.
+    private var suspicion: String? {
+        for node in nodes {
+            let members = node.process?.control.swim.members ?? []
+            guard let other = members.first(where: { $0.status == .suspect }) else { continue }
+            return "\(node.name) suspects \(other.metadata.name)"
+        }
+        return nil
     }
 
     /// All that has to be said goes over streams.
