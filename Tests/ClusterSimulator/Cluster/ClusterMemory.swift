@@ -57,4 +57,10 @@ struct ClusterArrival {
     var evicted: Set<Int> = []
     /// The items that had come when the source had said its last word, by key.
     var received: [Int: StoredValue] = [:]
+
+    /// Returns true if items came while the shards were in an epoch before the `flush_all` that
+    /// made `bound`: they end with it, even those that were written after it.
+    func mayHaveComeBefore(_ bound: Version) -> Bool {
+        laggingEpoch < bound.value >> Version.counterBits
+    }
 }

@@ -161,8 +161,8 @@ extension WholeCluster {
         return process.loops.allSatisfy { loop in
             guard let table = loop.gate?.table else { return false }
             let route = table.route(word.span.bytes, KeyHash(of: word.span.bytes))
-            let bound = table.minVersion(route).value
-            return bound <= item.version && bound >> Version.counterBits <= arrival.laggingEpoch
+            let bound = table.minVersion(route)
+            return bound.value <= item.version && !arrival.mayHaveComeBefore(bound)
         }
     }
 
@@ -177,11 +177,12 @@ extension WholeCluster {
                 case .serve(let notBefore) = verdict(loop, key), notBefore.value <= item.version
             else { continue }
             world.coverage.add(.itemsSettled)
-            guard stored(key, in: process, at: loop.clock) != nil else {
-                throw Finding(
-                    "what a hand-off has brought stays",
-                    "key-\(key) is gone after hand-off \(arrival.handOff.id), it was \(item)")
-            }
+            guard stored(key, in: process, at: loop.clock) == nil,
+                !arrival.mayHaveComeBefore(notBefore)
+            else { continue }
+            throw Finding(
+                "what a hand-off has brought stays",
+                "key-\(key) is gone after hand-off \(arrival.handOff.id), it was \(item)")
         }
     }
 
