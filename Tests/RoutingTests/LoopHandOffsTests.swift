@@ -63,6 +63,8 @@ import Testing
     private let members: [Member]
     private var topology: Topology
     private var now = Instant(nanoseconds: 5_000_000_000)
+    /// All that the source has said so far.
+    private var said: [UInt8] = []
 
     init() throws {
         members = ["one", "two"].map { name in
@@ -97,12 +99,13 @@ import Testing
                     output: &output, sent: 0, epoch: topology.epoch, in: source, source, at: now,
                     { time }, effects: &source.effects)
             }
-            try deliver(output)
+            said += output.unsafeBytes
+            try deliver(Array(output.unsafeBytes))
         }
     }
 
-    private func deliver(_ output: borrowing ByteWriter) throws {
-        var rest = Array(output.unsafeBytes)[...]
+    private func deliver(_ frames: [UInt8]) throws {
+        var rest = frames[...]
         while !rest.isEmpty {
             let header = rest.withUnsafeBytes { $0.baseAddress.flatMap { PeerFrame(at: $0) } }
             let frame = try #require(header)
@@ -168,6 +171,24 @@ import Testing
         try run(turns: 20, opening: 3)
         #expect(target.takeNews().first == .delivered)
         #expect(target.run("get \(key)\r\n", key: key, at: now).contains("old"))
+    }
+
+    /// Both have the same source, arcs and attempt: only their numbers tell them apart.
+    @Test mutating func lateMessagesOfOneThatWasCalledOffDoNotCountForTheNext() throws {
+        let key = try begin()
+        try run(turns: 20)
+        let late = said
+        try install(try #require(try topology.abortingHandOff(topology.handOffs[0].id)))
+        try run(turns: 20)
+        #expect(try begin() == key)
+        _ = source.run("set \(key) 0 0 3\r\nnew\r\n", key: key, at: now)
+        try run(turns: 20)
+        try deliver(late)
+        try finish()
+        target.effects = []
+        try run(turns: 20)
+        #expect(target.takeNews().first == .delivered)
+        #expect(target.run("get \(key)\r\n", key: key, at: now).contains("new"))
     }
 
     @Test mutating func aSourceThatHasGoneIsNotWaitedFor() throws {
