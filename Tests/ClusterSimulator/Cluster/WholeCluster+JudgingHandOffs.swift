@@ -85,6 +85,18 @@ extension WholeCluster {
         }
     }
 
+    /// Checks that a target takes nothing of a hand-off once a later one has begun there.
+    func judgeTaking(of frame: ClusterFrame, _ answer: HandOffHeader?, _ loop: ClusterLoop)
+        throws(Finding)
+    {
+        guard answer?.kind == .applied || answer?.kind == .ready, let id = frame.handOffHeader?.id,
+            let present = process(loop.address)?.arrival?.handOff.id, id < present
+        else { return }
+        throw Finding(
+            "nothing of an earlier hand-off is taken",
+            "a message of hand-off \(id) counts during hand-off \(present)")
+    }
+
     /// Checks that nobody is sent items who does not know of a flush before them.
     func judgeFlushes(of frame: ClusterFrame, _ process: ClusterProcess) throws(Finding) {
         guard let header = frame.handOffHeader, frame.payload.count > header.count,

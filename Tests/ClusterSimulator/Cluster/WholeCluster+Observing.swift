@@ -203,7 +203,9 @@ extension WholeCluster {
         let answer = Array(answer.dropFirst(PeerFrame.headerBytes))
         guard frame.header.kind == .handOff else { return count(frame, answer: answer, loop) }
         world.coverage.add(.handOffMessages)
-        guard HandOffHeader(answer.span.bytes)?.kind == .applied,
+        let verdict = HandOffHeader(answer.span.bytes)
+        try judgeTaking(of: frame, verdict, loop)
+        guard verdict?.kind == .applied,
             frame.payload.count > HandOffHeader.longByteCount, let process = process(loop.address)
         else { return }
         world.coverage.add(.elementsApplied)
