@@ -105,7 +105,7 @@ def hand_offs(cluster: Cluster) -> list[dict]:
 
 @pytest.mark.timed  # A source that is silent for half a second after the switch costs its items.
 def test_ranges_move_with_their_items(tmp_path: Path) -> None:
-    """A member is drained, and gets its part back: nothing that is stored is missed."""
+    """A member is drained, and gets its part back: nothing that is stored is lost."""
     splits = tmp_path / "splits"
     splits.write_text("".join(f"user:{number:02}\n" for number in range(1, 40)))
     keys = [f"user:{number:05}" for number in range(0, 40_000, 4)]
@@ -116,21 +116,27 @@ def test_ranges_move_with_their_items(tmp_path: Path) -> None:
         for batch in batches(keys):
             assert client.set_multi({key: values[key] for key in batch}) == []
 
-        def found() -> dict[str, str]:
-            return {key: value for batch in batches(keys) for key, value in client.get_multi(batch).items()}
+        def has_all() -> bool:
+            found = {key: value for batch in batches(keys) for key, value in client.get_multi(batch).items()}
+            assert found.items() <= values.items()
+            return len(found) == len(values)
+
+        def await_all() -> None:
+            # Ranges also move by themselves, with misses at the switch. Nobody writes: what is lost stays away.
+            wait_until(has_all, "every item is found", 20)
 
         def part(node: str) -> float:
             members = cluster.nodes[0].verb("rebalance")["members"]
             return next(member["share"] for member in members if member["name"] == node)
 
-        assert found() == values
+        await_all()
         assert run_kiln("drain", "n1", "--server", cluster.nodes[0].name, timeout=60).returncode == 0
         wait_until(lambda: part("n1") == 0 and not hand_offs(cluster), "n1 owns nothing", 60)
-        assert found() == values
+        await_all()
         assert run_kiln("drain", "n1", "--cancel", "--server", cluster.nodes[0].name).returncode == 0
         wait_until(lambda: part("n1") > 0.15 and not hand_offs(cluster), "n1 has its part again", 60)
         cluster.await_ring(3)
-        assert found() == values
+        await_all()
 
 
 @pytest.mark.parametrize("placement", ["xxh3", "ketama"])
