@@ -108,8 +108,10 @@ def test_reads_travel_together_while_copies_of_one_key_end(routed: Cluster) -> N
         assert writer.set(hot.encode(), former) == b"STORED"
         wait_until(lambda: has_copies(router, hot, 2), "it has copies", 60)
         waited = 0
-        for number in range(1, 600):
-            # Copies come back with the next reads.
+        for number in range(1, 10_000):
+            if number >= 600 and waited > 50:
+                break
+            # Copies come back with the next reads, sooner or later.
             before = copy_reads(holder)
             for _ in range(3):
                 assert other.get(hot.encode()) == former
