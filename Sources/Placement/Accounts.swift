@@ -1,4 +1,4 @@
-// Loads and bounds of all members while a plan is balanced.
+// Tracks each member's load against its bounds while a plan is being balanced.
 
 /// The members' loads and their bounds.
 struct Accounts {
@@ -6,8 +6,8 @@ struct Accounts {
     private var loads: [UInt64]
     /// The floor, the fair share and the cap of each member.
     private let bounds: [[UInt64]]
-    /// The number of members below their floor, of those at it but below their share, and of those
-    /// at that but below their cap.
+    /// The number of members in each band: below the floor, between the floor and the fair share,
+    /// and between the fair share and the cap.
     private var counts = [0, 0, 0]
 
     init(members: [Member], loads: [UInt64], _ limits: LoadBounds) {
@@ -26,19 +26,19 @@ struct Accounts {
         for member in members.indices { count(member, 1) }
     }
 
-    /// Members above their caps, the farthest first.
+    /// The members above their caps, largest excess first.
     var aboveCap: [Int] {
         loads.indices.filter { excess($0) > 0 }
             .sorted { (excess($0), $1) > (excess($1), $0) }
     }
 
-    /// Members below their floors, the farthest first.
+    /// The members below their floors, largest deficit first.
     var belowFloor: [Int] {
         loads.indices.filter { deficit($0) > 0 }
             .sorted { (deficit($0), $1) > (deficit($1), $0) }
     }
 
-    /// Members above their fair share, the farthest first.
+    /// The members above their fair shares, largest surplus first.
     var bySurplus: [Int] {
         loads.indices.filter { surplus($0) > 0 }
             .sorted { (surplus($0), $1) > (surplus($1), $0) }
@@ -56,7 +56,8 @@ struct Accounts {
         rank(member).map { rank in counts.firstIndex { $0 > 0 } == rank } ?? false
     }
 
-    /// Returns the load that `member` lacks to its next bound; 0 at its cap and above.
+    /// Returns how much load `member` can accept before it reaches its next bound, or 0 if it is at
+    /// or above its cap.
     func room(_ member: Int) -> UInt64 {
         rank(member).map { bounds[member][$0] - loads[member] } ?? 0
     }
@@ -69,8 +70,8 @@ struct Accounts {
         for member in [giver, receiver] { count(member, 1) }
     }
 
-    /// The members with the highest and the lowest load for their weight; nil if all are within
-    /// bounds.
+    /// The members with the highest and the lowest load per unit of weight, or nil if all members
+    /// are within their bounds.
     var extremes: (fullest: Int, emptiest: Int)? {
         let owners = loads.indices.filter { weights[$0] > 0 }
         let isEven = owners.allSatisfy { excess($0) == 0 && deficit($0) == 0 }
@@ -82,18 +83,18 @@ struct Accounts {
         return fullest == emptiest ? nil : (fullest, emptiest)
     }
 
-    /// Returns the load for its weight of the fuller of two members, after `giver` has given
-    /// `amount` to `receiver`.
+    /// Returns the higher of the two members' loads per unit of weight if `amount` were moved from
+    /// `giver` to `receiver`.
     ///
-    /// Results are comparable only for the same two members.
+    /// Results are comparable only for the same pair of members.
     func peak(_ giver: Int, _ receiver: Int, _ amount: UInt64) -> UInt128 {
         max(
             UInt128(loads[giver] - amount) * UInt128(weights[receiver]),
             UInt128(loads[receiver] + amount) * UInt128(weights[giver]))
     }
 
-    /// Returns true if `receiver` would be at least as full as `giver` after getting `amount` from
-    /// it.
+    /// Returns true if moving `amount` would leave `receiver` with at least as much load per unit
+    /// of weight as `giver`.
     func isReversed(_ giver: Int, _ receiver: Int, _ amount: UInt64) -> Bool {
         UInt128(loads[giver] - amount) * UInt128(weights[receiver])
             <= UInt128(loads[receiver] + amount) * UInt128(weights[giver])
@@ -104,7 +105,8 @@ struct Accounts {
             * UInt128(weights[one])
     }
 
-    /// Returns the first of its bounds that a member is below; nil if there is none.
+    /// Returns the index of the lowest bound that the member's load is below, or nil if the member
+    /// is at or above its cap.
     private func rank(_ member: Int) -> Int? {
         bounds[member].firstIndex { loads[member] < $0 }
     }

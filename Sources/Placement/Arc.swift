@@ -1,15 +1,15 @@
-// Arcs with both of their ends.
+// Describes an arc by its start and its end.
 
-/// A stretch of the key space between neighbouring marks; the unit of ownership.
+/// The part of the key space between two adjacent marks, which is the unit of ownership.
 public enum Arc: Hashable, Sendable {
-    /// The positions after the first one, up to and including the second, clockwise; the whole ring
-    /// if both are equal.
+    /// The ring positions after `after`, clockwise up to and including `through`; the whole ring if
+    /// the two are equal.
     case positions(after: UInt64, through: UInt64)
-    /// The keys from the first one, up to but not including the second; to the end of all keys if
-    /// that is nil.
+    /// The keys from `from` up to but not including `to`; if `to` is nil, the range has no upper
+    /// bound.
     case keys(from: [UInt8], to: [UInt8]?)
 
-    /// The mark that names the arc.
+    /// The mark that identifies the arc.
     public var mark: ArcMark {
         switch self {
         case .positions(_, let last): .position(last)
@@ -17,7 +17,7 @@ public enum Arc: Hashable, Sendable {
         }
     }
 
-    /// The marks at its ends.
+    /// The marks at both ends of the arc.
     var marks: [ArcMark] {
         switch self {
         case .positions(let before, let last): [.position(before), .position(last)]
@@ -25,16 +25,17 @@ public enum Arc: Hashable, Sendable {
         }
     }
 
-    /// The size of the keys at its ends.
+    /// The total size in bytes of the arc's boundary keys.
     public var keyBytes: Int {
         if case .keys(let first, let end) = self { first.count + (end?.count ?? 0) } else { 0 }
     }
 
-    /// Returns true if the arc with this mark overlaps this one at the mark.
+    /// Returns true if the position or key `mark` is inside this arc.
     public func contains(_ mark: ArcMark) -> Bool {
         switch (self, mark) {
         case (.positions(let before, let last), .position(let position)):
-            // Distances from the start, so that an arc over the end of the numbers is no exception.
+            // Compare distances from the start, so that an arc that wraps around needs no special
+            // case.
             before == last || position &- before &- 1 <= last &- before &- 1
         case (.keys(let first, let end), .boundary(let key)):
             !key.lexicographicallyPrecedes(first)
@@ -46,7 +47,7 @@ public enum Arc: Hashable, Sendable {
     /// Returns true if the arcs overlap.
     public func overlaps(_ other: Arc) -> Bool { contains(other.mark) || other.contains(mark) }
 
-    /// True if the arc consists of keys in order, and not of positions.
+    /// True if the arc is a range of keys rather than of ring positions.
     var isOfRanges: Bool {
         if case .keys = self { true } else { false }
     }

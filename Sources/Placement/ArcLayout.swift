@@ -1,23 +1,23 @@
-// The arcs of a topology, computed once for tables, plans and changes.
+// Computes a topology's arcs once, for use by routing tables, plans and topology changes.
 import Algorithms
 import Primitives
 
-/// All arcs of a topology, in order of their marks, with owners as indices into its members.
+/// All arcs of a topology, sorted by mark, with each owner given as an index into the members.
 struct ArcLayout: Equatable, Sendable {
-    /// The ring of the members.
+    /// The hash ring built from the members.
     let ring: HashRing
     /// The mark of each arc.
     private(set) var marks: [ArcMark]
     /// The owner of each arc.
     private(set) var owners: [Int]
-    /// The members with replicas of each arc.
+    /// The members that hold replicas of each arc.
     private(set) var replicas: [[Int]]
 
     private let settings: RingSettings
 
-    /// Computes the arcs of a topology from its parts, which must be in order.
+    /// Computes the arcs of a topology from its components, which must be sorted.
     ///
-    /// It does not check that they fit together.
+    /// The components are not checked for consistency.
     init(
         _ ring: HashRing, _ settings: RingSettings, _ members: [Member], _ overrides: [Override],
         _ records: [ArcRecord]
@@ -36,7 +36,7 @@ struct ArcLayout: Equatable, Sendable {
         fill(base: base, overrides, indices)
     }
 
-    /// Returns the owner that an arc has without overrides.
+    /// Returns the member that would own the arc if there were no overrides.
     func baseOwner(_ mark: ArcMark) -> Int {
         ring.member(at: Self.position(of: mark, settings))
     }
@@ -44,7 +44,7 @@ struct ArcLayout: Equatable, Sendable {
     /// Returns the index of the arc that contains `mark`.
     func index(covering mark: ArcMark) -> Int { marks.index(covering: mark) }
 
-    /// Returns the indices of the arcs that contain `marks`, which must be in order.
+    /// Returns the indices of the arcs that contain `marks`, which must be sorted.
     func indices(covering marks: [ArcMark]) -> [Int] { self.marks.indices(covering: marks) }
 
     /// Returns the arc with this index.
@@ -64,7 +64,7 @@ struct ArcLayout: Equatable, Sendable {
         }
     }
 
-    /// Returns the marks that follow from members and splits alone, in order.
+    /// Returns the sorted marks that the members and splits produce without overrides.
     static func baseMarks(_ ring: HashRing, _ settings: RingSettings) -> [ArcMark] {
         switch settings.kind {
         case .xxh3, .ketama: ring.points.map { .position($0.position) }
@@ -83,7 +83,7 @@ struct ArcLayout: Equatable, Sendable {
         }
     }
 
-    /// Merges lists that are in order into one without duplicates.
+    /// Merges sorted lists into one sorted list without duplicates.
     static func union(_ lists: [ArcMark]...) -> [ArcMark] {
         lists.reduce([]) { merged($0, $1) }
     }
@@ -115,16 +115,18 @@ extension ArcLayout {
         return indices
     }
 
-    /// Sets the owner and the replicas of every arc: those of its own override or point, or else
-    /// those of the arc that its mark divides.
+    /// Sets the owner and the replicas of every arc.
+    ///
+    /// They come from the arc's own override or ring point. An arc that has neither inherits them
+    /// from the arc it was split from.
     private mutating func fill(
         base: [ArcMark], _ overrides: [Override], _ indices: [NodeID: Int]
     ) {
         owners = [Int](repeating: Self.unknown, count: marks.count)
-        // For each arc, the override with its replicas, or `none`.
+        // For each arc, the index of the override that lists its replicas, or `none`.
         var sources = owners
         var (nextBase, nextOverride) = (0, 0)
-        // All three lists are in order, and the marks include those of the others.
+        // All three lists are sorted, and `marks` includes every mark of the other two.
         for (place, mark) in marks.enumerated() {
             if nextBase < base.count && base[nextBase] == mark {
                 nextBase += 1
@@ -150,10 +152,11 @@ extension ArcLayout {
 
     private static let (unknown, none) = (-2, -1)
 
-    /// Copies missing values from the next arc on a ring, and from the arc before under `range`.
+    /// Fills in unknown values from the next arc on a ring, or from the previous arc under range
+    /// placement.
     private func inherit(_ values: inout [Int]) {
         let isRange = settings.kind == .range
-        // The first arc may be the middle of a longer one.
+        // The first arc visited may be part of a longer arc that wraps around.
         var value =
             (isRange ? values.last { $0 != Self.unknown } : values.first { $0 != Self.unknown })
             ?? Self.none

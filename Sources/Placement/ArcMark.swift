@@ -1,16 +1,16 @@
-// Names for stretches of the key space that outlive the table they were made for.
+// Identifies arcs in a way that stays valid from one routing table to the next.
 
 import Algorithms
 
-/// A point at which an arc ends or begins, and the name of that arc.
+/// The position or key that delimits an arc and identifies it.
 ///
-/// On a ring an arc runs clockwise up to its mark, which belongs to it. Under range placement it
-/// begins with its mark, which belongs to it as well. So an arc is always represented by its mark,
-/// and tables with different marks are compared mark by mark.
+/// On a ring, an arc runs clockwise up to and including its mark. Under range placement, an arc
+/// starts at its mark and includes it. Either way the mark is inside the arc, so two tables with
+/// different marks can be compared by looking up each mark in both.
 public enum ArcMark: Hashable, Sendable {
     /// The last position of the arc, under `xxh3` and `ketama`.
     case position(UInt64)
-    /// The first key of the arc, under `range`; empty for the beginning of all keys.
+    /// The first key of the arc, under `range`; empty for the start of the key space.
     case boundary([UInt8])
 }
 
@@ -47,10 +47,10 @@ extension ArcMark: Marked {
 }
 
 extension Array where Element: Marked {
-    /// Returns the index of the element whose arc contains `mark`; the elements must be in order of
-    /// their marks.
+    /// Returns the index of the element whose arc contains `mark`.
     ///
-    /// - Precondition: The array is not empty; under `range` its first element begins all keys.
+    /// - Precondition: The array is sorted by mark and is not empty. Under `range`, its first
+    ///   element is at the start of the key space.
     func index(covering mark: ArcMark) -> Int {
         index(covering: mark, firstNotBefore: firstIndex(notBefore: mark))
     }
@@ -64,8 +64,8 @@ extension Array where Element: Marked {
         }
     }
 
-    /// Returns ``index(covering:)`` for each of `marks`, which must be in order, in one pass over
-    /// both.
+    /// Returns ``index(covering:)`` for each of the sorted `marks`, in a single pass over both
+    /// arrays.
     func indices(covering marks: [ArcMark]) -> [Int] {
         var next = 0
         return marks.map { mark in

@@ -1,20 +1,23 @@
-// The history of an arc; its present owner follows from the ring and the overrides.
+// Records an arc's history. The current owner is derived from the ring and the overrides instead.
 public import Primitives
 
-/// The epoch since which an arc has its owner, and the items of it that may still be served.
+/// Records when an arc got its current owner, and which item versions in it may still be served.
 ///
-/// Records are separate from the ring's points, because neighbouring arcs merge when a member
-/// leaves, and each part keeps its own history.
+/// Records are kept separately from the ring's points because adjacent arcs merge when a member
+/// leaves, and each part has to keep its own history.
 public struct ArcRecord: Hashable, Sendable, Marked {
-    /// The stretch that it applies to: up to its mark from the mark before on a ring, and from its
-    /// mark to the next under `range`.
+    /// The mark of the arc that the record covers.
+    ///
+    /// On a ring, the record covers the positions after the previous mark up to this one. Under
+    /// `range`, it covers the keys from this mark to the next.
     public var mark: ArcMark
-    /// The epoch at which the owner became the owner; versions minted there since then have at
-    /// least this epoch.
+    /// The epoch in which the current owner got the arc; all versions issued in the arc since then
+    /// have at least this epoch.
     public var epoch: UInt64
     /// The lowest version that may be served.
     ///
-    /// An item with a lower one is a miss: it was stored under an earlier owner or before a flush.
+    /// An item with a lower version is a miss, because it was stored under an earlier owner or
+    /// before a flush.
     public var minVersion: Version
 
     /// Creates a record.
@@ -29,7 +32,7 @@ public struct ArcRecord: Hashable, Sendable, Marked {
         self.init(mark, epoch: epoch, minVersion: Version(epoch: epoch, counter: 0))
     }
 
-    /// Returns true if both records differ at most in their marks.
+    /// Returns true if the two records are equal apart from their marks.
     func agrees(with other: ArcRecord) -> Bool {
         epoch == other.epoch && minVersion == other.minVersion
     }

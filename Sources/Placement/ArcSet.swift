@@ -1,31 +1,30 @@
-// A set of arcs that answers whether a key lies in it. It is asked for each key that is changed or
-// scanned while those arcs are handed off.
+// Tests whether a key belongs to a set of arcs. During a hand-off, this runs for every key that is
+// changed or scanned.
 import Algorithms
 public import Primitives
 
-/// The keys of some arcs, as one set.
+/// The set of all keys in a list of arcs.
 ///
-/// A look-up is a binary search over the arcs, of which a hand-off has a few dozen. It allocates
-/// nothing.
+/// A lookup is a binary search over the arcs (a hand-off has a few dozen) and does not allocate.
 public struct ArcSet: Equatable, Sendable {
-    /// The positions from the first to the last, both included.
+    /// An inclusive range of ring positions.
     private struct Stretch: Equatable {
         var first: UInt64
         var last: UInt64
     }
 
-    /// The keys from the first one, up to but not including `end`.
+    /// The keys from `first` up to but not including `end`.
     private struct Run: Equatable {
         var first: [UInt8]
         var end: [UInt8]?
     }
 
     private let kind: RingSettings.Kind
-    /// Both lists are in order, and their elements do not overlap.
+    /// `stretches` and `runs` are both sorted, and their elements do not overlap.
     private let stretches: [Stretch]
     private let runs: [Run]
 
-    /// Creates the set of these arcs of a ring of this kind.
+    /// Creates the set of `arcs`, which belong to a ring of the given kind.
     public init(_ arcs: [Arc], on kind: RingSettings.Kind) {
         self.kind = kind
         var stretches: [Stretch] = []
@@ -33,7 +32,7 @@ public struct ArcSet: Equatable, Sendable {
         for arc in arcs {
             switch arc {
             case .positions(let before, let last):
-                // An arc across the highest position is two stretches.
+                // An arc that wraps around the end of the ring is stored as two stretches.
                 if before < last {
                     stretches.append(Stretch(first: before + 1, last: last))
                 } else {
@@ -59,7 +58,7 @@ public struct ArcSet: Equatable, Sendable {
         }
     }
 
-    /// Returns true if the arc with this mark overlaps the set at the mark.
+    /// Returns true if the position or key `mark` is in the set.
     func contains(_ mark: ArcMark) -> Bool {
         switch mark {
         case .position(let position): contains(position: position)
@@ -74,8 +73,9 @@ public struct ArcSet: Equatable, Sendable {
         return runs[next - 1].end.map { key.lexicographicallyPrecedes($0) } ?? true
     }
 
-    /// Returns true if some keys may be in both sets; always for rings of two kinds, where that is
-    /// unknown.
+    /// Returns true if the two sets may have keys in common.
+    ///
+    /// Sets from different kinds of ring cannot be compared, so they always count as overlapping.
     public func overlaps(_ other: ArcSet) -> Bool {
         guard kind == other.kind else { return true }
         return stretches.contains { one in
@@ -93,7 +93,7 @@ public struct ArcSet: Equatable, Sendable {
         end.map { run.first.lexicographicallyPrecedes($0) } ?? true
     }
 
-    /// Returns true if a position is in the set; never under `range`.
+    /// Returns true if a position is in the set, which is never the case under `range`.
     public func contains(position: UInt64) -> Bool {
         let place = stretches.partitioningIndex { $0.last >= position }
         return stretches[place...].first.map { $0.first <= position } ?? false

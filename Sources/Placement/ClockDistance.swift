@@ -1,47 +1,48 @@
-// Estimates how far another node's clock is ahead, to convert a deadline of this node into one of
-// that node.
+// Estimates the offset between this node's clock and a peer's, so that a local deadline can be
+// converted to the peer's clock.
 //
-// Nodes' clocks start at any value and drift. When a reading of the other clock arrives, that clock
-// shows a later time. So the measured difference is never above the true distance, and below it by
-// the time that the message took. From then on the clocks drift apart, which is subtracted as well.
-// Of the known bound and a new one the larger counts: a message that was slow tells little. So a
-// request is never executed after its sender has stopped waiting for it. At worst it is refused too
-// early; the answer brings a new reading, which corrects that.
+// Node clocks start at arbitrary values and drift. By the time a reading of the peer's clock
+// arrives, that clock has already advanced. The measured offset is therefore a lower bound: it is
+// too low by the message's travel time. The possible drift since the measurement is subtracted as
+// well. A new bound replaces the known one only if it is higher, because a slow message gives a
+// poor bound. As a result, a request is never executed after its sender has stopped waiting for it.
+// At worst it is rejected too early, and the reply carries a new reading that corrects the
+// estimate.
 //
-// The time of the question gives an upper bound: the difference to that time is never below the
-// true distance. If the known lower bound is above it, one of the clocks has jumped, and the new
-// reading replaces it.
+// The peer's reading minus the time at which it was requested is an upper bound on the offset. If
+// the known lower bound exceeds that, one of the clocks has jumped, and the new reading is used.
 public import Primitives
 
-/// A lower bound of how far another node's clock is ahead of this node's.
+/// A lower bound on how far a peer's clock is ahead of this node's clock.
 public struct ClockDistance: Equatable, Sendable {
     /// The assumed drift between two clocks, in thousandths: 1 % each, as for serve leases.
     public static let driftPerMille: Int64 = 20
-    /// The time without a reading after which the other node is asked for one.
+    /// How old the last reading may get before the peer is asked for a new one.
     ///
-    /// The drift by then is a tenth of a second, which is a tenth of a request's time-out.
+    /// By then the clocks may have drifted by 0.1 s, which is a tenth of the request timeout.
     public static let patienceNanoseconds: Int64 = 5_000_000_000
 
-    /// The other clock minus this node's, when last compared.
+    /// The peer's clock minus this node's clock at the last comparison.
     public private(set) var nanoseconds: Int64
-    /// The time of that comparison, on this node's clock.
+    /// The time of the last comparison, on this node's clock.
     public private(set) var comparedAt: Instant
 
-    /// Starts from a `reading` of the other clock that arrived at `now`.
+    /// Creates an estimate from a `reading` of the peer's clock that arrived at `now`.
     public init(_ reading: Instant, at now: Instant) {
-        // The number comes from another node: an overflow must not stop this one.
+        // The reading comes from another node, so an overflow must not crash this node.
         nanoseconds = reading.nanoseconds &- now.nanoseconds
         comparedAt = now
     }
 
-    /// Adds a `reading` of the other clock that was asked for at `question` and arrived at `now`.
+    /// Updates the estimate with a `reading` of the peer's clock that was requested at `question`
+    /// and arrived at `now`.
     public mutating func compare(_ reading: Instant, askedAt question: Instant, at now: Instant) {
         let hasLeapt = self.reading(at: question) > reading
         guard hasLeapt || reading >= self.reading(at: now) else { return }
         self = ClockDistance(reading, at: now)
     }
 
-    /// Returns the time that the other clock has certainly reached when this node's shows
+    /// Returns the earliest time that the peer's clock can show when this node's clock shows
     /// `instant`.
     public func reading(at instant: Instant) -> Instant {
         let age = abs(instant.nanoseconds - comparedAt.nanoseconds)

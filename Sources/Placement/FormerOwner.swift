@@ -1,15 +1,15 @@
-// Members that were removed from the table and may still run, because they were only cut off. The
-// new owners of their arcs started without items. If such a member returns, its items are worth
-// keeping, except those that were changed meanwhile.
+// Remembers members that were removed from the table but may only have been partitioned away. The
+// new owners of their arcs started without items. If such a member comes back, its items can be
+// reused, except for keys that were changed in the meantime.
 public import Primitives
 
-/// The arcs of a member that was removed without having left.
+/// A member that was removed without a graceful leave, and the arcs it owned.
 public struct FormerOwner: Hashable, Sendable {
     /// An arc that the member owned.
     public struct Holding: Hashable, Sendable {
         /// The arc.
         public var arc: Arc
-        /// The lowest version that was served there.
+        /// The lowest version that could be served in the arc.
         public var minVersion: Version
 
         /// Creates a holding.
@@ -19,41 +19,43 @@ public struct FormerOwner: Hashable, Sendable {
         }
     }
 
-    /// The maximum number of former owners; the oldest are forgotten.
+    /// The maximum number of previous owners to remember; the oldest are dropped first.
     public static let limit = 4
-    /// The maximum number of arcs of a former owner; one with more is not remembered.
+    /// The maximum number of arcs per previous owner; a member with more is not remembered.
     public static let holdingLimit = 4_096
 
-    /// The epoch of the first table without it.
+    /// The epoch of the first table that no longer lists the member.
     public var epoch: UInt64
     /// The member's ID.
     public var id: NodeID
-    /// The number of the process that has the items; a later one may be its heir.
+    /// The boot ID of the process that has the items; a restarted process may inherit them.
     public var life: UInt64
-    /// The arcs that it owned, in order.
+    /// The arcs that the member owned, in order.
     public var holdings: [Holding]
 
-    /// Creates a former owner.
+    /// Creates the record of a previous owner.
     public init(epoch: UInt64, id: NodeID, life: UInt64, holdings: [Holding]) {
         (self.epoch, self.id, self.life, self.holdings) = (epoch, id, life, holdings)
     }
 
-    /// The lowest version in arcs whose new owner started without items when this one was removed.
+    /// The lowest valid version in the arcs that restarted empty when this member was removed.
     fileprivate var bound: Version { Version(epoch: epoch, counter: 0) }
 
-    /// Returns true if the arc has had that new owner ever since, without a flush.
+    /// Returns true if the arc of `record` has had no change of owner and no flush since this
+    /// member was removed.
     fileprivate func isFollowed(in record: ArcRecord) -> Bool {
         record.epoch == epoch && record.minVersion == bound
     }
 }
 
-/// Arcs that return to a process which owned them before and may still have their items.
+/// Arcs that go back to a process that owned them before and may still have their items.
 public struct ReturningArcs: Equatable, Sendable {
     /// The arcs, in order.
     public var arcs: [Arc]
-    /// The lowest version that was served when the process was removed.
+    /// The lowest version that could be served when the process was removed.
     public var minVersion: Version
-    /// The version that its kept items get; all of them had lower ones.
+    /// The new version for the items that the process keeps; it is higher than all their old
+    /// versions.
     public var bound: Version
 
     /// Creates a set of returning arcs.
@@ -61,15 +63,16 @@ public struct ReturningArcs: Equatable, Sendable {
         (self.arcs, self.minVersion, self.bound) = (arcs, minVersion, bound)
     }
 
-    /// The epoch since which the arcs have had their present owner.
+    /// The epoch in which the arcs got their current owner.
     public var epoch: UInt64 { bound.value >> Version.counterBits }
 }
 
 extension Topology {
-    /// Returns the topology without a member that may still run, and return with its items.
+    /// Returns the topology without a member that may still be running and may come back with its
+    /// items.
     ///
-    /// - Throws: ``PlacementError`` if the other members make no valid table, or after the last
-    ///   epoch.
+    /// - Throws: ``PlacementError`` if the remaining members do not form a valid table, or if
+    ///   epochs are exhausted.
     public func losing(_ id: NodeID) throws(PlacementError) -> Topology {
         var next = try changing(members: members.filter { $0.id != id })
         guard let index = memberIndex(of: id) else { return next }
@@ -84,7 +87,8 @@ extension Topology {
     }
 
     private func holdings(of owner: Int) -> [FormerOwner.Holding] {
-        // If a hand-off to this member is under way, it may lack the last changes.
+        // Skip arcs that are being handed off to this member, since it may lack their latest
+        // changes.
         let coming = handOffs.filter { $0.target == members[owner].id }.flatMap(\.arcs)
         var holdings: [FormerOwner.Holding] = []
         for index in layout.marks.indices where layout.owners[index] == owner {
@@ -102,14 +106,14 @@ extension Topology {
         return holdings
     }
 
-    /// Returns true if an arc keeps its items although its owner was started anew: the new process
-    /// has those of the one before.
+    /// Returns true if `owner` is a restart of `former` that inherited its items, so that their
+    /// arcs keep their contents.
     func isInherited(from former: Member, by owner: Member) -> Bool {
         former.id == owner.id && owner.heirOf != 0 && owner.heirOf == former.incarnation
     }
 
-    /// Removes former owners whose process has ended, and those whose arcs have all changed owners
-    /// since.
+    /// Forgets a previous owner once its process has exited, or once all its arcs have changed
+    /// owner again or been flushed.
     mutating func forgetFormerOwners() {
         formerOwners.removeAll { former in
             members.contains {
@@ -119,9 +123,11 @@ extension Topology {
         }
     }
 
-    /// Returns the epoch since which a member owns arcs of a former owner; nil if it owns none.
+    /// Returns the epoch in which a member took over arcs from a removed owner, or nil if it has no
+    /// such arcs.
     ///
-    /// From then on the member has to record changes, in case the former owner returns.
+    /// From that epoch on, the member must record which keys change, in case the removed owner
+    /// comes back.
     public func inheritance(of id: NodeID) -> UInt64? {
         guard !formerOwners.isEmpty, let index = memberIndex(of: id) else { return nil }
         return formerOwners.last { former in
@@ -132,8 +138,9 @@ extension Topology {
         }?.epoch
     }
 
-    /// Returns the arcs of a hand-off that its target owned before the source took them over; none
-    /// after the switch.
+    /// Returns the arcs of a hand-off that the target owned before the source took them over.
+    ///
+    /// The result is empty once the hand-off has switched.
     public func returningArcs(of handOff: HandOff) -> [ReturningArcs] {
         guard handOff.phase == .copying,
             let target = memberIndex(of: handOff.target).map({ members[$0] }),
@@ -163,7 +170,7 @@ extension Topology {
     }
 }
 
-// In Protobuf's wire format; the schema is FormerOwner in proto/topology.proto.
+// Protobuf encoding; the schema is FormerOwner in proto/topology.proto.
 extension FormerOwner: ProtobufMessage {
     package static var blank: Self { Self(epoch: 0, id: NodeID(0), life: 0, holdings: []) }
 

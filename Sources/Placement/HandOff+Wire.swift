@@ -1,4 +1,4 @@
-// Hand-offs and arcs in Protobuf's wire format; the schema is HandOff in proto/topology.proto.
+// Protobuf encoding of hand-offs and arcs; the schema is HandOff in proto/topology.proto.
 package import Primitives
 
 extension HandOff: ProtobufMessage {
@@ -15,7 +15,7 @@ extension HandOff: ProtobufMessage {
         try fields.varint(4, &sourceLife)
         try fields.id(5, &target)
         try fields.varint(6, &targetLife)
-        // A reader that does not know the phase can't tell who owns the arcs.
+        // An unknown phase is an error, because the phase determines who owns the arcs.
         try fields.code(7, &phase)
         try fields.require(7)
     }

@@ -3,31 +3,32 @@ public import Primitives
 
 /// A hand-off: the migration of arcs and their items from one member to another.
 ///
-/// It has two phases. While the target copies, the source owns and serves the arcs, and the
-/// hand-off can be aborted at any time. With the switch the target becomes the owner. It serves the
-/// arcs once it has the last changes, which the source sends after it has stopped serving.
+/// A hand-off has two phases. While the target is copying, the source owns and serves the arcs, and
+/// the hand-off can be aborted at any time. After the switch, the target is the owner. It starts
+/// serving the arcs once it has the final changes, which the source sends after it has stopped
+/// serving.
 public struct HandOff: Hashable, Sendable {
     /// The phase of a hand-off.
     public enum Phase: UInt8, CaseIterable, Sendable {
-        /// The source owns the arcs; their items and all changes go to the target.
+        /// The source owns the arcs and streams their items and all changes to the target.
         case copying = 1
-        /// The target owns the arcs, and waits for the last changes.
+        /// The target owns the arcs and is waiting for the final changes.
         case switched
     }
 
-    /// The hand-off's number, which is the epoch of the table that began it.
+    /// The hand-off's ID, which is the epoch of the table that started it.
     ///
-    /// No two hand-offs begin with the same table.
+    /// IDs are unique because each table starts at most one hand-off.
     public var id: UInt64
     /// The arcs, in order.
     public var arcs: [Arc]
     /// The member that has the items.
     public var source: NodeID
-    /// The number of the source's process: a restarted one has no items.
+    /// The boot ID of the source, because the items are lost if the source restarts.
     public var sourceLife: UInt64
     /// The member that gets the arcs.
     public var target: NodeID
-    /// The number of the target's process.
+    /// The boot ID of the target.
     public var targetLife: UInt64
     /// The current phase.
     public var phase: Phase
@@ -43,7 +44,7 @@ public struct HandOff: Hashable, Sendable {
         phase = .copying
     }
 
-    /// Creates a hand-off from the parts in a table.
+    /// Creates a hand-off from the fields stored in a table.
     init(
         id: UInt64, arcs: [Arc], source: NodeID, sourceLife: UInt64, target: NodeID,
         targetLife: UInt64, phase: Phase

@@ -1,28 +1,29 @@
-// Reports of a node's data plane on a hand-off that the node takes part in.
+// Progress reports from the data plane of a hand-off's source or target.
 
 /// The progress of a hand-off, as its source or target sees it.
 ///
-/// It goes to the leader, which makes the next table of it. Each side repeats its news every 200 ms
-/// until its table has changed.
+/// Reports go to the leader, which uses them to produce the next table. Each side repeats its
+/// report every 200 ms until its table changes.
 public struct HandOffReport: Equatable, Sendable {
-    /// The hand-off's number.
+    /// The hand-off's ID.
     public var id: UInt64
-    /// The news of it.
+    /// The state being reported.
     public var news: News
 
-    /// The kinds of news of a hand-off.
+    /// The states of a hand-off that a node can report.
     public enum News: UInt8, Equatable, Sendable {
-        /// The source: what the target lacks can be sent in a few milliseconds.
+        /// Sent by the source when the remaining data can be transferred in a few milliseconds.
         case caughtUp = 1
-        /// The target: everything is here, and the source has stopped.
+        /// Sent by the target when it has received everything and the source has stopped serving.
         case delivered
-        /// The target: the last changes will never come, and would not be taken any more.
+        /// Sent by the target when it has given up on the final changes and will no longer accept
+        /// them.
         case undelivered
-        /// Either: it can't go on; the source keeps its arcs.
+        /// Sent by either side when the hand-off cannot continue; the source keeps its arcs.
         case failed
     }
 
-    /// Says something of a hand-off.
+    /// Creates a report on the hand-off `id`.
     public init(id: UInt64, news: News) {
         self.id = id
         self.news = news

@@ -1,29 +1,29 @@
-// Consistent hashing: as few keys as possible change owners when nodes come and go.
+// Consistent hashing, which moves as few keys as possible when nodes join or leave.
 //
-// Each node has many points on a circle, at the hashes of its name with running numbers. A key has
-// a position on the same circle and belongs to the first point at or after it (Karger et al., STOC
-// 1997). When a node leaves, its stretches go to the next points; when one joins, it takes pieces
-// of others' stretches; no key moves between two nodes that stay. Many points per node make the
-// shares even: with 160 they differ by some 8 %.
+// Each node has many points on a circle, at the hashes of its name plus a sequence number. A key
+// has a position on the same circle and belongs to the first point at or after that position
+// (Karger et al., STOC 1997). When a node leaves, its arcs go to the next points. When a node
+// joins, it takes parts of other nodes' arcs. No key moves between two nodes that stay. Using many
+// points per node evens out the shares: with 160 points they differ by about 8 %.
 
 import Algorithms
 import Primitives
 
-/// The points of all members that own keys, in order, each with its member.
+/// The sorted ring points of all members that own keys.
 ///
-/// The ring follows from names, weights and settings alone, so it is the same on every node,
-/// machine and release.
+/// The ring depends only on names, weights and settings, so it is the same on every node, machine
+/// and release.
 public struct HashRing: Equatable, Sendable {
     /// A point on the ring: the end of an arc, with the member that owns the arc.
     public struct Point: Equatable, Sendable {
-        /// The position; under ketama its 32 bits are the high ones.
+        /// The position on the ring; under ketama, the 32-bit position is stored in the high bits.
         public var position: UInt64
         /// The owner, as an index into the members.
         public var member: Int
     }
 
-    /// The maximum number of points: enough for 1,024 nodes of weight 1 and half as many again; 4
-    /// MB.
+    /// The maximum number of points, which take 4 MB; this is about 1.5 times what 1,024 nodes of
+    /// weight 1 need.
     public static let pointLimit = 1 << 18
     /// The maximum number of members, including those of weight 0.
     public static let memberLimit = 1_024
@@ -31,10 +31,10 @@ public struct HashRing: Equatable, Sendable {
     /// All points in order of position, without duplicates.
     public let points: [Point]
 
-    /// Creates the ring of the members with a weight above 0.
+    /// Creates the ring from the members whose weight is above 0.
     ///
-    /// If two members' points coincide, the first member in the list owns the arc. Under `range`
-    /// the ring is that of `xxh3`: a range has the position of its boundary's hash.
+    /// If two members' points coincide, the member listed first owns the arc. Range placement uses
+    /// the same ring as `xxh3`, and places each range at the hash of its boundary.
     ///
     /// - Throws: ``PlacementError`` if no member would own anything, or a limit is exceeded.
     public init(_ members: [Member], _ settings: RingSettings) throws(PlacementError) {
@@ -52,13 +52,12 @@ public struct HashRing: Equatable, Sendable {
         points[pointIndex(at: position)].member
     }
 
-    /// Returns members in the order in which they follow `position` on the ring, but the first of
-    /// every zone before the second of any.
+    /// Returns up to `count` members in ring order from `position`, reordered so that every zone
+    /// appears once before any zone appears twice.
     ///
-    /// The owner comes first, then the places for replicas.
-    ///
-    /// Each member appears once; members of weight 0 never do. The search may walk around the whole
-    /// ring: it is for building tables, not for requests.
+    /// The owner comes first, followed by the candidates for replicas. Each member appears at most
+    /// once, and members of weight 0 are left out. The search may walk the whole ring, so use it
+    /// for building tables and not on the request path.
     public func replicas(at position: UInt64, count: Int, of members: [Member]) -> [Int] {
         var order: [Int] = []
         var isMet = [Bool](repeating: false, count: members.count)
@@ -89,8 +88,8 @@ extension HashRing {
         guard members.contains(where: { $0.weight > 0 }) else { throw .noWeight }
     }
 
-    /// Returns the points of all members: hashes of their names with running numbers, as many as
-    /// their weights require.
+    /// Returns the points of all members, in proportion to their weights; each point is the hash of
+    /// a member's name plus a sequence number.
     private static func hashedPoints(
         of members: [Member], _ virtualNodes: Int
     ) throws(PlacementError) -> [Point] {

@@ -1,16 +1,17 @@
-// The hot keys of a table, in a form small enough to look up on every request.
+// The hot keys of a routing table, in a form compact enough to check on every request.
 public import Primitives
 
-/// Hot keys by hash, each with the members that may have copies.
+/// Maps the hashes of hot keys to the members that may have copies.
 ///
-/// It is only a hint: a request for another key with the same hash goes to a member without a copy,
-/// and from there to the owner.
+/// This is only a hint. If another key has the same hash, its request goes to a member without a
+/// copy, which forwards it to the owner.
 public struct HotSet: Equatable, Sendable {
     /// A hot key.
     public struct Key: Equatable, Sendable {
-        /// Its hash.
+        /// The key's hash.
         public var hash: KeyHash
-        /// Members with copies besides the owner, as indices into the topology's members.
+        /// The members that hold copies, excluding the owner, as indices into the topology's
+        /// members.
         public var holders: [Int]
 
         /// Creates a hot key.
@@ -20,24 +21,25 @@ public struct HotSet: Equatable, Sendable {
         }
     }
 
-    /// The maximum number of hot keys; with a heat of 0.05 each there are at most 20 per node.
+    /// The maximum number of hot keys; if each has a heat of 0.05, there are at most 20 per node.
     public static let limit = 1 << 14
-    /// The number of slots per key: at most half are used, so that the search for an absent key
-    /// soon finds an empty one.
+    /// The number of slots per key; the table stays at most half full, so a search for an absent
+    /// key quickly reaches an empty slot.
     private static let slotsPerKey = 2
 
     /// The keys in the given order, without duplicates.
     public private(set) var keys: [Key] = []
-    /// A hash table with open addressing: the number of a key plus one, or 0 for an empty slot.
+    /// An open-addressing hash table in which each slot holds an index into `keys` plus one, or 0
+    /// if the slot is empty.
     ///
-    /// Without keys it has no slots.
+    /// An empty set has no slots.
     @usableFromInline private(set) var slots: [UInt16] = []
     private var mask: UInt64 = 0
 
     /// Creates an empty set.
     public init() {}
 
-    /// Creates a set; of entries with the same hash the first counts.
+    /// Creates a set, keeping only the first of several entries with the same hash.
     ///
     /// - Throws: ``PlacementError/tooManyHotKeys(count:limit:)``.
     public init(_ keys: [Key]) throws(PlacementError) {
@@ -76,10 +78,10 @@ public struct HotSet: Equatable, Sendable {
         slots[Int(slot)] = UInt16(keys.count)
     }
 
-    /// Returns the slot at which the search begins: the low bits of the hash.
+    /// Returns the value whose low bits select the first slot to probe.
     ///
-    /// An attacker could choose keys that collide in them, but each would have to be hot, and there
-    /// are at most ``limit``.
+    /// An attacker could choose keys that collide in those bits, but each key would have to be hot,
+    /// and there are at most ``limit`` hot keys.
     @inline(__always)
     private static func home(_ hash: KeyHash) -> UInt64 { hash.value }
 }

@@ -1,20 +1,20 @@
-// The ring that stock clients compute by themselves. In a cluster placed by it no request needs a
-// hop, because the server that a client chooses is the owner.
+// The ring that standard memcached clients compute themselves. With this placement no request needs
+// forwarding, because the server that a client picks is the key's owner.
 //
-// libmemcached's weighted ketama, exactly. The points of a server come from MD5 digests of its
-// name, four per digest, and a key belongs to the first point at or after its position, wrapping
-// around. The rounding must be the same, too: the share of a server is computed in single
-// precision, so that sometimes one of n equal servers gets 39 digests instead of 40.
+// This reproduces libmemcached's weighted ketama exactly. A server's points come from MD5 digests
+// of its name, four per digest, and a key belongs to the first point at or after its position,
+// wrapping around. The rounding has to match too: a server's share is computed in single precision,
+// so one of n equal servers sometimes gets 39 digests instead of 40.
 
 /// A consistent hash ring as libmemcached builds it with `MEMCACHED_BEHAVIOR_KETAMA_WEIGHTED`
 /// (`ketama_weighted` in its clients).
 ///
-/// Consistent hashing is Karger et al., STOC 1997; the construction is that of libketama, as
-/// libmemcached 1.1.4 has it. Creating a ring sorts at most 160 points per server. A look-up takes
-/// one MD5 of the key (120 ns up to 55 bytes) and, on average, less than two steps from a table of
-/// buckets (10 ns); it allocates nothing.
+/// Consistent hashing is described in Karger et al., STOC 1997. The construction is libketama's, as
+/// implemented in libmemcached 1.1.4. Creating a ring sorts at most 160 points per server. A lookup
+/// does not allocate. It takes one MD5 of the key (120 ns for up to 55 bytes) and, on average,
+/// fewer than two steps from a bucket table (10 ns).
 public struct KetamaRing: Sendable {
-    /// A server as clients know it.
+    /// A server as it appears in a client's configuration.
     public struct Server: Equatable, Sendable {
         /// The name or address exactly as clients are configured with it, because that text is
         /// hashed.
@@ -23,7 +23,7 @@ public struct KetamaRing: Sendable {
         /// The port, 1 through 65535.
         public var port: Int
 
-        /// Its share relative to the others'; 0 keeps it out of the ring.
+        /// The server's share relative to the other servers; 0 leaves it out of the ring.
         public var weight: Int
 
         /// Creates a server.
@@ -54,19 +54,19 @@ public struct KetamaRing: Sendable {
 
     /// Creates the ring.
     ///
-    /// A server of weight 0 owns nothing and is ignored. (libmemcached would treat 0 as 1, but
-    /// clients never get such servers.) If two points coincide, the server that is first in the
-    /// list has the keys, as in libmemcached: a server listed twice is one server with more points,
-    /// which coincide.
+    /// A server of weight 0 owns nothing and is ignored. (libmemcached would treat 0 as 1, but such
+    /// servers are never listed to clients.) If two points coincide, the server listed first owns
+    /// the keys, as in libmemcached. A server that is listed twice therefore acts as one server
+    /// with duplicate points.
     ///
     /// - Parameter servers: The servers in the order in which clients list them.
     /// - Throws: ``PlacementError/noServers``, ``PlacementError/tooManyServers(count:limit:)``,
-    ///   ``PlacementError/noWeight``, or what is out of range about one of them.
+    ///   ``PlacementError/noWeight``, or an error for a server's out-of-range field.
     public init(_ servers: [Server]) throws(PlacementError) {
         try Self.check(servers)
         points = Self.points(of: servers)
         assert(!points.isEmpty, "a ring of \(servers.count) servers has no point")
-        // At least one bucket per point, so that few buckets hold more than two.
+        // Use at least one bucket per point, so that few buckets hold more than two points.
         let bits = UInt32(Int.bitWidth - (points.count - 1).leadingZeroBitCount)
         bucketShift = 32 - bits
         firstPoints = Self.firstPoints(of: points, bits: bits)
@@ -82,7 +82,8 @@ public struct KetamaRing: Sendable {
         serverIndex(at: Self.position(of: key))
     }
 
-    /// Returns the server that owns `position`, which is that of the first point at or after it.
+    /// Returns the server that owns `position`, which is the server of the first point at or after
+    /// it.
     public func serverIndex(at position: UInt32) -> Int {
         var index = Int(firstPoints[Int(position >> bucketShift)])
         while index < points.count {
@@ -104,7 +105,7 @@ extension KetamaRing {
         }
     }
 
-    /// The port that libmemcached considers the default: a server on it is hashed without its port.
+    /// libmemcached's default port; a server on this port is hashed by its host name alone.
     fileprivate static let defaultPort = 11_211
     /// The average number of points per server.
     private static let pointsPerServer: Float = 160
@@ -134,10 +135,10 @@ extension KetamaRing {
         return points
     }
 
-    /// Returns the number of digests, of four points each, that a server gets.
+    /// Returns the number of digests that a server gets; each digest yields four points.
     ///
-    /// It computes in single precision and in libmemcached's order of operations; otherwise some
-    /// shares would round differently, and the rings would not match.
+    /// The computation uses single precision and libmemcached's order of operations. Otherwise some
+    /// shares would round differently and the rings would not match.
     static func digestCount(weight: Int, totalWeight: Int, servers: Int) -> Int {
         let share = Float(weight) / Float(totalWeight)
         let digests = share * pointsPerServer / 4 * Float(servers) + 0.0000000001
@@ -159,7 +160,7 @@ extension KetamaRing {
 }
 
 extension KetamaRing.Server {
-    /// Checks that all parts are in range.
+    /// Checks that the host, port and weight are in range.
     fileprivate func check() throws(PlacementError) {
         guard (1...KetamaRing.hostLimit).contains(host.utf8.count) else {
             throw .hostLengthOutOfRange(count: host.utf8.count, limit: KetamaRing.hostLimit)
@@ -173,7 +174,7 @@ extension KetamaRing.Server {
         }
     }
 
-    /// Appends the points of this server: four from each digest of its name with a running number.
+    /// Appends this server's points, four from each digest of its name plus a sequence number.
     fileprivate func appendPoints(
         digests: Int, server: UInt32, to points: inout [KetamaRing.Point]
     ) {

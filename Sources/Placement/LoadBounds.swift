@@ -1,21 +1,20 @@
-// The bounds within which the loads of nodes count as even.
+// The bounds within which node loads count as balanced.
 
-/// The allowed load of a node, in percent of its fair share.
+/// The allowed load of a node, as a percentage of its fair share.
 ///
-/// The fair share is the part of all load that corresponds to the node's part of all weights.
+/// A node's fair share is the total load times the node's fraction of the total weight.
 public struct LoadBounds: Hashable, Sendable {
     /// The highest allowed load, rounded up.
     public let capPercent: Int
     /// The lowest allowed load, rounded down.
     public let floorPercent: Int
 
-    /// Bounds for load that changes: consistent hashing with bounded loads (Mirrokni, Thorup and
-    /// Zadimoghaddam, SODA 2018) with c = 1.25.
+    /// The bounds for changing load, from consistent hashing with bounded loads (Mirrokni, Thorup
+    /// and Zadimoghaddam, SODA 2018) with c = 1.25.
     ///
-    /// Few arcs move, and no node has more than a quarter above its share.
+    /// Few arcs move, and no node exceeds its fair share by more than 25 %.
     public static let bounded = LoadBounds(capPercent: 125, floorPercent: 0)
-    /// Bounds for shares of the ring, which do not change by themselves: a twentieth to either
-    /// side.
+    /// The bounds for shares of the ring, which do not fluctuate: within 5 % of the fair share.
     public static let even = LoadBounds(capPercent: 105, floorPercent: 95)
 
     /// Creates bounds.

@@ -1,15 +1,16 @@
-// MD5, which stock clients use to place keys. It is implemented here because this room imports no
-// library. It protects nothing: a position on a ring has to be the same everywhere, not secret.
+// MD5, which standard memcached clients use to place keys. It is implemented here because this
+// module imports no libraries. It has no security role: ring positions only have to be the same
+// everywhere.
 
-/// The MD5 digest of some bytes (Rivest, RFC 1321), as four words.
+/// The MD5 digest of a byte sequence (Rivest, RFC 1321), as four words.
 ///
-/// Word `i` is bytes `4i ..< 4i + 4` of the digest in little-endian order, from which ketama also
-/// makes its positions.
+/// Word `i` is bytes `4i ..< 4i + 4` of the digest in little-endian order. Ketama uses the same
+/// words as ring positions.
 struct MD5Digest: Equatable {
-    /// The state of section 3.3; in the end, the digest.
+    /// The state defined in section 3.3, which holds the digest once all blocks are processed.
     var words: (a: UInt32, b: UInt32, c: UInt32, d: UInt32)
 
-    /// Digests `message`; about 120 ns for every 64 bytes or part of it, and no allocation.
+    /// Computes the digest of `message` without allocating, in about 120 ns per 64-byte block.
     init(of message: RawSpan) {
         words = (0x6745_2301, 0xEFCD_AB89, 0x98BA_DCFE, 0x1032_5476)
         var start = 0
@@ -30,11 +31,11 @@ extension MD5Digest {
     private typealias Block = InlineArray<16, UInt32>
 
     private static let blockBytes = 64
-    /// The place of the message's length in the last block, in bytes and in words (section 3.2).
+    /// The offset of the message length in the last block, in bytes and in words (section 3.2).
     private static let lengthOffset = 56
     private static let lengthWord = 14
 
-    /// Returns words of `message` from byte `start` on, with zeros after `wordCount` words.
+    /// Returns a block of `wordCount` words read from `message` at byte `start`, padded with zeros.
     @inline(__always)
     private static func block(of message: RawSpan, at start: Int, wordCount: Int) -> Block {
         var block = Block(repeating: 0)
@@ -46,8 +47,8 @@ extension MD5Digest {
         return block
     }
 
-    /// Digests the rest after the last whole block, a 1 bit, zeros, and the length in bits (3.1 and
-    /// 3.2).
+    /// Digests the bytes after the last full block, followed by a 1 bit, zero padding and the
+    /// length in bits (sections 3.1 and 3.2).
     @inline(__always)
     private mutating func absorbTail(of message: RawSpan, from start: Int) {
         let count = message.byteCount &- start

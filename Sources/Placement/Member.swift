@@ -1,4 +1,4 @@
-// A node as a cluster's table describes it.
+// Describes a node as it appears in the cluster's routing table.
 public import Primitives
 
 /// The address of a listening node.
@@ -16,12 +16,12 @@ public struct NodeAddress: Hashable, Sendable {
 }
 
 extension NodeAddress {
-    /// The address as `HOST:PORT`, an IPv6 host in brackets.
+    /// The address as `HOST:PORT`, with an IPv6 host in brackets.
     public var text: String {
         host.utf8.contains(UInt8(ascii: ":")) ? "[\(host)]:\(port)" : "\(host):\(port)"
     }
 
-    /// Reads `HOST:PORT`; returns nil for any other text.
+    /// Parses `HOST:PORT`, returning nil for any other text.
     public init?(text: String) {
         guard let colon = text.lastIndex(of: ":"),
             let port = Int(text[text.index(after: colon)...]), (1...65_535).contains(port)
@@ -33,33 +33,34 @@ extension NodeAddress {
     }
 }
 
-/// A member of a cluster, with all that placement and other nodes need to know about it.
+/// A cluster member, with everything that placement and other nodes need to know about it.
 public struct Member: Hashable, Sendable {
-    /// The number that stands for it in messages and overrides.
+    /// The ID that identifies the member in messages and overrides.
     public var id: NodeID
-    /// Its unique name, from which its virtual nodes are hashed.
+    /// The member's unique name, which is hashed to place its virtual nodes.
     public var name: String
-    /// The number of the node's process; a later process does not inherit the items of an earlier
-    /// one.
+    /// The boot ID of the node's process; a restart loses the items unless `heirOf` says otherwise.
     public var incarnation: UInt64
-    /// The number of the former process whose items this one still has; 0 for none.
+    /// The boot ID of the previous process whose items this process inherited, or 0 if there is
+    /// none.
     public var heirOf: UInt64 = 0
-    /// Its share of the keys relative to the others'; 0 owns nothing.
+    /// The member's share of the keys relative to other members; with weight 0 it owns nothing.
     public var weight: Int
-    /// The zone of nodes that may fail together: replicas and hot copies go to other zones first.
+    /// The member's failure domain; replicas and hot-key copies go to other zones first.
     public var zone: String
     /// The address for clients.
     public var client: NodeAddress
     /// The address for other nodes.
     public var peer: NodeAddress
-    /// The address of its admin pages, if it has any.
+    /// The address of the member's admin pages, if it serves them.
     public var http: NodeAddress?
-    /// True if it is there for the programs of its own machine alone.
+    /// True for a near node, which serves only programs on its own machine.
     public var isNear = false
-    /// The newest protocol that its process speaks; 0 where a former release did not say so.
+    /// The newest protocol version that the process supports, or 0 if an older release did not
+    /// report one.
     public var protocolVersion: UInt16 = 0
 
-    /// Creates a member; its number follows from its name unless another is given.
+    /// Creates a member, deriving its ID from its name unless `id` is given.
     public init(
         name: String, id: NodeID? = nil, incarnation: UInt64 = 1, weight: Int = 1,
         zone: String = "", client: NodeAddress, peer: NodeAddress, http: NodeAddress? = nil
@@ -74,17 +75,18 @@ public struct Member: Hashable, Sendable {
         self.http = http
     }
 
-    /// Returns the number for a name: its hash, which is the same everywhere.
+    /// Returns the ID for a name, which is the name's hash and is the same on every node.
     public static func id(ofName name: String) -> NodeID {
         NodeID(KeyHash(of: Array(name.utf8).span.bytes).value)
     }
 }
 
 extension Member {
-    /// Returns true if nodes of all releases find no difference.
+    /// Returns true if the two members are equal in all the fields that every release knows.
     ///
-    /// Former ones do not know ``isNear``, ``heirOf`` and ``protocolVersion``. Equal logs have to
-    /// give equal epochs everywhere, so these alone change no table.
+    /// Older releases do not know ``isNear``, ``heirOf`` and ``protocolVersion``. The same log must
+    /// produce the same epochs on every node, so a change in only these fields must not create a
+    /// new table.
     public func isSame(as other: Member) -> Bool {
         var other = other
         (other.isNear, other.heirOf, other.protocolVersion) = (isNear, heirOf, protocolVersion)
@@ -96,14 +98,15 @@ extension Member {
     /// The highest weight; with 160 virtual nodes per unit it makes 16,000 points.
     public static let weightLimit = 100
 
-    /// Returns true if a text can be used unquoted in lists, logs and `config get cluster`: graphic
-    /// ASCII without the bar, which is the separator there.
+    /// Returns true if `text` can appear unquoted in lists, logs and `config get cluster`.
+    ///
+    /// It must be graphic ASCII without `|`, which `config get cluster` uses as a separator.
     static func isPlain(_ text: String) -> Bool {
         text.utf8.count <= textLimit
             && text.utf8.allSatisfy { (0x21...0x7E).contains($0) && $0 != UInt8(ascii: "|") }
     }
 
-    /// Checks that all parts are in range.
+    /// Checks that the name, zone, weight and addresses are valid.
     func check() throws(PlacementError) {
         guard !name.isEmpty, Self.isPlain(name) else { throw .invalidName(name) }
         guard Self.isPlain(zone) else { throw .invalidName(zone) }
@@ -117,7 +120,7 @@ extension Member {
 }
 
 extension NodeAddress {
-    /// Checks that all parts are in range.
+    /// Checks that the host and port are valid.
     fileprivate func check(of server: String) throws(PlacementError) {
         guard !host.isEmpty, Member.isPlain(host) else { throw .invalidName(host) }
         guard (1...65_535).contains(port) else { throw .portOutOfRange(server: server, port: port) }

@@ -1,20 +1,21 @@
-// Exceptions from the ring in a table.
+// Exceptions to the ownership that the ring assigns.
 public import Primitives
 
-/// Gives one arc another owner than the ring does, replicates it, or splits it from its neighbour.
+/// Assigns an arc to a different owner than the ring does, replicates the arc, or splits it.
 ///
-/// Its mark ends an arc whether or not the ring has a point there, so an override can both move and
-/// split arcs. It applies by position, not by the ring's point: when a member joins with a point
-/// inside, it gets the part before its point, and the rest stays.
+/// An override's mark ends an arc whether or not the ring has a point there, so an override can
+/// both move and split arcs. It is tied to a position and not to a ring point: if a member joins
+/// with a point inside the arc, that member gets the part before its point, and the override keeps
+/// the rest.
 public struct Override: Hashable, Sendable, Marked {
-    /// The arc.
+    /// The mark of the arc that the override applies to.
     public var mark: ArcMark
-    /// The owner; nil for the owner without this override.
+    /// The arc's owner, or nil to keep the owner it would have without this override.
     ///
-    /// If that is not a member with a weight above 0, the override is void: so a lost node's arcs
-    /// return to the ring at once.
+    /// The override is ignored unless its owner is a member with a weight above 0, so the arcs of a
+    /// lost node immediately fall back to the ring.
     public var owner: NodeID?
-    /// Nodes with copies of the whole arc, for reads.
+    /// The nodes that hold read-only replicas of the whole arc.
     public var replicas: [NodeID]
 
     /// The maximum number of replicas of an arc.

@@ -1,22 +1,24 @@
-// Bounded loads: load above a node's cap goes clockwise to the next node with room.
+// Consistent hashing with bounded loads: load above a node's cap moves clockwise to the next node
+// that has spare capacity.
 //
-// It takes three steps. First the load above caps goes to nodes below their floors, then to nodes
-// below their fair share, and then to any below its cap: in this order the least moves. Then nodes
-// still below their floors take load from those above their fair share. In each step, pieces that
-// return to their home go first, since they need no override; then whole pieces, the largest first,
-// for few overrides; and the last one is cut to size. Ranges can't be cut here, so they are
-// levelled instead: the best-fitting range of the fullest node goes to the emptiest as long as that
-// helps.
+// Load above the caps goes first to nodes below their floors, then to nodes below their fair share,
+// and last to any node below its cap. This order moves the least load. Nodes that are still below
+// their floors then take load from nodes above their fair share.
+//
+// In each step, pieces that return to their ring owner move first, since they need no override.
+// Whole pieces follow, largest first, to keep the number of overrides low. The last piece is cut to
+// size. Key ranges cannot be cut here, so instead the best-fitting range of the most loaded node
+// moves to the least loaded node for as long as that improves the balance.
 
 import Algorithms
 
 extension OverridePlan {
     /// Brings every member within its bounds by moving as little load as possible.
     ///
-    /// The amount moved is the larger of the total load above caps and the total lack below floors.
-    /// Load within an arc is assumed to be evenly spread. Ranges are not cut, so a range above the
-    /// cap stays where it is. Under `ketama` nothing moves, because clients compute owners by
-    /// themselves.
+    /// The amount moved is the total excess above the caps or the total deficit below the floors,
+    /// whichever is larger. Load is assumed to be spread evenly within an arc. Ranges are not cut,
+    /// so a range whose load exceeds the cap stays where it is. Under `ketama` nothing moves,
+    /// because clients compute the owners themselves.
     public mutating func balance(_ bounds: LoadBounds) {
         guard topology.ring.kind != .ketama else { return }
         var accounts = Accounts(members: topology.members, loads: loads, bounds)
@@ -30,8 +32,8 @@ extension OverridePlan {
 
     /// Returns the indices of each member's pieces.
     ///
-    /// Those whose data the member does not have yet come first, since moving them elsewhere costs
-    /// nothing more; among both kinds the largest load comes first.
+    /// Pieces whose data the member does not have yet come first, since reassigning them costs
+    /// nothing extra. Within each group, pieces are sorted by decreasing load.
     private func piecesByOwner() -> [[Int]] {
         var held = [[Int]](repeating: [], count: topology.members.count)
         for (index, piece) in pieces.enumerated() { held[piece.owner].append(index) }
@@ -44,7 +46,8 @@ extension OverridePlan {
         }
     }
 
-    /// Brings `receiver` up to its floor with load of the members farthest above their share.
+    /// Raises `receiver` to its floor by taking load from the members farthest above their fair
+    /// share.
     private mutating func fill(
         _ receiver: Int, _ accounts: inout Accounts, _ held: inout [[Int]]
     ) {
@@ -55,8 +58,8 @@ extension OverridePlan {
         }
     }
 
-    /// Takes `amount` of load from `giver`: for `receiver`, or, if that is nil, for any member with
-    /// room.
+    /// Moves `amount` of load from `giver` to `receiver`, or to any member with spare capacity if
+    /// `receiver` is nil.
     private mutating func shed(
         _ giver: Int, _ amount: UInt64, to receiver: Int?, _ accounts: inout Accounts,
         _ held: inout [[Int]]
@@ -81,7 +84,8 @@ extension OverridePlan {
         if let larger { giveAll(larger, to: receiver, &rest, &accounts, &held) }
     }
 
-    /// Gives away as much of a piece as `rest` allows, if necessary to several members, clockwise.
+    /// Moves up to `rest` of a piece's load away from its owner, spreading it clockwise over
+    /// several members if necessary.
     private mutating func giveAll(
         _ index: Int, to receiver: Int?, _ rest: inout UInt64, _ accounts: inout Accounts,
         _ held: inout [[Int]]
@@ -95,8 +99,8 @@ extension OverridePlan {
         }
     }
 
-    /// Gives a piece, or its first part, to `receiver`: at most `rest`, and at most as much as it
-    /// has room for.
+    /// Moves a piece, or its first part, to `receiver`, limited by `rest` and by the receiver's
+    /// spare capacity.
     private mutating func give(
         _ index: Int, to receiver: Int, _ rest: inout UInt64, _ isChosen: Bool,
         _ accounts: inout Accounts, _ held: inout [[Int]]
@@ -119,7 +123,7 @@ extension OverridePlan {
         rest -= amount
     }
 
-    /// Returns the first member clockwise from a piece that needs load most urgently.
+    /// Returns the first member clockwise from a piece among those that need load most urgently.
     private func nextWithRoom(from index: Int, _ accounts: Accounts) -> Int? {
         guard accounts.hasRoom else { return nil }
         let position = ArcLayout.position(of: pieces[index].mark, topology.ring)
@@ -133,20 +137,20 @@ extension OverridePlan {
 }
 
 extension OverridePlan {
-    /// Moves ranges from the fullest member to the emptiest, one at a time, as long as that evens
-    /// out the loads.
+    /// Moves ranges one at a time from the most loaded member to the least loaded, for as long as
+    /// that improves the balance.
     private mutating func level(_ accounts: inout Accounts) {
-        // The pieces of each member, by load and then by index.
+        // Each member's pieces, sorted by load and then by index.
         var held = [[Int]](repeating: [], count: topology.members.count)
         for index in pieces.indices.sorted(by: { isLighter($0, than: $1) })
         where pieces[index].load > 0 {
             held[pieces[index].owner].append(index)
         }
-        // Every step lowers the fullest member; the bound only guarantees an end.
+        // Every step unloads the most loaded member; the iteration limit only ensures termination.
         for _ in pieces.indices {
             guard let (fullest, emptiest) = accounts.extremes else { return }
-            // The larger a range, the lower the giver and the higher the receiver ends up. The best
-            // choice is where the two meet.
+            // A larger range leaves the giver with less load and the receiver with more. The best
+            // range is next to the point where the two loads cross.
             let own = held[fullest]
             let after = own.partitioningIndex {
                 accounts.isReversed(fullest, emptiest, pieces[$0].load)
@@ -157,7 +161,7 @@ extension OverridePlan {
                 choices.append(own[own.partitioningIndex { pieces[$0].load >= load }])
             }
             let peaks = choices.map { accounts.peak(fullest, emptiest, pieces[$0].load) }
-            // Takes the lighter of two equally good ones.
+            // Of two equally good ranges, choose the one with less load.
             guard let least = peaks.min(), least < accounts.peak(fullest, emptiest, 0),
                 let choice = peaks.lastIndex(of: least)
             else { return }
@@ -176,13 +180,14 @@ extension OverridePlan {
 }
 
 extension OverridePlan.Piece {
-    /// True if its owner in the plan is not the member that has its data.
+    /// True if the piece's planned owner is not the member that has its data.
     fileprivate var isMoving: Bool { origin != owner }
 
-    /// Cuts off the first part, with `amount` of the load; returns nil if the piece is too short.
+    /// Splits off and returns the first part of the piece, carrying `amount` of its load, or
+    /// returns nil if the piece is too short.
     fileprivate mutating func cut(_ amount: UInt64) -> OverridePlan.Piece? {
         let whole = length
-        // Rounded up, so that the rest does not keep too much.
+        // Round up, so that the remainder does not keep too much load.
         let part = (whole * UInt128(amount) + UInt128(load) - 1) / UInt128(load)
         guard part > 0, part < whole else { return nil }
         var first = self

@@ -1,8 +1,8 @@
-// Additions to plans for rebalancing.
+// Operations on plans and arcs that the rebalancer needs.
 public import Primitives
 
 extension OverridePlan {
-    /// Gives every piece to its owner by the ring alone.
+    /// Assigns every piece to the member that would own it without overrides.
     public mutating func returnHome() {
         for index in pieces.indices { pieces[index].owner = pieces[index].home }
     }
@@ -15,14 +15,14 @@ extension OverridePlan {
 }
 
 extension Arc {
-    /// Its share of the ring, 0 through 1; 0 for a range, whose length means nothing.
+    /// The arc's share of the ring, from 0 to 1; always 0 for a key range, which has no meaningful
+    /// length.
     public var share: Double {
         guard case .positions(let before, let last) = self else { return 0 }
         return before == last ? 1 : Double(last &- before) / 0x1p64
     }
 
-    /// Returns its first part, of `share` between 0 and 1; the whole arc if that covers it, or for
-    /// a range.
+    /// Returns the first `share` (0 to 1) of the arc, or the whole arc if it is a key range.
     public func first(_ share: Double) -> Arc {
         guard case .positions(let before, let last) = self, share < 1 else { return self }
         let length = before == last ? 0x1p64 : Double(last &- before)
@@ -30,7 +30,8 @@ extension Arc {
         return end == last ? self : .positions(after: before, through: end)
     }
 
-    /// Returns the rest after `part`, with which the arc begins; nil if nothing is left.
+    /// Returns what remains after removing `part` from the start of the arc, or nil if nothing
+    /// remains.
     public func rest(behind part: Arc) -> Arc? {
         guard part != self, case .positions(_, let last) = self,
             case .positions(_, let end) = part
@@ -38,8 +39,8 @@ extension Arc {
         return .positions(after: end, through: last)
     }
 
-    /// Joins this arc and the next one; returns nil if they are not neighbours or this one is the
-    /// whole ring.
+    /// Joins this arc with `next`, or returns nil if they are not adjacent or this arc is the whole
+    /// ring.
     public func joined(with next: Arc) -> Arc? {
         guard case .positions(let before, let middle) = self,
             case .positions(middle, let last) = next, before != last

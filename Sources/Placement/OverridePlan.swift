@@ -1,48 +1,49 @@
-// Computes, from the load of each arc, the overrides that even it out.
+// Computes the overrides that balance the cluster, given the load on each arc.
 //
-// A plan is a list of pieces: the arcs of the present table, cut at the points of the future
-// members, each with its owner and its load. At first every piece is with the member that has its
-// data. Balancing gives some pieces, or parts of them, to other owners. Finally the plan lists the
-// overrides by which the result differs from the ring.
+// A plan is a list of pieces, each with an owner and a load. The pieces are the arcs of the current
+// table, cut at the ring points of the future members. Initially each piece is assigned to the
+// member that has its data. Balancing reassigns some pieces, or parts of them. The plan then lists
+// the overrides needed where the result differs from the ring.
 public import Primitives
 
-/// Computes overrides for a topology: to keep every owner while members change, and to balance
+/// Computes a topology's overrides, either to preserve ownership when members change or to balance
 /// load.
 ///
-/// The result follows from topology, members and loads alone, so it is the same on every node.
-/// Without a call of ``balance(_:)`` only the arcs of members that no longer own anything move.
+/// The result depends only on the topology, members and loads, so it is the same on every node.
+/// Unless ``balance(_:)`` is called, the only arcs that move are those of members that can no
+/// longer own keys.
 public struct OverridePlan: Sendable {
     /// An arc that goes from one member to another.
     public struct Move: Equatable, Sendable {
         /// The arc.
         public var arc: Arc
-        /// The present owner.
+        /// The current owner.
         public var from: NodeID
         /// The future owner.
         public var to: NodeID
-        /// Its part of the load.
+        /// The arc's load.
         public var load: UInt64
     }
 
     /// A part of the key space with a single owner.
     struct Piece {
         var mark: ArcMark
-        /// The position before its first one, on a ring.
+        /// On a ring, the position just before the start of the piece.
         var start: UInt64
         var load: UInt64
-        /// The member that has its data; nil if that is no longer a member.
+        /// The member that has the piece's data, or nil if that node is no longer a member.
         let origin: Int?
         var owner: Int
-        /// The owner by the ring alone.
+        /// The member that would own the piece without overrides.
         let home: Int
-        /// True if its mark exists without an override.
+        /// True if the piece's mark exists even without an override.
         var isBase: Bool
     }
 
     /// The highest load counted for an arc, so that the sum over all arcs fits into 64 bits.
     static let loadLimit: UInt64 = 1 << 44
 
-    /// The topology with the future members and the present overrides.
+    /// The topology with the future members and the current overrides.
     let topology: Topology
     let ring: HashRing
     var pieces: [Piece]
@@ -50,13 +51,13 @@ public struct OverridePlan: Sendable {
     /// Creates a plan from `topology`.
     ///
     /// - Parameters:
-    ///   - topology: The present cluster.
-    ///   - members: The future members; nil if they stay.
-    ///   - splits: The future boundaries under `range`; nil if they stay.
-    ///   - loads: The load of each arc of `topology`, in any unit; nil for its share of the ring,
-    ///     or for 1 for each range.
-    ///   - cuts: Further marks at which pieces have to end.
-    /// - Throws: ``PlacementError`` if the members make no valid table.
+    ///   - topology: The current topology.
+    ///   - members: The future members, or nil if they do not change.
+    ///   - splits: The future boundaries under `range`, or nil if they do not change.
+    ///   - loads: The load of each arc of `topology`, in any unit. If nil, an arc's load is its
+    ///     share of the ring, or 1 for a key range.
+    ///   - cuts: Additional marks at which pieces must end.
+    /// - Throws: ``PlacementError`` if the members do not form a valid table.
     /// - Precondition: There are as many loads as arcs.
     public init(
         _ topology: Topology, members: [Member]? = nil, splits: [[UInt8]]? = nil,
@@ -101,18 +102,18 @@ public struct OverridePlan: Sendable {
         }
     }
 
-    /// The sum of all arcs' loads if none are given.
+    /// The total load of the ring when no loads are given.
     public static let wholeRing: UInt64 = 1 << 48
 
-    /// The fewest overrides that produce the plan.
+    /// The smallest set of overrides that implements the plan.
     ///
-    /// Replicas of arcs stay as they are.
+    /// Arc replicas are left unchanged.
     public var overrides: [Override] {
         let sorted = pieces.sorted { $0.mark < $1.mark }
         return sorted.indices.compactMap { index in
             let piece = sorted[index]
             let present = topology.overrides.index(of: piece.mark).map { topology.overrides[$0] }
-            // The piece that this one would belong to, or take its owner from, without an override.
+            // Without an override, this piece would merge with `other` or inherit its owner.
             let other = neighbour(of: index, in: sorted)
             let inherited = piece.isBase ? piece.home : other.owner
             let owner = piece.owner == inherited ? nil : topology.members[piece.owner].id
@@ -124,21 +125,21 @@ public struct OverridePlan: Sendable {
 }
 
 extension OverridePlan {
-    /// Returns the piece that takes over if the mark of the one at `index` is removed.
+    /// Returns the piece that would absorb the piece at `index` if that piece's mark were removed.
     private func neighbour(of index: Int, in sorted: [Piece]) -> Piece {
         let step = topology.ring.kind == .range ? sorted.count - 1 : 1
         return sorted[(index + step) % sorted.count]
     }
 
-    /// Returns true if the arc at `mark` has other replicas than `present`.
+    /// Returns true if the override at `mark` lists different replicas than `present`.
     private func hasReplicas(_ mark: ArcMark, besides present: Override) -> Bool {
         let index = topology.overrides.index(of: mark)
         return index.map { topology.overrides[$0].replicas != present.replicas } ?? false
     }
 
-    /// Returns the arcs of both layouts, each with its present owner.
+    /// Returns one piece for each arc of the two layouts combined, assigned to its current owner.
     ///
-    /// If that no longer owns anything, the next member on the ring gets the arc.
+    /// If that owner can no longer own keys, the piece goes to the next member on the ring.
     private static func pieces(
         _ marks: [ArcMark], _ before: ArcLayout, _ after: ArcLayout, _ topology: Topology,
         _ future: Topology
@@ -159,8 +160,8 @@ extension OverridePlan {
         }
     }
 
-    /// Distributes the loads of the former arcs to their pieces: by length on a ring, and evenly
-    /// under `range`, where length means nothing.
+    /// Divides the load of each original arc among its pieces: by length on a ring, and evenly
+    /// under `range`, where lengths have no meaning.
     private mutating func share(_ loads: [UInt64]?, of before: ArcLayout) {
         guard topology.ring.kind == .range else { return shareByLength(loads, of: before) }
         let arcs = pieces.map { before.index(covering: $0.mark) }
@@ -199,7 +200,7 @@ extension OverridePlan.Piece {
 }
 
 extension ArcLayout {
-    /// Returns the position before the first one of an arc; 0 for a range.
+    /// Returns the position just before the start of an arc; 0 for a range.
     static func start(_ index: Int, of marks: [ArcMark]) -> UInt64 {
         guard case .position(let start) = marks[index > 0 ? index - 1 : marks.count - 1]
         else { return 0 }
@@ -212,7 +213,8 @@ extension ArcLayout {
         return length(after: start(index, of: marks), through: end)
     }
 
-    /// Returns the number of positions in an arc; one from a position to itself is the whole ring.
+    /// Returns the number of positions in an arc; if `start` equals `end`, the arc is the whole
+    /// ring.
     static func length(after start: UInt64, through end: UInt64) -> UInt128 {
         start == end ? UInt128(1) << 64 : UInt128(end &- start)
     }

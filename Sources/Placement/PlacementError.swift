@@ -1,4 +1,4 @@
-// Errors in a list of servers or a topology from outside this room.
+// Validation errors for server lists and topologies that are passed to this module.
 public import Primitives
 
 /// An invalid description of a cluster.
@@ -11,9 +11,9 @@ public enum PlacementError: Error, Equatable, Sendable {
     case noWeight
     /// A weight below 0 or above what the ring allows.
     case weightOutOfRange(server: String, weight: Int, limit: Int)
-    /// A port that no server can listen on.
+    /// A port outside 1 through 65535.
     case portOutOfRange(server: String, port: Int)
-    /// A host name that is empty or longer than any name can be.
+    /// A host name that is empty or too long.
     case hostLengthOutOfRange(count: Int, limit: Int)
     /// A name, zone or host that is not graphic ASCII, or empty, or too long.
     case invalidName(String)
@@ -21,17 +21,17 @@ public enum PlacementError: Error, Equatable, Sendable {
     case duplicateMember(name: String)
     /// The number of points per unit of weight is out of range.
     case virtualNodesOutOfRange(count: Int, limit: Int)
-    /// The members' weights result in too many points.
+    /// The members' weights would produce too many ring points.
     case tooManyPoints(count: Int, limit: Int)
-    /// A ring that places keys by their hash has boundaries of ranges.
+    /// Range boundaries were given for a ring that places keys by hash.
     case splitsWithoutRanges
     /// Range placement has too many boundaries.
     case tooManySplits(count: Int, limit: Int)
     /// A boundary that is empty or longer than a key can be.
     case splitLengthOutOfRange(count: Int, limit: Int)
-    /// A boundary that is not after the one before it.
+    /// A boundary that does not sort after the previous boundary.
     case splitsOutOfOrder(ArcMark)
-    /// An epoch is 0, or too high for versions.
+    /// An epoch is 0, or too large to fit in a version.
     case epochOutOfRange(epoch: UInt64, limit: UInt64)
     /// A topology has too many overrides.
     case tooManyOverrides(count: Int, limit: Int)
@@ -41,13 +41,13 @@ public enum PlacementError: Error, Equatable, Sendable {
     case tooManyRecords(count: Int, limit: Int)
     /// The records do not cover all keys.
     case incompleteRecords
-    /// A record has an epoch above its topology's, or a lowest version above that.
+    /// A record's epoch, or the epoch of its minimum version, is later than the topology's epoch.
     case recordOutOfRange(ArcMark, epoch: UInt64)
     /// Two overrides or two records have the same mark.
     case duplicateMark(ArcMark)
-    /// A topology of ranges has a position as a mark, or one of positions a boundary.
+    /// A mark is of the wrong kind: a position under range placement, or a boundary on a hash ring.
     case foreignMark(ArcMark)
-    /// A hand-off is between nodes that are no members, or its arcs are invalid.
+    /// A hand-off involves a node that is not a member, or its arcs are invalid.
     case invalidHandOff(id: UInt64)
     /// There are more hand-offs than members.
     case tooManyHandOffs(count: Int, limit: Int)
@@ -58,7 +58,7 @@ public enum PlacementError: Error, Equatable, Sendable {
 }
 
 extension PlacementError: CustomStringConvertible {
-    /// The problem, the limit and the remedy, for the log and the terminal.
+    /// A message for logs and the terminal that states the problem, the limit and how to fix it.
     public var description: String {
         switch self {
         case .noServers: "the list of servers is empty; name at least one"

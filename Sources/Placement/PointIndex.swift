@@ -1,21 +1,21 @@
-// Finds the first of many sorted positions at or after a given one, without a binary search.
+// Finds the first position at or after a given value in a sorted list, without a binary search.
 
-/// An index that divides all positions into equal parts, and has for each the first list entry in
-/// it.
+/// An index that divides the ring into equal buckets and stores the first list entry of each
+/// bucket.
 ///
-/// Positions are hashes, so most parts contain one of them or none, and a look-up takes less than
-/// two steps on average, whatever their number.
+/// Positions are hashes, so most buckets contain at most one. A lookup takes fewer than two steps
+/// on average, however many positions there are.
 @usableFromInline
 struct PointIndex: Equatable, Sendable {
-    /// The number of bits by which a position is shifted right to get its part.
+    /// The number of bits by which a position is shifted right to get its bucket.
     @usableFromInline let shift: UInt64
-    /// For each part, the index of the first position at or after its start.
+    /// For each bucket, the index of the first position at or after its start.
     @usableFromInline let first: [UInt32]
 
-    /// Creates an index of `positions`, which must be in order.
+    /// Creates an index of `positions`, which must be sorted.
     init(_ positions: [UInt64]) {
-        // Two to four parts per position. With one to two, look-ups take half as long again,
-        // because the processor mispredicts more often whether to go on.
+        // Use two to four buckets per position. With one to two, lookups take 50 % longer because
+        // the CPU mispredicts the loop's exit more often.
         let bits = Int.bitWidth - max(1, positions.count - 1).leadingZeroBitCount + 1
         let shift = UInt64(64 - bits)
         var first: [UInt32] = []

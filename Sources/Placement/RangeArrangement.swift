@@ -1,30 +1,31 @@
-// Adapts ranges to the items in them: decides which ranges are cut, at which keys, and who owns the
-// parts.
+// Adapts key ranges to their contents: decides which ranges to split, at which keys, and who owns
+// the parts.
 //
-// Each owner counts the items in its ranges and samples their keys; the coordinator combines the
-// reports. A range is cut so that no part holds more items than allowed. In a cluster with
+// Each owner counts the items in its ranges and samples their keys, and the coordinator combines
+// the reports. A range is split so that no part exceeds the item limit. If the cluster uses
 // hand-offs, the parts stay with their owner until a hand-off moves them. Otherwise ranges move
-// from the fullest member to the emptiest in the same step, and start empty at their new owner. So
-// a young cluster cuts its few ranges early, while there is little to lose; later nothing moves
-// until a range has become too large.
+// from the fullest member to the emptiest in the same step, and start empty on their new owner. For
+// that reason a young cluster splits its few ranges early, while there is little to lose. After
+// that, nothing moves until a range grows too large.
 package import Primitives
 
 /// An owner's report on one of its ranges.
 public struct RangeCount: Equatable, Sendable {
-    /// The range.
+    /// The mark of the range.
     public var mark: ArcMark
-    /// The estimated number of items in it.
+    /// The estimated number of items in the range.
     public var items: UInt64
-    /// The keys at which to cut it, in order; none if it may stay whole.
+    /// The sorted keys at which to split the range; empty if it needs no split.
     public var cuts: [[UInt8]]
 
-    /// The maximum number of cuts of one range at a time.
+    /// The maximum number of keys at which one range is split in one step.
     public static let cutLimit = 63
-    /// The number of items above which a range is cut.
+    /// The number of items above which a range is split.
     public static let itemLimit: UInt64 = 10_000
-    /// The number of items above which a range is cut while the cluster is young.
+    /// The number of items above which a range is split while the cluster is young (see
+    /// `youngRanges`).
     public static let youngItemLimit: UInt64 = 256
-    /// The number of ranges per owner below which a cluster is young.
+    /// A cluster counts as young while it has fewer than this many ranges per owner.
     public static let youngRanges = 4
 
     /// Creates a report.
@@ -34,16 +35,16 @@ public struct RangeCount: Equatable, Sendable {
         self.cuts = cuts
     }
 
-    /// Creates a report that decides from a sample of keys where the range is cut.
+    /// Creates a report, choosing the split points from a sample of the range's keys.
     ///
-    /// The range is halved at medians until no part is too large, all at once, so the number of
+    /// The range is halved repeatedly at the medians until no part is too large, so the number of
     /// parts is a power of two. Each boundary is the shortest key that separates the keys before it
-    /// from those after.
+    /// from the keys after it.
     ///
     /// - Parameters:
-    ///   - mark: The range.
-    ///   - items: The number of items in it.
-    ///   - sample: Uniformly sampled keys of it, in order.
+    ///   - mark: The mark of the range.
+    ///   - items: The number of items in the range.
+    ///   - sample: A sorted, uniform sample of the range's keys.
     ///   - ranges: The number of ranges in the cluster.
     ///   - owners: The number of members that own ranges.
     public init(
@@ -70,22 +71,22 @@ public struct RangeCount: Equatable, Sendable {
     }
 }
 
-/// A change of ranges, based on the table of one epoch.
+/// A proposed change to the key ranges, valid for the table of one epoch.
 public struct RangeArrangement: Equatable, Sendable {
-    /// The epoch of the table that it is based on; it does not apply to any other.
+    /// The epoch of the table that the change was computed from; it applies to no other table.
     public var epoch: UInt64
-    /// The keys at which ranges are cut.
+    /// The keys at which ranges are split.
     public var cuts: [[UInt8]]
     /// All overrides after the change.
     public var overrides: [Override]
 
-    /// The maximum number of ranges that a cluster makes by itself; beyond it only an operator cuts
-    /// ranges.
+    /// The maximum number of ranges that a cluster creates automatically; only an operator can
+    /// split further.
     public static let rangeLimit = 4_096
     /// The maximum number of cuts in one change.
     static let cutLimit = 1_024
-    /// The bounds for members' loads: between three quarters and five quarters of the fair share,
-    /// as far as whole ranges allow it.
+    /// The bounds for members' loads: 75 % to 125 % of the fair share, as far as moving whole
+    /// ranges allows.
     public static let bounds = LoadBounds(capPercent: 125, floorPercent: 75)
 
     /// Creates a change.
@@ -97,11 +98,10 @@ public struct RangeArrangement: Equatable, Sendable {
 }
 
 extension Topology {
-    /// Returns the load of each arc, for a plan that levels the members by it; nil if the reports
-    /// are based on other boundaries.
+    /// Returns the load of each arc for use in a balancing plan, or nil if the reports are based on
+    /// different boundaries.
     ///
-    /// Each range counts as having one item more, so that the ranges of an empty cluster are
-    /// spread, too.
+    /// Each range counts one extra item, so that the ranges of an empty cluster are spread out too.
     public func loads(of counts: [RangeCount]) -> [UInt64]? {
         guard ring.kind == .range, counts.count == layout.marks.count else { return nil }
         var loads = [UInt64](repeating: 0, count: counts.count)
@@ -112,15 +112,15 @@ extension Topology {
         return loads
     }
 
-    /// Returns the change that cuts ranges as their owners propose and levels the members by their
-    /// items; nil if there is nothing to cut.
+    /// Returns the change that splits ranges as their owners propose and balances the members by
+    /// item count, or nil if there is nothing to split.
     ///
     /// - Parameters:
-    ///   - counts: The reports on ranges; a missing range counts as empty.
-    ///   - moves: True if ranges also change their owner in the same step, without their items.
-    /// - Returns: The change, and the expected number of items in each range once those that move
-    ///   have filled again.
-    /// - Throws: ``PlacementError`` if the change makes no valid table.
+    ///   - counts: The owners' reports; a range without a report counts as empty.
+    ///   - moves: True if ranges may also change owner in the same step, without their items.
+    /// - Returns: The change, and the expected number of items in each range once the moved ranges
+    ///   have refilled.
+    /// - Throws: ``PlacementError`` if the change does not produce a valid table.
     public func arrangement(
         _ counts: [RangeCount], moves: Bool = true
     ) throws(PlacementError) -> (change: RangeArrangement, expected: [RangeCount])? {
@@ -150,9 +150,10 @@ extension Topology {
         )
     }
 
-    /// Returns the topology after a change; nil if the change is based on another epoch.
+    /// Returns the topology after applying `change`, or nil if the change is based on another
+    /// epoch.
     ///
-    /// - Throws: ``PlacementError`` if the change makes no valid table.
+    /// - Throws: ``PlacementError`` if the change does not produce a valid table.
     public func arranged(_ change: RangeArrangement) throws(PlacementError) -> Topology? {
         guard change.epoch == epoch, ring.kind == .range else { return nil }
         return try changing(overrides: change.overrides, splits: merged(change.cuts))
@@ -164,8 +165,8 @@ extension Topology {
     }
 }
 
-// In Protobuf's wire format; the schema is RangeArrangement in proto/topology.proto. The topology
-// that is made from a change is checked.
+// Protobuf encoding; the schema is RangeArrangement in proto/topology.proto. A decoded change is
+// validated when a topology is built from it.
 extension RangeArrangement: ProtobufMessage {
     package static var blank: Self { Self(epoch: 0, cuts: [], overrides: []) }
 
@@ -182,7 +183,7 @@ extension RangeCount: ProtobufMessage {
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         try fields.part(1, &mark)
         try fields.varint(2, &items)
-        // Sums don't overflow.
+        // Clamp the count so that sums cannot overflow.
         items = min(items, OverridePlan.loadLimit)
         try fields.bytes(3, &cuts, limit: Self.cutLimit, length: RangeMap.splitBytesLimit)
         try fields.require(1)

@@ -1,19 +1,18 @@
-// Placement by the order of keys, for clusters whose keys are read in ranges or by prefix.
+// Places keys by sort order, for clusters whose keys are read by range or by prefix.
 //
-// Keys of one application tend to start alike. So the common prefix of all boundaries is compared
-// once, and the search compares only the 8 bytes after it, as one number. Boundaries that are equal
-// in those, too, are compared as a whole.
+// An application's keys tend to share a prefix. A lookup therefore compares the common prefix of
+// all boundaries once, and the search compares only the next 8 bytes, as one integer. A boundary is
+// compared in full only if those 8 bytes are equal too.
 internal import Algorithms
 
 /// The boundaries between ranges of keys.
 ///
-/// A range includes its boundary and ends before the next one; the first range has no boundary. A
-/// look-up compares the prefix and takes log2 of the number of boundaries steps. It allocates
-/// nothing.
+/// A range starts at its boundary and ends just before the next boundary; the first range has no
+/// boundary. A lookup compares the prefix, then does a binary search. It does not allocate.
 public struct RangeMap: Equatable, Sendable {
     /// The maximum number of boundaries.
     public static let splitLimit = 1 << 16
-    /// The maximum length of a boundary, which is that of a key.
+    /// The maximum length of a boundary, which is the maximum key length.
     public static let splitBytesLimit = 250
     private static let digestBytes = 8
 
@@ -21,14 +20,14 @@ public struct RangeMap: Equatable, Sendable {
     public let splits: [[UInt8]]
     /// The common prefix of all boundaries.
     private let prefix: [UInt8]
-    /// For each boundary the 8 bytes after the prefix, big endian, padded with zeros.
+    /// For each boundary, the 8 bytes after the prefix as a big-endian integer, padded with zeros.
     ///
-    /// If two differ, their order is that of the boundaries.
+    /// Digests that differ sort in the same order as their boundaries.
     private let digests: [UInt64]
 
-    /// Creates a map from boundaries in any order; without any there is one range of all keys.
+    /// Creates a map from boundaries in any order; with no boundaries, one range covers all keys.
     ///
-    /// - Throws: ``PlacementError`` if one is empty, too long or a duplicate.
+    /// - Throws: ``PlacementError`` if a boundary is empty, too long or a duplicate.
     public init(_ splits: [[UInt8]]) throws(PlacementError) {
         let sorted = splits.sorted { $0.lexicographicallyPrecedes($1) }
         try Self.check(sorted)
@@ -37,14 +36,14 @@ public struct RangeMap: Equatable, Sendable {
 
     init(checked splits: [[UInt8]]) {
         self.splits = splits
-        // The common prefix of sorted texts is that of the first and the last.
+        // In a sorted list, the common prefix of the first and last entries is common to all.
         let ends = zip(splits.first ?? [], splits.last ?? [])
         let prefix = ends.prefix { $0 == $1 }.map(\.0)
         digests = splits.map { Self.digest(of: $0.span.bytes, from: prefix.count) }
         self.prefix = prefix
     }
 
-    /// Checks boundaries that should be in order.
+    /// Checks the number, length and order of the boundaries.
     static func check(_ splits: [[UInt8]]) throws(PlacementError) {
         guard splits.count <= splitLimit else {
             throw .tooManySplits(count: splits.count, limit: splitLimit)
@@ -84,7 +83,7 @@ extension RangeMap {
         return Self.compare(key, splits[index], through: .max) != .before
     }
 
-    /// Compares the first `limit` bytes of `key` with `other`, in the order of bytes.
+    /// Compares the first `limit` bytes of `key` with `other` lexicographically.
     private static func compare(_ key: RawSpan, _ other: [UInt8], through limit: Int) -> Order {
         let count = min(key.byteCount, limit)
         for offset in 0..<min(count, other.count) {

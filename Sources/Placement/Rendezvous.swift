@@ -1,23 +1,24 @@
 // Chooses the nodes that have copies of a hot key.
 public import Primitives
 
-/// Rendezvous hashing: each node gets a number from the key and its own name, and the highest win.
+/// Rendezvous hashing: each node is scored by a hash of the key and the node's ID, and the highest
+/// scores win.
 ///
-/// A node that comes or goes does not change the numbers of the others (Thaler and Ravishankar,
+/// A node that joins or leaves does not change the other nodes' scores (Thaler and Ravishankar,
 /// "Using Name-Based Mappings to Increase Hit Rates", IEEE/ACM ToN 6(1), 1998, section III).
 public enum Rendezvous {
-    /// Returns the members that should have copies of a key, besides its owner.
+    /// Returns the members, other than the owner, that should hold copies of a key.
     ///
-    /// Zones without a copy come first, so that a few copies are near clients everywhere. Members
-    /// of weight 0, which own nothing and only forward requests, get a copy of every hot key and
-    /// are not counted.
+    /// Zones without a copy come first, so that even a few copies put one near every client.
+    /// Members of weight 0, which own nothing and only forward requests, get a copy of every hot
+    /// key and do not count toward `count`.
     ///
     /// - Parameters:
     ///   - hash: The key's hash.
     ///   - count: The number of copies among the members with a weight above 0.
-    ///   - topology: The members.
+    ///   - topology: The topology that lists the members.
     ///   - owner: The index of the key's owner.
-    ///   - banned: Members that get no copies; others take their places.
+    ///   - banned: Members that must not get copies; other members are chosen instead.
     /// - Returns: Indices into the members, in ascending order.
     public static func holders(
         of hash: KeyHash, count: Int, in topology: Topology, owner: Int,

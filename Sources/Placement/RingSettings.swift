@@ -1,36 +1,37 @@
-// The settings by which a cluster places keys.
+// The settings that control key placement.
 
 /// The settings that decide where keys are placed, and whether they are served without a quorum.
 ///
-/// They are the same for all nodes of a cluster, and are set when it is founded.
+/// They are fixed when the cluster is created and are the same on all its nodes.
 public struct RingSettings: Hashable, Sendable {
-    /// The way in which the position of a key is computed.
+    /// How a key's position is computed.
     public enum Kind: UInt8, CaseIterable, Sendable {
         /// The XXH3 hash of the key, 64 bits, seed 0: the default.
         case xxh3 = 1
-        /// The first 4 bytes of the key's MD5, on the ring that stock clients compute.
+        /// The first 4 bytes of the key's MD5, on the ring that standard memcached clients compute.
         case ketama
-        /// The key itself, in the order of bytes, between boundaries.
+        /// The key itself, compared lexicographically with the range boundaries.
         case range
     }
 
-    /// The number of points of a node of weight 1.
+    /// The default number of ring points for a node of weight 1.
     ///
-    /// With 160 points, the shares of equal nodes differ by 1/sqrt(160), 8 %; more points cost
-    /// memory in every table, and overrides even out the rest.
+    /// With 160 points, the shares of equal nodes differ by 1/sqrt(160), or 8 %. More points would
+    /// cost memory in every table, and overrides even out the remaining difference.
     public static let defaultVirtualNodes = 160
     /// The maximum number of points per unit of weight.
     public static let virtualNodeLimit = 1_024
 
-    /// The way in which positions are computed.
+    /// How key positions are computed.
     public var kind: Kind
     /// The number of points per unit of weight; ketama has its own rule.
     public var virtualNodes: Int
-    /// The first keys of all ranges but the first one, in order; only under `range`.
+    /// The sorted boundaries between key ranges; used only under `range`.
     public var splits: [[UInt8]]
-    /// True if a node without a serve lease goes on answering plain reads of keys that it owned.
+    /// True if a node that has lost its serve lease keeps answering plain reads of the keys it
+    /// owned.
     ///
-    /// These values may be old. Writes are refused in any case.
+    /// The values may be stale. Writes are refused either way.
     public var servesStale: Bool
 
     /// Creates settings.
@@ -44,7 +45,7 @@ public struct RingSettings: Hashable, Sendable {
         self.servesStale = servesStale
     }
 
-    /// Checks that all parts are in range.
+    /// Checks that the settings are in range and consistent.
     func check() throws(PlacementError) {
         guard (1...Self.virtualNodeLimit).contains(virtualNodes) else {
             throw .virtualNodesOutOfRange(count: virtualNodes, limit: Self.virtualNodeLimit)

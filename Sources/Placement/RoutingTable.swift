@@ -1,17 +1,17 @@
-// Finds the node for a key; the only part of this room that every request passes through.
+// Finds the node that owns a key. This is the part of the module that every request goes through.
 //
-// A table is made outside the data path, from a topology, and given to the loops between turns. A
-// look-up touches one word of the index, one or two slots of 16 bytes, and, for a key that this
-// node owns, the 16 bytes of the arc's record.
+// A table is built from a topology off the data path, and handed to the event loops between
+// iterations. A lookup reads one word of the index and one or two 16-byte slots. If this node owns
+// the key, it also reads the arc's 16-byte record.
 public import Primitives
 
-/// The table of one epoch, as one node uses it; immutable.
+/// One node's immutable routing table for one epoch.
 public struct RoutingTable: Sendable {
-    /// The result of a look-up.
+    /// The result of a lookup.
     public struct Route: Equatable, Sendable {
-        /// The index of the arc, by which load is counted.
+        /// The index of the arc, which is used to attribute load.
         public var arc: UInt32
-        /// Its owner, as an index into the topology's members.
+        /// The arc's owner, as an index into the topology's members.
         public var owner: UInt32
     }
 
@@ -22,13 +22,13 @@ public struct RoutingTable: Sendable {
         @usableFromInline var route: Route
     }
 
-    /// The parts of an arc that only its owner needs.
+    /// The data about an arc that only its owner needs.
     @usableFromInline
     struct Record: Equatable, Sendable {
         @usableFromInline var minVersion: Version
         @usableFromInline var epoch: UInt32
         @usableFromInline var replicaCount: UInt16
-        /// True if this node owns the arc and waits for its last changes.
+        /// True if this node got the arc in a hand-off and is waiting for the final changes.
         @usableFromInline var isAwaited: Bool
     }
 
@@ -36,7 +36,7 @@ public struct RoutingTable: Sendable {
     public let topology: Topology
     /// The topology's epoch: tables with equal epochs are equal.
     public let epoch: UInt64
-    /// This node's index among the members; nil if it is no member.
+    /// This node's index among the members, or nil if it is not a member.
     public let ownIndex: Int?
     /// The number of arcs.
     public let arcCount: Int
@@ -45,15 +45,17 @@ public struct RoutingTable: Sendable {
     /// The hot keys, with the members that may have copies.
     public private(set) var hotSet: HotSet
 
-    /// The way in which keys are placed.
+    /// How keys are placed.
     public let kind: RingSettings.Kind
-    /// One slot per arc in order of their ends, and one for the positions after the last end.
+    /// One slot per arc, sorted by end position, plus a sentinel for the positions after the last
+    /// arc.
     ///
-    /// That last slot makes a bounds check in the search unnecessary. Under `range` there is one
-    /// per range, and ends are unused.
+    /// The sentinel lets the search omit a bounds check. Under `range` there is one slot per range,
+    /// and the end positions are unused.
     @usableFromInline let slots: [Slot]
     @usableFromInline let index: PointIndex
-    /// The hand-off whose arcs this node owns without having their last changes; 0 for none.
+    /// The ID of the switched hand-off whose final changes this node is waiting for, or 0 if there
+    /// is none.
     @usableFromInline let awaitedHandOff: UInt64
     let ranges: RangeMap
     @usableFromInline let records: [Record]
@@ -62,12 +64,13 @@ public struct RoutingTable: Sendable {
     /// The indices of arcs with replicas, in ascending order.
     public let replicatedArcs: [Int]
 
-    /// Creates the table of `topology` for the node `own`.
+    /// Creates the routing table of `topology` for the node `own`.
     ///
-    /// It sorts all points: in a release build, about a millisecond per thousand members of weight
-    /// 1.
+    /// This sorts all ring points, which in a release build takes about a millisecond per thousand
+    /// members of weight 1.
     ///
-    /// - Throws: ``PlacementError`` if the topology is invalid, which a checked one is not.
+    /// - Throws: ``PlacementError`` if the topology is invalid, which cannot happen for a validated
+    ///   topology.
     public init(
         _ topology: Topology, for own: NodeID, serveLeaseEnd: Instant = Instant(nanoseconds: 0),
         hotSet: HotSet = HotSet()
@@ -98,16 +101,16 @@ public struct RoutingTable: Sendable {
         replicatedArcs = layout.replicas.indices.filter { !layout.replicas[$0].isEmpty }
     }
 
-    /// Returns the arc and the owner of a key.
+    /// Returns the arc and the owner of a key, without allocating.
     ///
-    /// The caller has its hash anyway. Allocates nothing.
+    /// The caller passes the key's hash because it has already computed it.
     @inlinable
     public func route(_ key: RawSpan, _ hash: KeyHash) -> Route {
         if kind == .xxh3 { return route(at: hash.value) }
         return otherRoute(key)
     }
 
-    /// Returns the arc and the owner of a position on the ring; not for `range`.
+    /// Returns the arc and the owner of a ring position; must not be called under `range`.
     @inlinable
     public func route(at position: UInt64) -> Route {
         assert(kind != .range, "ranges have no positions")
@@ -133,27 +136,28 @@ public struct RoutingTable: Sendable {
     @inlinable
     public func minVersion(_ route: Route) -> Version { records[Int(route.arc)].minVersion }
 
-    /// The lowest version that counts anywhere, including items of a former owner that may return.
+    /// The lowest version that is valid in any arc, including the arcs of removed owners that may
+    /// come back.
     public var lowestVersion: Version {
         let former = topology.formerOwners.flatMap(\.holdings).map(\.minVersion)
         return (records.map(\.minVersion) + former).min() ?? Version(value: 0)
     }
 
-    /// Returns the epoch since which the arc has its owner.
+    /// Returns the epoch in which the arc got its current owner.
     @inlinable
     public func arcEpoch(_ route: Route) -> UInt64 { UInt64(records[Int(route.arc)].epoch) }
 
-    /// Returns the number of members with copies of the whole arc, besides the owner.
+    /// Returns the number of members that hold replicas of the arc, excluding the owner.
     @inlinable
     public func replicaCount(_ route: Route) -> Int { Int(records[Int(route.arc)].replicaCount) }
 
-    /// Returns a member with copies of the whole arc, as an index into the topology's members.
+    /// Returns the holder of the arc's replica `number`, as an index into the topology's members.
     @inlinable
     public func replica(_ number: Int, _ route: Route) -> Int {
         replicaLists[Int(route.arc)][number]
     }
 
-    /// Returns the members with copies of the whole arc, as indices into the topology's members.
+    /// Returns the members that hold replicas of the arc, as indices into the topology's members.
     public func replicas(ofArc index: Int) -> [Int] { replicaLists[index] }
 
     /// Returns true if this node owns the arc with this index; false for an invalid index.
@@ -161,16 +165,16 @@ public struct RoutingTable: Sendable {
         index < arcCount && owner(ofArc: index) == ownIndex
     }
 
-    /// Returns the arc's share of all positions; under `range`, where positions mean nothing, its
-    /// share of the number of arcs.
+    /// Returns the arc's share of the ring; under `range`, which has no positions, every arc has an
+    /// equal share.
     public func share(ofArc index: Int) -> Double {
         kind == .range
             ? 1 / Double(arcCount) : arc(index).share
     }
 
-    /// The number of arcs of each member and their share of all positions, in the members' order.
+    /// Each member's number of arcs and share of the ring, in member order.
     ///
-    /// Under `range`, where positions mean nothing, it is the share of the number of arcs.
+    /// Under `range`, which has no positions, every arc counts as an equal share.
     public var shares: [(arcs: Int, share: Double)] {
         var shares = topology.members.map { _ in (arcs: 0, share: 0.0) }
         for index in 0..<arcCount {
@@ -190,14 +194,14 @@ public struct RoutingTable: Sendable {
         return UInt64(newest)
     }
 
-    /// Returns the same table with another end of the serve lease.
+    /// Returns a copy of the table with a new serve lease expiry.
     public func extended(serveLeaseEnd: Instant) -> RoutingTable {
         var table = self
         table.serveLeaseEnd = serveLeaseEnd
         return table
     }
 
-    /// Returns the same table with other hot keys.
+    /// Returns a copy of the table with a new set of hot keys.
     public func advised(_ hotSet: HotSet) -> RoutingTable {
         var table = self
         table.hotSet = hotSet
@@ -214,7 +218,7 @@ public struct RoutingTable: Sendable {
 }
 
 extension RoutingTable {
-    /// Returns the route of a key under `ketama`, which takes an MD5, and under `range`.
+    /// Returns the route of a key under `ketama` (which computes an MD5) or `range`.
     @usableFromInline
     func otherRoute(_ key: RawSpan) -> Route {
         if kind == .ketama { return route(at: UInt64(KetamaRing.position(of: key)) &<< 32) }
@@ -243,7 +247,7 @@ extension ArcLayout {
         }
     }
 
-    /// The marks that are boundaries, without the beginning of all keys.
+    /// The marks that are range boundaries, excluding the empty one at the start of the key space.
     fileprivate var boundaries: [[UInt8]] {
         marks.compactMap { mark in
             guard case .boundary(let key) = mark, !key.isEmpty else { return nil }

@@ -1,43 +1,43 @@
-// The decision that every key of a cluster passes through: serve it here, forward it, or refuse it.
+// Decides for every key in a cluster whether to serve it locally, forward it or refuse it.
 //
-// A loop uses one table and one reading of lease and clock for a whole turn, taken after the turn's
-// last `recv`. However long the turn takes, its commands count as executed at that moment: all of
-// them had been received, and no reply had been sent.
+// An event loop uses the same table, lease and clock reading for a whole iteration, and takes them
+// after the iteration's last `recv`. However long the iteration takes, its commands count as
+// executed at that moment, because all of them had been received and no reply had been sent.
 public import Primitives
 
-/// A loop's table, together with the serve lease as it was when the turn began.
+/// An event loop's routing table, with the serve lease as of the start of the current iteration.
 public struct ServeGate: Sendable {
-    /// The decision about a key.
+    /// What to do with a request for a key.
     public enum Verdict: Equatable, Sendable {
         /// This node owns the key and may serve it; items below `notBefore` are misses.
         case serve(notBefore: Version)
-        /// This node owns the key, but has no lease.
+        /// This node owns the key, but has no valid serve lease.
         case withhold
-        /// Like ``withhold``, in a cluster that prefers old values to none: plain reads are
-        /// answered.
+        /// Like ``withhold``, but the cluster is configured to serve stale values, so plain reads
+        /// are answered.
         case stale(notBefore: Version)
-        /// This node owns the key, but a former owner may still serve it, or its last changes have
-        /// not arrived.
+        /// This node owns the key, but the previous owner may still be serving it, or its final
+        /// changes have not arrived.
         case unsettled
         /// The member with this index in the topology owns the key.
         case forward(Int)
     }
 
-    /// The reason why a request of another node is not executed here.
+    /// Why a request forwarded by another node is refused.
     public enum Refusal: UInt8, Sendable {
-        /// The sender's table is newer: this node has to learn it first.
+        /// The sender has a newer table, which this node must install first.
         case behind = 1
-        /// The deadline has passed, so the sender has given up the request.
+        /// The deadline has passed, so the sender has stopped waiting for the reply.
         case expired
         /// Another node owns the key.
         case moved
         /// This node owns the key, but must not serve it now.
         case withheld
-        /// This node owns the key, but a former owner may still serve it.
+        /// This node owns the key, but the previous owner may still be serving it.
         case unsettled
     }
 
-    /// The table with the owners.
+    /// The routing table.
     public let table: RoutingTable
     /// The newest epoch at which this node became an arc's owner.
     @usableFromInline let newestOwnEpoch: UInt64
@@ -48,14 +48,14 @@ public struct ServeGate: Sendable {
 
     @usableFromInline let servesStale: Bool
 
-    /// Creates the gate of a table; it serves nothing before ``begin(_:at:)``.
+    /// Creates a gate for `table`, which serves nothing until ``begin(_:at:)`` is called.
     public init(_ table: RoutingTable) {
         self.table = table
         newestOwnEpoch = table.newestOwnEpoch
         servesStale = table.topology.ring.servesStale
     }
 
-    /// Begins a turn.
+    /// Records the state of the serve lease at the start of an event loop iteration.
     public mutating func begin(_ lease: ServeLease, at now: Instant) {
         isHeld = now < lease.end
         settled = lease.settled
@@ -63,15 +63,15 @@ public struct ServeGate: Sendable {
         servesAll = isHeld && newestOwnEpoch <= settled && table.awaitedHandOff <= delivered
     }
 
-    /// Returns the decision about a key, whose hash the caller has anyway.
+    /// Decides whether to serve, forward or refuse a key, given its precomputed hash.
     public func verdict(_ key: RawSpan, _ hash: KeyHash) -> Verdict {
         withUnsafePointer(to: self) { Self.verdict($0, key, hash) }
     }
 
-    /// Does the same as ``verdict(_:_:)``, for a gate in memory of its own.
+    /// Like ``verdict(_:_:)``, but takes a pointer to the gate.
     ///
-    /// A method of the gate itself would copy it for the call, and retain all parts of its table: a
-    /// tenth of a node's time for a pipelined read.
+    /// An instance method would copy the gate and retain every part of its table, which costs 10 %
+    /// of the CPU time of a pipelined read.
     @inlinable
     public static func verdict(
         _ gate: UnsafePointer<ServeGate>, _ key: RawSpan, _ hash: KeyHash
@@ -82,7 +82,7 @@ public struct ServeGate: Sendable {
         }
         let record = gate.pointee.table.records[Int(route.arc)]
         guard !gate.pointee.servesAll else { return .serve(notBefore: record.minVersion) }
-        // The last changes of an arc prove that its former owner has stopped serving.
+        // Receiving an arc's final changes proves that its previous owner has stopped serving.
         let isFree =
             record.isAwaited
             ? gate.pointee.table.awaitedHandOff <= gate.pointee.delivered
@@ -92,14 +92,14 @@ public struct ServeGate: Sendable {
         return gate.pointee.servesStale ? .stale(notBefore: record.minVersion) : .withhold
     }
 
-    /// Returns the lowest version of a key that may be served, whoever owns it.
+    /// Returns the lowest version of a key that may be served, regardless of which node owns it.
     public func notBefore(_ key: RawSpan, _ hash: KeyHash) -> Version {
         withUnsafePointer(to: self) {
             table.records[Int(Self.route($0, key, hash).arc)].minVersion
         }
     }
 
-    /// Returns the arc and the owner of a key, for a gate in memory of its own, as in
+    /// Returns the arc and the owner of a key, taking the gate by pointer for the same reason as
     /// ``verdict(_:_:_:)``.
     @inlinable
     public static func route(
@@ -111,11 +111,11 @@ public struct ServeGate: Sendable {
         return gate.pointee.table.slots[place].route
     }
 
-    /// Returns the reason to refuse a request of another node, which was sent under the table of
-    /// `epoch` and has to be executed by `deadline`; nil if it may be examined.
+    /// Returns why a forwarded request must be refused, or nil if it may proceed.
     ///
-    /// A sender with an older table is not refused: this node's own table decides whether the
-    /// request came to the right place.
+    /// The request was sent under the table of `epoch` and must be executed by `deadline`. A sender
+    /// with an older table is not refused, because this node's own table decides whether the
+    /// request reached the right node.
     public func refusal(epoch: UInt64, deadline: Instant, at now: Instant) -> Refusal? {
         if epoch > table.epoch { return .behind }
         return deadline < now ? .expired : nil

@@ -2,22 +2,23 @@
 
 public import Primitives
 
-/// A node's right to serve its arcs, granted by the leader for a short time.
+/// A node's permission to serve its arcs, which the leader grants for a short time.
 ///
-/// An arc may be served while `now < end`, if the node has owned it since an epoch not above
-/// ``settled``. For an arc owned since a later epoch, the former owner may still serve old values.
+/// The node may serve an arc while `now < end`, provided that it got the arc in epoch ``settled``
+/// or earlier. If it got the arc later, the previous owner may still be serving stale values.
 public struct ServeLease: Equatable, Sendable {
-    /// The end, on this node's clock.
+    /// When the lease expires, on this node's clock.
     public var end: Instant
-    /// The newest epoch for which arcs owned since then may be served.
+    /// The newest epoch whose ownership changes are complete; arcs acquired up to this epoch may be
+    /// served.
     public var settled: UInt64
-    /// The newest hand-off to this node that is complete.
+    /// The ID of the newest completed hand-off to this node.
     ///
-    /// The node then has the last changes of those arcs, which prove that the former owner has
-    /// stopped. Newer hand-offs are incomplete.
+    /// The node has received the final changes of that hand-off's arcs, which proves that the
+    /// previous owner has stopped serving them. Hand-offs with higher IDs are incomplete.
     public var delivered: UInt64
 
-    /// Creates a lease; without arguments, one that has ended.
+    /// Creates a lease; the default arguments give an expired lease.
     public init(
         end: Instant = Instant(nanoseconds: 0), settled: UInt64 = 0, delivered: UInt64 = 0
     ) {

@@ -1,13 +1,13 @@
-// Changes from one table to the next, with the history of each arc.
+// Derives the next topology from the current one and keeps each arc's history up to date.
 public import Primitives
 
 extension Topology {
     /// Returns the topology after a change of members, overrides or boundaries.
     ///
-    /// An arc whose owner changes, or restarts, gets the new epoch, and its former items do not
-    /// count any more. They still count only in `arrived` arcs, whose items the new owner was sent.
+    /// An arc whose owner changes or restarts gets the new epoch, and its existing items become
+    /// invalid. Items stay valid in the `arrived` arcs, which were transferred to their new owner.
     ///
-    /// - Throws: ``PlacementError`` if the parts make no valid table, or after the last epoch.
+    /// - Throws: ``PlacementError`` if the result is not a valid table, or if epochs are exhausted.
     public func changing(
         members: [Member]? = nil, overrides: [Override]? = nil, splits: [[UInt8]]? = nil,
         arrived: [Arc] = []
@@ -17,10 +17,11 @@ extension Topology {
             handOffs: handOffs)
     }
 
-    /// Does the same with other hand-offs; those that the change makes impossible are dropped.
+    /// Returns the topology after a change, using `handOffs` in place of the current hand-offs.
     ///
-    /// If one of these has switched, its target may lack the last changes: it begins cold in the
-    /// arcs that it keeps, or inherits after a restart.
+    /// Hand-offs that the change makes impossible are dropped. If a dropped hand-off had already
+    /// switched, its target may lack the final changes, so its arcs start empty, even if the target
+    /// keeps them or inherits them after a restart.
     func changing(
         members: [Member]? = nil, overrides: [Override]? = nil, splits: [[UInt8]]? = nil,
         arrived: [Arc] = [], handOffs: [HandOff]
@@ -33,8 +34,8 @@ extension Topology {
         let (before, after) = (layout, unfinished.layout)
         let kept = handOffs.filter { unfinished.allows($0, after) }
         let broken = handOffs.filter { $0.phase == .switched && !kept.contains($0) }.flatMap(\.arcs)
-        // With the ends of these arcs among the marks, each stretch is either wholly in one or not
-        // at all.
+        // Adding the ends of these arcs to the marks ensures that no resulting arc is only partly
+        // inside one of them.
         let ends = (arrived + broken).flatMap(\.marks).sorted()
         let marks = ArcLayout.union(before.marks, after.marks, ends)
         let (past, owners) = (records.indices(covering: marks), owners(of: marks, in: unfinished))
@@ -60,32 +61,33 @@ extension Topology {
         return try unfinished.recording(updated, handOffs: kept)
     }
 
-    /// Returns the topology after a flush: no item stored so far counts any more.
+    /// Returns the topology after a flush, in which all previously stored items are invalid.
     ///
-    /// - Throws: ``PlacementError/epochOutOfRange(epoch:limit:)`` after the last epoch.
+    /// - Throws: ``PlacementError/epochOutOfRange(epoch:limit:)`` if epochs are exhausted.
     public func flushed() throws(PlacementError) -> Topology {
         let unfinished = try Topology(
             epoch: epoch + 1, ring: ring, members: members, overrides: overrides, records: records,
             after: self)
-        // Valid here, because the topology above throws after the last epoch.
+        // `epoch + 1` is in range, or the initializer above would have thrown.
         let bound = Version(epoch: epoch + 1, counter: 0)
         return try unfinished.recording(
             records.map { ArcRecord($0.mark, epoch: $0.epoch, minVersion: bound) },
             handOffs: handOffs)
     }
 
-    /// Returns the same topology under the next epoch, for a node whose version counter is running
-    /// out.
+    /// Returns the same topology with the next epoch, which a node needs when its version counter
+    /// is running out.
     ///
-    /// - Throws: ``PlacementError/epochOutOfRange(epoch:limit:)`` after the last epoch.
+    /// - Throws: ``PlacementError/epochOutOfRange(epoch:limit:)`` if epochs are exhausted.
     public func renewed() throws(PlacementError) -> Topology {
         try renewed(handOffs: handOffs)
     }
 
-    /// Returns the topology in which the arc around `mark` is cut there, with the same owner for
-    /// both parts; nil if it is already cut there.
+    /// Returns the topology with an arc split at `mark`, or nil if there already is a split there.
     ///
-    /// - Throws: ``PlacementError`` if the mark is of another kind of ring, or a limit is
+    /// Both parts keep the same owner.
+    ///
+    /// - Throws: ``PlacementError`` if the mark is of the wrong kind for this ring, or a limit is
     ///   exceeded.
     public func split(at mark: ArcMark) throws(PlacementError) -> Topology? {
         guard layout.marks[layout.index(covering: mark)] != mark else { return nil }
@@ -109,10 +111,9 @@ extension Topology {
         return try changing(overrides: isNeeded ? others + [item] : others)
     }
 
-    /// Returns true if the member `id` keeps all its arcs in `after`, and all items there still
-    /// count.
+    /// Returns true if member `id` keeps all its arcs in `after` and all their items stay valid.
     ///
-    /// Then other nodes' copies of them do, too.
+    /// In that case, other nodes' copies of those items stay valid too.
     public func keepsAll(of id: NodeID, in after: Topology) -> Bool {
         guard let index = memberIndex(of: id), let later = after.memberIndex(of: id),
             members[index].incarnation == after.members[later].incarnation
@@ -129,7 +130,7 @@ extension Topology {
         }
     }
 
-    /// Returns the members that lose arcs in `after`, or have restarted there, in ascending order.
+    /// Returns the sorted IDs of the members that lose arcs or have restarted in `after`.
     public func losers(to after: Topology) -> [NodeID] {
         let marks = ArcLayout.union(layout.marks, after.layout.marks)
         let owners = owners(of: marks, in: after)
@@ -141,10 +142,10 @@ extension Topology {
         return members.indices.filter { isLoser[$0] }.map { members[$0].id }.sorted()
     }
 
-    /// Returns the owners of the arcs of `marks`, which must be in order, in both topologies.
+    /// Returns the owner of each of the sorted `marks`, in this topology and in `after`.
     ///
-    /// All are indices into the members of `after`; nil for one that is missing there or has
-    /// restarted.
+    /// All owners are indices into the members of `after`. A previous owner is nil if it is missing
+    /// from `after` or has restarted.
     private func owners(
         of marks: [ArcMark], in after: Topology
     ) -> (before: [Int?], after: [Int]) {
@@ -160,8 +161,8 @@ extension Topology {
         )
     }
 
-    /// Returns this topology with these hand-offs and records; neighbouring records that agree are
-    /// merged.
+    /// Returns this topology with the given records and hand-offs, merging adjacent records that
+    /// agree.
     func recording(
         _ records: [ArcRecord], handOffs: [HandOff]
     ) throws(PlacementError) -> Topology {
@@ -175,12 +176,11 @@ extension Topology {
 }
 
 extension ArcRecord {
-    /// Merges neighbouring records that agree.
+    /// Merges adjacent records that agree.
     ///
-    /// If more than `limit` remain, it merges pairs of neighbours, and keeps the higher of their
-    /// lowest versions.
-    ///
-    /// A lowest version that is too high is safe: an item that could be served becomes a miss.
+    /// If more than `limit` records remain, adjacent pairs are merged too, keeping the higher
+    /// minimum version. A minimum version that is too high is safe, because it only turns hits into
+    /// misses.
     static func compact(_ records: [ArcRecord], limit: Int) -> [ArcRecord] {
         var result = merged(records) { $0.agrees(with: $1) }
         while result.count > limit {
@@ -193,7 +193,7 @@ extension ArcRecord {
         return result
     }
 
-    /// Merges each run of neighbours for which `belong` is true.
+    /// Merges each run of adjacent records for which `belong` returns true.
     private static func merged(
         _ records: [ArcRecord], _ belong: (ArcRecord, ArcRecord) -> Bool
     ) -> [ArcRecord] {
@@ -203,7 +203,7 @@ extension ArcRecord {
                 result.append(record)
                 continue
             }
-            // On a ring a stretch has the mark of its end, under `range` that of its beginning.
+            // The merged record takes the last mark on a ring, and the first mark under `range`.
             var joined = record
             if case .boundary = record.mark { joined.mark = last.mark }
             joined.epoch = max(last.epoch, record.epoch)

@@ -1,21 +1,20 @@
-// The list of nodes that clients get, and its number. Clients accept a list only if its number is
-// higher than that of the one they have.
+// The node list that is sent to clients, and its version number. A client accepts a list only if
+// the number is higher than that of its current list.
 public import Primitives
 
 /// The IP address of a member that is advertised by a host name.
 public struct ToldAddress: Hashable, Sendable {
-    /// The maximum length of an address, which is that of an IPv6 one with an embedded IPv4
-    /// address.
+    /// The maximum length of an address, reached by an IPv6 address with an embedded IPv4 address.
     public static let limitBytes = 45
 
     /// The member's ID.
     public let member: NodeID
-    /// The number of the process that reported it: a later process may have another address.
+    /// The boot ID of the process that reported the address, which may change after a restart.
     public let life: UInt64
     /// The numeric address; empty if the member has reported none.
     public let address: String
 
-    /// Creates an entry; a text that is no numeric address is dropped.
+    /// Creates an entry, replacing `address` with an empty string if it is not a numeric address.
     public init(member: NodeID, life: UInt64, address: String) {
         self.member = member
         self.life = life
@@ -25,7 +24,7 @@ public struct ToldAddress: Hashable, Sendable {
 }
 
 extension NodeAddress {
-    /// Returns true if a host looks like a numeric address and not like a name.
+    /// Returns true if `host` looks like a numeric IP address rather than a host name.
     public static func isNumeric(_ host: String) -> Bool {
         let isIPv6 = host.utf8.contains(UInt8(ascii: ":"))
         guard isIPv6 || host.utf8.count(where: { $0 == UInt8(ascii: ".") }) == 3 else {
@@ -43,7 +42,7 @@ extension NodeAddress {
     }
 }
 
-/// A node in the list for clients.
+/// An entry in the node list that is sent to clients.
 public struct ClientNode: Hashable, Sendable {
     /// The address that the node advertises.
     public var place: NodeAddress
@@ -59,8 +58,8 @@ public struct ClientNode: Hashable, Sendable {
 extension Topology {
     /// The nodes that clients may connect to.
     ///
-    /// Under ketama clients place keys by this list, so members that own none are left out.
-    /// Elsewhere only those are that serve no other machine's programs.
+    /// Under ketama, clients place keys using this list, so members that own no keys are left out.
+    /// With other placements, only near nodes are left out.
     public var clientNodes: [ClientNode] { clientNodes(withNear: false) }
 
     private func clientNodes(withNear: Bool) -> [ClientNode] {
@@ -80,20 +79,21 @@ extension Topology {
         }
     }
 
-    /// Returns the number of the list for clients of the cluster `identifier`.
+    /// Returns the version number of the client node list for the cluster `identifier`.
     ///
-    /// Clusters with odd identifiers were founded by a release that used the epoch. They keep using
-    /// it, because a client that asks nodes of both releases must not see the number fall.
+    /// A cluster with an odd identifier was created by a release that used the epoch as this
+    /// number. Such a cluster keeps using the epoch, because a client that queries nodes of both
+    /// releases must never see the number decrease.
     public func clientListNumber(ofCluster identifier: UInt64) -> UInt64 {
         guard identifier.isMultiple(of: 2) else { return epoch }
-        // Nodes of a former release leave the number out of their snapshots.
+        // Snapshots written by an older release do not include the number.
         let number = clientListNumber > 0 ? clientListNumber : latestStart
         return number > 0 ? number : epoch
     }
 
-    /// Returns the topology with these addresses of members, under the next epoch.
+    /// Returns the topology of the next epoch with these member addresses.
     ///
-    /// - Throws: ``PlacementError/epochOutOfRange(epoch:limit:)`` after the last epoch.
+    /// - Throws: ``PlacementError/epochOutOfRange(epoch:limit:)`` if epochs are exhausted.
     public func telling(_ addresses: [ToldAddress]) throws(PlacementError) -> Topology {
         var next = try renewed()
         next.toldAddresses = addresses
@@ -101,14 +101,15 @@ extension Topology {
         return next
     }
 
-    /// Gives the list a new number if it differs from that of `former`.
+    /// Assigns the client node list a new version number if the list differs from the one in
+    /// `former`.
     ///
-    /// The number is the time of the latest start of a member, plus one for each other change. So
-    /// it keeps rising if all nodes are emptied and found another cluster, which knows nothing of
-    /// this one.
+    /// The number is the latest start time of any member, plus one for each other change. It
+    /// therefore keeps increasing even if all nodes are wiped and form a new cluster that knows
+    /// nothing about this one.
     ///
-    /// Members that are near count, too: a node that has its table from one of a former release
-    /// does not know which are, and has to come to the same number.
+    /// Near nodes are included in the comparison. A node that got its table from an older release
+    /// does not know which members are near nodes, and it must arrive at the same number.
     mutating func numberClientList(after former: Topology?) {
         guard let former else { return clientListNumber = latestStart }
         guard former.members != members || former.toldAddresses != toldAddresses,
@@ -117,26 +118,26 @@ extension Topology {
         clientListNumber = min(max(former.clientListNumber + 1, latestStart), Self.clientListLimit)
     }
 
-    /// The highest number that clients can read; many use 32 bits with a sign.
+    /// The highest list number, since many clients parse it as a signed 32-bit integer.
     static let clientListLimit = UInt64(Int32.max)
 
-    /// The number for the latest start; process numbers are start times.
+    /// The list number for the most recent start of any member; boot IDs are start times.
     private var latestStart: UInt64 {
         Self.listNumber(atUnixMilliseconds: members.map(\.incarnation).max() ?? 0)
     }
 
-    /// Converts a time to the number of a list: half seconds since the start of 2026.
+    /// Converts a time to a list number, which counts half seconds since the start of 2026.
     ///
-    /// Nodes that start together change the list several times a second, and another founding soon
-    /// after has to get a higher number. Whole seconds would be too coarse for that, and smaller
-    /// units would reach the limit before 2060.
+    /// Nodes that start together change the list several times a second, and a cluster that is
+    /// recreated soon afterwards must still get a higher number. Whole seconds would be too coarse
+    /// for that, and smaller units would reach the limit before 2060.
     public static func listNumber(atUnixMilliseconds date: UInt64) -> UInt64 {
         let first: UInt64 = 1_767_225_600_000
         return min((max(date, first) - first) / 500, clientListLimit)
     }
 }
 
-// In Protobuf's wire format; the schema is ToldAddress in proto/topology.proto.
+// Protobuf encoding; the schema is ToldAddress in proto/topology.proto.
 extension ToldAddress: ProtobufMessage {
     package static var blank: Self { Self(member: NodeID(0), life: 0, address: "") }
 

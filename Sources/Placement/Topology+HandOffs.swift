@@ -1,16 +1,16 @@
-// The steps of hand-offs, each as a new table.
+// The steps of a hand-off, each of which produces a new topology.
 //
-// A step that does not fit the table, because another change came first, returns nil. So the caller
-// may repeat its request until the table shows the result.
+// A step returns nil if it no longer applies because another change came first. The caller can
+// therefore safely repeat a request until the table shows the result.
 public import Primitives
 
 extension Topology {
-    /// Returns the topology in which a hand-off of `arcs` begins.
+    /// Returns the topology in which a hand-off of `arcs` has started.
     ///
-    /// Returns nil if the source does not own all of them, if the target can't own any or already
-    /// gets others, or if another hand-off includes some.
+    /// Returns nil if the source does not own all the arcs, if the target cannot own keys or is
+    /// already the target of a hand-off, or if another hand-off overlaps the arcs.
     ///
-    /// - Throws: ``PlacementError`` if a limit is exceeded, or after the last epoch.
+    /// - Throws: ``PlacementError`` if a limit is exceeded or epochs are exhausted.
     public func beginningHandOff(
         of arcs: [Arc], from source: NodeID, to target: NodeID
     ) throws(PlacementError) -> Topology? {
@@ -29,10 +29,10 @@ extension Topology {
         return try renewed(handOffs: handOffs + [next])
     }
 
-    /// Returns the topology in which the target of a hand-off owns its arcs and their items; nil if
-    /// it already does, or the hand-off is over.
+    /// Returns the topology in which the target of a hand-off owns the arcs and their items, or nil
+    /// if the hand-off has already switched or finished.
     ///
-    /// - Throws: ``PlacementError`` if a limit is exceeded, or after the last epoch.
+    /// - Throws: ``PlacementError`` if a limit is exceeded or epochs are exhausted.
     public func switchingHandOff(_ id: UInt64) throws(PlacementError) -> Topology? {
         guard let index = handOffs.firstIndex(where: { $0.id == id }),
             handOffs[index].phase == .copying
@@ -45,25 +45,28 @@ extension Topology {
         return try changing(overrides: plan.overrides, arrived: arcs, handOffs: switched)
     }
 
-    /// Returns the topology without a hand-off that is complete; nil if it is already gone, or has
-    /// not switched yet.
+    /// Returns the topology with a completed hand-off removed, or nil if the hand-off is already
+    /// gone or has not switched yet.
     ///
-    /// - Throws: ``PlacementError/epochOutOfRange(epoch:limit:)`` after the last epoch.
+    /// - Throws: ``PlacementError/epochOutOfRange(epoch:limit:)`` if epochs are exhausted.
     public func endingHandOff(_ id: UInt64) throws(PlacementError) -> Topology? {
         try dropping(id, in: .switched)
     }
 
-    /// Returns the topology without a hand-off that has not switched yet; nil if there is none.
+    /// Returns the topology with a hand-off aborted, or nil if the hand-off is gone or has already
+    /// switched.
     ///
-    /// - Throws: ``PlacementError/epochOutOfRange(epoch:limit:)`` after the last epoch.
+    /// - Throws: ``PlacementError/epochOutOfRange(epoch:limit:)`` if epochs are exhausted.
     public func abortingHandOff(_ id: UInt64) throws(PlacementError) -> Topology? {
         try dropping(id, in: .copying)
     }
 
-    /// Returns the topology in which the target of a switched hand-off, which will never get the
-    /// last changes, starts without items; nil if there is no such hand-off.
+    /// Returns the topology in which the arcs of a switched hand-off start empty on the target, or
+    /// nil if there is no such hand-off.
     ///
-    /// - Throws: ``PlacementError`` if a limit is exceeded, or after the last epoch.
+    /// This is used when the target will never receive the final changes.
+    ///
+    /// - Throws: ``PlacementError`` if a limit is exceeded or epochs are exhausted.
     public func beginningCold(_ id: UInt64) throws(PlacementError) -> Topology? {
         guard let lost = handOffs.first(where: { $0.id == id && $0.phase == .switched }) else {
             return nil
@@ -81,25 +84,25 @@ extension Topology {
             .recording(updated, handOffs: handOffs.filter { $0.id != id })
     }
 
-    /// Returns the epoch since which all arcs of a hand-off have their owner.
+    /// Returns the latest epoch in which any arc of the hand-off changed owner.
     ///
-    /// Once the target has all items, it may serve them if its shards mint versions in this epoch
-    /// or a later one.
+    /// Once the target has all the items, it may serve them as soon as its shards issue versions
+    /// from this epoch or a later one.
     public func ownershipEpoch(of handOff: HandOff) -> UInt64 {
         handOff.arcs.flatMap { layout.indices(in: $0) }
             .map { records[records.index(covering: layout.marks[$0])].epoch }
             .max() ?? epoch
     }
 
-    /// Returns the same topology under the next epoch, with other hand-offs.
+    /// Returns the same topology with the next epoch and the given hand-offs.
     func renewed(handOffs: [HandOff]) throws(PlacementError) -> Topology {
         try Topology(
             epoch: epoch + 1, ring: ring, members: members, overrides: overrides,
             records: records, handOffs: handOffs, after: self)
     }
 
-    /// Returns true if a hand-off is still possible: source and target have not restarted, and the
-    /// owner has all its arcs.
+    /// Returns true if a hand-off is still possible: the nodes it depends on have not restarted,
+    /// and its current owner still owns all its arcs.
     func allows(_ handOff: HandOff, _ layout: ArcLayout) -> Bool {
         let source = members.firstIndex { $0.isSource(of: handOff) }
         let target = members.firstIndex { $0.isTarget(of: handOff) }
@@ -117,9 +120,10 @@ extension Topology {
         return try renewed(handOffs: handOffs.filter { $0.id != id })
     }
 
-    /// Checks that hand-offs do not contradict each other, the members or a limit.
+    /// Checks that the hand-offs are consistent with each other and with the members, and are
+    /// within the limits.
     ///
-    /// The change that makes them ensures that their owners have the arcs.
+    /// Arc ownership is not checked here; the change that starts a hand-off ensures it.
     func checkHandOffs() throws(PlacementError) {
         guard !handOffs.isEmpty else { return }
         guard handOffs.count <= members.count else {
@@ -159,7 +163,8 @@ extension Member {
 }
 
 extension OverridePlan {
-    /// Gives all pieces in `arcs` to a member; the plan must be cut at the ends of these arcs.
+    /// Assigns all pieces within `arcs` to `member`; the plan must already be cut at the ends of
+    /// those arcs.
     mutating func give(_ arcs: [Arc], to member: NodeID) {
         guard let owner = topology.memberIndex(of: member) else { return }
         let given = ArcSet(arcs, on: topology.ring.kind)
@@ -175,7 +180,7 @@ extension ArcLayout {
         var found = [index(covering: arc.mark)]
         switch arc {
         case .positions:
-            // Walks from the last one back to the arc's start.
+            // Walk backwards from the last overlapping arc to the start of `arc`.
             while found.count < marks.count {
                 let next = found[found.count - 1]
                 let previous = next > 0 ? next - 1 : marks.count - 1

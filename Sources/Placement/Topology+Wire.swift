@@ -1,10 +1,10 @@
-// A topology in Protobuf's wire format; the schema is Topology in proto/topology.proto.
+// Protobuf encoding of a topology; the schema is Topology in proto/topology.proto.
 //
-// A topology that was read is checked like any other: a reader gets a valid table or an error.
+// A decoded topology is validated like any other, so decoding yields a valid table or an error.
 package import Primitives
 
 extension Topology {
-    /// The topology as bytes.
+    /// The topology encoded as Protobuf.
     public var protobuf: [UInt8] {
         TopologyParts(
             epoch: epoch, ring: ring, members: members, overrides: overrides, records: records,
@@ -13,12 +13,12 @@ extension Topology {
         ).protobuf
     }
 
-    /// Reads a topology that another node wrote.
+    /// Decodes a topology that another node encoded.
     ///
     /// Counts and lengths are checked before anything is stored.
     ///
-    /// - Throws: ``PlacementError/unreadable(_:)`` if the bytes are no message, or another case
-    ///   if the topology in them is invalid.
+    /// - Throws: ``PlacementError/unreadable(_:)`` if the bytes are not a valid message, or another
+    ///   case if the decoded topology is invalid.
     public init(protobuf bytes: [UInt8]) throws(PlacementError) {
         let parts: TopologyParts
         do throws(ProtobufError) {
@@ -32,7 +32,7 @@ extension Topology {
     }
 }
 
-/// The parts of a topology, which are checked together.
+/// The decoded fields of a topology, before they are validated together.
 private struct TopologyParts: ProtobufMessage {
     static var blank: TopologyParts { TopologyParts() }
 
@@ -64,8 +64,8 @@ extension RingSettings: ProtobufMessage {
     package static var blank: Self { Self(.xxh3, virtualNodes: 0) }
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
-        // A kind of a later release places keys elsewhere, so this node can do nothing with the
-        // table.
+        // An unknown kind is an error: it comes from a later release and places keys differently,
+        // so this node cannot use the table.
         try fields.code(1, &kind)
         try fields.int(2, &virtualNodes, limit: Self.virtualNodeLimit)
         try fields.bytes(
@@ -84,7 +84,7 @@ extension NodeAddress: ProtobufMessage {
     }
 }
 
-// A member, and an override, are not checked: the topology that is made with them is.
+// Members and overrides are validated when the topology is built, not while they are decoded.
 extension Member: ProtobufMessage {
     package static var blank: Self {
         Self(name: "", id: NodeID(0), incarnation: 0, weight: 0, client: .blank, peer: .blank)

@@ -1,44 +1,44 @@
-// The value from which every node computes the owners of all keys.
+// The cluster description from which every node computes the owner of each key.
 public import Primitives
 
-/// A cluster at one epoch: its members, its ring, the exceptions from the ring, and the history of
+/// The state of a cluster in one epoch: its members, its ring, its overrides and the history of
 /// each arc.
 ///
-/// Equal topologies give equal tables on every node. Each change makes a new one with the next
-/// epoch (``changing(members:overrides:splits:arrived:)`` and similar methods); the coordinator
-/// decides which of them take effect.
+/// Equal topologies produce equal routing tables on every node. Each change produces a new topology
+/// with the next epoch (see ``changing(members:overrides:splits:arrived:)`` and similar methods),
+/// and the coordinator decides which changes take effect.
 public struct Topology: Equatable, Sendable {
     /// The maximum number of overrides: enough to split every arc of 100 nodes four times over.
     public static let overrideLimit = 1 << 16
-    /// The maximum number of records; beyond it neighbours are merged (``ArcRecord``), which only
-    /// costs misses.
+    /// The maximum number of records (``ArcRecord``); beyond this, adjacent records are merged,
+    /// which can only cause extra misses.
     public static let recordLimit = 1 << 17
 
-    /// The number of this table in the cluster.
+    /// The sequence number of this topology within the cluster.
     public let epoch: UInt64
-    /// The settings by which keys are placed.
+    /// The key placement settings.
     public let ring: RingSettings
-    /// The members in order of their names.
+    /// The members, sorted by name.
     public let members: [Member]
-    /// Exceptions from the ring, in order of their marks.
+    /// The exceptions to the ring's ownership, sorted by mark.
     public let overrides: [Override]
-    /// The history of all arcs, in order of their marks; never empty.
+    /// The history of all arcs, sorted by mark; never empty.
     public let records: [ArcRecord]
-    /// Hand-offs under way, in order of their numbers.
+    /// The hand-offs in progress, sorted by ID.
     public let handOffs: [HandOff]
-    /// Members that were removed and may return with their items, the latest last.
+    /// The members that were removed and may come back with their items, oldest first.
     public internal(set) var formerOwners: [FormerOwner]
-    /// The IP addresses of members that clients know by host names; empty, or one for each member.
+    /// The IP addresses of members that advertise host names; either empty or one entry per member.
     public internal(set) var toldAddresses: [ToldAddress]
-    /// The number of the list of nodes for clients; see ``clientListNumber(ofCluster:)``.
+    /// The version number of the client node list; see ``clientListNumber(ofCluster:)``.
     public internal(set) var clientListNumber: UInt64
-    /// The arcs that follow from the parts above, computed once because every change and table
+    /// The arcs derived from the fields above, cached because every change and every routing table
     /// needs them.
     let layout: ArcLayout
 
     /// Creates the topology of a new cluster.
     ///
-    /// - Throws: ``PlacementError`` if the parts make no valid table.
+    /// - Throws: ``PlacementError`` if the members and settings do not form a valid table.
     public init(
         founding members: [Member], ring: RingSettings = RingSettings()
     ) throws(PlacementError) {
@@ -47,9 +47,9 @@ public struct Topology: Equatable, Sendable {
         numberClientList(after: nil)
     }
 
-    /// Creates a topology from its parts, in any order.
+    /// Creates a topology from its components, which need not be sorted.
     ///
-    /// - Throws: ``PlacementError`` if they make no valid table, contradict each other or exceed
+    /// - Throws: ``PlacementError`` if the components are invalid, contradict each other or exceed
     ///   a limit.
     public init(
         epoch: UInt64, ring: RingSettings, members: [Member], overrides: [Override],
@@ -64,7 +64,8 @@ public struct Topology: Equatable, Sendable {
         self.clientListNumber = min(clientListNumber, Self.clientListLimit)
     }
 
-    /// Does the same, and reuses results of `former` that follow from equal parts.
+    /// Creates a topology that succeeds `former`, reusing its ring and layout if their inputs are
+    /// unchanged.
     init(
         epoch: UInt64, ring: RingSettings, members: [Member], overrides: [Override],
         records: [ArcRecord], handOffs: [HandOff] = [], after former: Topology?
@@ -99,7 +100,7 @@ public struct Topology: Equatable, Sendable {
         if let former { numberClientList(after: former) }
     }
 
-    /// Returns the index of the member with this number.
+    /// Returns the index of the member with this ID.
     public func memberIndex(of id: NodeID) -> Int? {
         members.firstIndex { $0.id == id }
     }
@@ -135,7 +136,7 @@ extension Topology {
         }
         guard ring.kind != .range || first.mark == ring.firstMark else { throw .incompleteRecords }
         for record in records {
-            // An arc with a lowest version above the table's epoch could never hold an item.
+            // An arc whose minimum version is from a future epoch could never hold an item.
             guard (1...epoch).contains(record.epoch),
                 record.minVersion.value >> Version.counterBits <= epoch
             else { throw .recordOutOfRange(record.mark, epoch: record.epoch) }
@@ -143,7 +144,7 @@ extension Topology {
         try checkMarks(records.map(\.mark))
     }
 
-    /// Checks that marks, which must be in order, are of the ring's kind and distinct.
+    /// Checks that the sorted `marks` are distinct and of the right kind for the ring.
     private func checkMarks(_ marks: [ArcMark]) throws(PlacementError) {
         for mark in marks {
             switch mark {
@@ -163,8 +164,8 @@ extension Topology {
 }
 
 extension RingSettings {
-    /// A mark that every ring of this kind can have: the last position, or the beginning of all
-    /// keys.
+    /// A mark that is valid in every ring of this kind: the last position, or the start of the key
+    /// space.
     var firstMark: ArcMark {
         kind == .range ? .boundary([]) : .position(.max)
     }

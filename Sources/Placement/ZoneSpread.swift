@@ -1,12 +1,12 @@
-// Distributes copies so that they don't fail together.
+// Spreads copies across zones so that they do not fail together.
 
-/// Orders candidates so that any number of them from the front covers as many zones as possible.
+/// Orders candidates so that every prefix of the list covers as many zones as possible.
 enum ZoneSpread {
-    /// Returns `candidates` with the first of every zone before the second of any, otherwise in
-    /// their order.
+    /// Reorders `candidates` so that every zone appears once before any zone appears twice, and
+    /// otherwise keeps their order.
     ///
     /// - Parameters:
-    ///   - candidates: Indices into `members`, the preferred ones first.
+    ///   - candidates: Indices into `members`, most preferred first.
     ///   - members: The members.
     ///   - taken: Members that already have a copy; each counts as one use of its zone.
     /// - Returns: All candidates.
