@@ -1,43 +1,47 @@
-// Decides which arcs get replicas: those in which many keys are read more than their share, but
-// none of them enough to be copied alone.
+// Decides which arcs get replicas: arcs that receive more than their share of reads, spread over
+// many keys of which none is hot enough to be copied individually.
 
-/// The thresholds of ``ArcPolicy``, each with its unit.
+/// The thresholds used by ``ArcPolicy``.
 public struct ArcSettings: Equatable, Sendable {
-    /// The excess from which an arc is hot: its heat above its fair share, not counting keys that
-    /// are copied alone.
-    public var replicateHeat = 0.1
-    /// The operations a second that a hot arc must have, too.
-    public var replicateOperationsPerSecond = 1_000.0
-    /// The excess from which one sub-window is enough.
-    public var urgentHeat = 0.5
-    /// The heat of an owner below which it serves its hot arcs alone.
+    /// The excess heat at which an arc becomes hot.
     ///
-    /// 1 is a node's fair share, 1.25 the bound of consistent hashing with bounded loads.
+    /// Excess heat is the arc's heat above its fair share, not counting keys that are copied
+    /// individually.
+    public var replicateHeat = 0.1
+    /// The minimum number of operations per second for an arc to be hot.
+    public var replicateOperationsPerSecond = 1_000.0
+    /// The excess heat at which an arc is replicated after a single sub-window.
+    public var urgentHeat = 0.5
+    /// The owner's minimum total heat for any of its arcs to be replicated.
+    ///
+    /// A heat of 1 is a node's fair share, and 1.25 is the cap in consistent hashing with bounded
+    /// loads.
     public var ownerHeat = 1.25
-    /// The share of ``replicateHeat`` below which a hot arc cools.
+    /// The fraction of ``replicateHeat`` below which a hot arc counts as cool.
     public var demoteShare = 0.4
-    /// The time for which an arc has to be cool before it loses its replicas, in nanoseconds.
+    /// How long an arc must stay cool before it loses its replicas, in nanoseconds.
     public var coolNanoseconds: Int64 = 10_000_000_000
-    /// The shortest time for which an arc keeps its replicas, in nanoseconds; it doubles for an arc
-    /// that becomes hot again soon after.
+    /// The minimum time for which an arc keeps its replicas, in nanoseconds; it doubles each time
+    /// the arc flaps.
     public var residencyNanoseconds: Int64 = 30_000_000_000
-    /// An arc flaps if it is replicated again within this time, in nanoseconds.
+    /// An arc flaps if it is replicated again within this many nanoseconds of losing its replicas.
     public var flapNanoseconds: Int64 = 120_000_000_000
-    /// The longest time to which the residency doubles, in nanoseconds.
+    /// The upper limit for the doubled `residencyNanoseconds`.
     public var longestResidencyNanoseconds: Int64 = 480_000_000_000
     /// The share of writes above which replicas cost more than they save.
     public var writeShareLimit = 0.05
-    /// The share of an arc's excess above which a single key is copied instead of the arc.
+    /// If one key causes more than this fraction of an arc's excess heat, that key is copied
+    /// instead of the arc.
     public var keyShareLimit = 0.5
-    /// The share of an arc's reads below which its replicas are useless: more of its keys are read
-    /// than the replicas have room for.
+    /// Replicas count as useless if they answer less than this fraction of an arc's reads, which
+    /// happens when more keys are read than they can hold.
     public var copiedShare = 0.1
-    /// The time for which such an arc is not replicated again, in nanoseconds.
+    /// How long an arc whose replicas were useless is barred from replication, in nanoseconds.
     public var banNanoseconds: Int64 = 600_000_000_000
-    /// The time between two decisions of a node, in nanoseconds: each makes a new table for all
-    /// nodes.
+    /// The minimum time between a node's decisions, in nanoseconds, since each decision creates a
+    /// new table for all nodes.
     public var pauseNanoseconds: Int64 = 2_000_000_000
-    /// The maximum number of replicated arcs of one owner.
+    /// The maximum number of replicated arcs per owner.
     public var arcLimit = 16
 
     /// Creates the default settings.
@@ -46,21 +50,21 @@ public struct ArcSettings: Equatable, Sendable {
 
 /// The load of one arc in a sub-window.
 public struct ArcLoad<Mark: Hashable & Sendable>: Sendable {
-    /// The arc's identity, which survives changes of the table.
+    /// The arc's identifier, which stays valid when the table changes.
     public var mark: Mark
-    /// Reads a second, by the owner and by replicas.
+    /// Reads per second, answered by the owner or by replicas.
     public var reads: Double
-    /// Reads a second that replicas answered.
+    /// Reads per second that replicas answered.
     public var copiedReads: Double
-    /// Writes a second.
+    /// Writes per second.
     public var writes: Double
     /// The arc's share of all keys, 0 through 1.
     public var keyShare: Double
-    /// Operations a second on keys of the arc that are already copied alone.
+    /// Operations per second on those of the arc's keys that are already copied individually.
     public var copiedOperations: Double
-    /// Operations a second on the heaviest of the other keys.
+    /// Operations per second on the arc's busiest key that is not copied individually.
     public var largestKey: Double
-    /// The number of nodes that serve the arc now, the owner included.
+    /// The number of nodes that currently serve the arc, including the owner.
     public var copies: Int
 
     /// Creates the load of an arc.
@@ -79,25 +83,25 @@ public struct ArcLoad<Mark: Hashable & Sendable>: Sendable {
     }
 }
 
-/// Decides which of a node's arcs should have replicas, as a pure value.
+/// A pure state machine that decides which of a node's arcs should have replicas.
 ///
-/// It is called for each merged sub-window. Like ``PromotionPolicy`` it changes a decision only
-/// after some time, and even more slowly: replicas are part of the table that all nodes agree on.
+/// It runs once per merged sub-window. Like ``PromotionPolicy``, it waits before reversing a
+/// decision. It waits longer, because replicas are part of the table that all nodes must agree on.
 public struct ArcPolicy<Mark: Hashable & Sendable>: Sendable {
-    /// One decision.
+    /// A decision to change an arc's replicas.
     public struct Decision: Equatable, Sendable {
         /// The arc.
         public var mark: Mark
-        /// The number of nodes that should serve it, the owner included; 1 for no replica.
+        /// The number of nodes that should serve the arc, including the owner; 1 means no replicas.
         public var copies: Int
-        /// The figures behind the decision, for a person.
+        /// A human-readable summary of the metrics behind the decision.
         public var reason: String
     }
 
     private struct Tracked: Sendable {
         var mark: Mark
-        /// A bit for each of the last three sub-windows, the newest in bit 0: 1 if the arc was
-        /// above the threshold.
+        /// One bit for each of the last three sub-windows, set if the arc was above the threshold;
+        /// bit 0 is the newest.
         var above: UInt8 = 0
         var replicatedAt: Int64?
         var coolSince: Int64?
@@ -108,7 +112,7 @@ public struct ArcPolicy<Mark: Hashable & Sendable>: Sendable {
         var seenAt: Int64
     }
 
-    /// The maximum number of arcs followed; others are judged in a later sub-window.
+    /// The maximum number of tracked arcs; further arcs are evaluated in a later sub-window.
     private static var trackedLimit: Int { 256 }
 
     /// The thresholds.
@@ -116,19 +120,19 @@ public struct ArcPolicy<Mark: Hashable & Sendable>: Sendable {
     private var tracked: [Tracked] = []
     private var nextDecision: Int64 = .min
 
-    /// Creates a policy that follows no arc.
+    /// Creates a policy that tracks no arcs.
     public init(_ settings: ArcSettings = ArcSettings()) {
         self.settings = settings
     }
 
-    /// Judges one sub-window of a node.
+    /// Evaluates a node's arcs for one sub-window.
     ///
     /// - Parameters:
     ///   - arcs: The node's arcs that were read or written, or have replicas.
-    ///   - total: Operations a second of the whole cluster.
+    ///   - total: The whole cluster's operations per second.
     ///   - nodes: The number of nodes that serve keys.
-    ///   - now: The end of the sub-window, in nanoseconds of the node's clock.
-    /// - Returns: The arc to change, at most one; nil if none has to.
+    ///   - now: The end of the sub-window, in nanoseconds on the node's clock.
+    /// - Returns: A change for one arc, or nil if no arc needs to change.
     public mutating func step(
         _ arcs: [ArcLoad<Mark>], total: Double, nodes: Int, at now: Int64
     ) -> Decision? {
@@ -136,8 +140,8 @@ public struct ArcPolicy<Mark: Hashable & Sendable>: Sendable {
         let ownHeat = arcs.reduce(0) { $0 + $1.reads + $1.writes } * perOperation
         var decision: Decision?
         var replicated = arcs.count { $0.copies > 1 }
-        // The hottest first, as there may be more than are allowed. Most arcs are left out before
-        // that: sorting all of them took a tenth of a small node's time.
+        // Evaluate the hottest arcs first, since more may qualify than the limit allows. Filter
+        // before sorting, because sorting all arcs takes 10 % of a small node's CPU time.
         var judged: [(arc: ArcLoad<Mark>, excess: Double)] = []
         for arc in arcs {
             let excess = excess(arc, nodes, perOperation)
@@ -170,8 +174,8 @@ public struct ArcPolicy<Mark: Hashable & Sendable>: Sendable {
         return decision
     }
 
-    /// Returns the arc's heat above its share of the keys, without the operations on keys that are
-    /// copied alone.
+    /// Returns the arc's heat above its share of the keys, not counting operations on keys that are
+    /// copied individually.
     private func excess(_ arc: ArcLoad<Mark>, _ nodes: Int, _ perOperation: Double) -> Double {
         let operations = arc.reads + arc.writes - arc.copiedOperations
         return operations * perOperation - arc.keyShare * Double(nodes)
@@ -203,7 +207,7 @@ public struct ArcPolicy<Mark: Hashable & Sendable>: Sendable {
         _ index: Int, _ arc: ArcLoad<Mark>, _ excess: Double, _ now: Int64
     ) -> Decision? {
         let operations = arc.reads + arc.writes
-        // The limit is half as high again as the one for becoming hot, so that an arc near it does
+        // This write limit is 1.5 times the limit for becoming hot, so that a borderline arc does
         // not flap.
         let isWritten = arc.writes > 1.5 * settings.writeShareLimit * operations
         let isUseless = arc.copiedReads < settings.copiedShare * arc.reads
@@ -216,7 +220,7 @@ public struct ArcPolicy<Mark: Hashable & Sendable>: Sendable {
         }
         let since = tracked[index].coolSince ?? now
         tracked[index].coolSince = since
-        // An arc without that time was replicated by a former owner, long enough ago.
+        // If `replicatedAt` is nil, a previous owner replicated the arc; assume that was long ago.
         let isSettled =
             tracked[index].replicatedAt.map { now - $0 >= residency(tracked[index]) } ?? true
         guard now - since >= settings.coolNanoseconds, isSettled else { return nil }
@@ -243,9 +247,9 @@ public struct ArcPolicy<Mark: Hashable & Sendable>: Sendable {
             + " \(Int(operations)) ops/s, writes \(writes) %"
     }
 
-    // MARK: The list
+    // MARK: Tracked arcs
 
-    /// Returns the position of the arc, and starts following it if it is of interest.
+    /// Returns the arc's index in `tracked`, adding the arc if it is of interest and there is room.
     private mutating func track(_ arc: ArcLoad<Mark>, _ excess: Double, _ now: Int64) -> Int? {
         if let index = tracked.firstIndex(where: { $0.mark == arc.mark }) { return index }
         guard isOfInterest(arc, excess), tracked.count < Self.trackedLimit else { return nil }
@@ -258,7 +262,7 @@ public struct ArcPolicy<Mark: Hashable & Sendable>: Sendable {
         excess >= settings.replicateHeat || arc.copies > 1
     }
 
-    /// Drops arcs without a reason to be remembered.
+    /// Stops tracking arcs whose history no longer matters.
     private mutating func forget(_ now: Int64) {
         tracked.removeAll { arc in
             if now < arc.bannedUntil { return false }

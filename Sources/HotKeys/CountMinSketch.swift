@@ -1,14 +1,15 @@
-// Estimates how often each of very many keys was seen, in 64 KiB. Estimates may be too high but
-// never too low: enough to decide which few keys deserve exact counting.
+// Estimates, in 64 KiB, how often each of a very large number of keys was seen. Estimates may be
+// too high but never too low, which is enough to pick the few keys worth counting exactly.
 
-/// A count-min sketch with conservative update: a fixed table that estimates how often each key was
-/// seen.
+/// A count-min sketch with conservative update: a fixed-size table that estimates how often each
+/// key was seen.
 ///
-/// After `n` additions an estimate is never below the true count, and is above it by more than
-/// `n * e / width` with probability at most `e^-depth` (Cormode and Muthukrishnan, J. Algorithms
-/// 55(1), 2005, Theorem 1). Conservative update (Estan and Varghese, SIGCOMM 2002, section 3.2)
-/// raises only the counters that hold the estimate, which keeps both bounds and tightens the second
-/// in practice. Memory is `width * depth * 4` bytes, taken once in `init`; no later call allocates.
+/// An estimate is never below the true count. After `n` additions, it exceeds the true count by
+/// more than `n * e / width` with probability at most `e^-depth` (Cormode and Muthukrishnan, J.
+/// Algorithms 55(1), 2005, Theorem 1). Conservative update (Estan and Varghese, SIGCOMM 2002,
+/// section 3.2) increments only the smallest counters, which preserves both bounds and reduces the
+/// overestimate in practice. `init` allocates `width * depth * 4` bytes, and no later call
+/// allocates.
 public struct CountMinSketch: ~Copyable, Sendable {
     /// Counters per row; a power of two.
     public let width: Int
@@ -17,15 +18,15 @@ public struct CountMinSketch: ~Copyable, Sendable {
     private var counters: [UInt32]
     private let secret: UInt64
 
-    /// The possible numbers of rows.
+    /// The allowed numbers of rows.
     public static let depthRange = 1...8
 
     /// Creates an empty sketch.
     ///
     /// - Parameters:
-    ///   - width: Counters per row; a power of two, so that a row index is one mask.
-    ///   - depth: Rows, 1 through 8.
-    ///   - secret: Mixed into every hash, so that clients can't aim keys at one counter.
+    ///   - width: Counters per row; a power of two, so that a column is found by masking.
+    ///   - depth: The number of rows, 1 through 8.
+    ///   - secret: Mixed into every hash, so that clients cannot craft keys that collide.
     /// - Throws: ``HotKeysError/widthNotPowerOfTwo(_:)`` or ``HotKeysError/depthOutOfRange(_:)``.
     public init(width: Int, depth: Int, secret: UInt64) throws(HotKeysError) {
         guard width > 0, width & (width - 1) == 0, width <= 1 << 30 else {
@@ -37,8 +38,8 @@ public struct CountMinSketch: ~Copyable, Sendable {
 
     /// Creates a sketch with sizes known to be valid.
     ///
-    /// Counters start at `start`, which only tests set, as they can't count up to the highest
-    /// value.
+    /// `start` is the initial value of the counters. Tests set it to reach the maximum count
+    /// quickly.
     init(validWidth width: Int, depth: Int, secret: UInt64, start: UInt32 = 0) {
         precondition(
             width & (width - 1) == 0 && Self.depthRange.contains(depth), "\(width) x \(depth)")
@@ -48,12 +49,12 @@ public struct CountMinSketch: ~Copyable, Sendable {
         counters = Array(repeating: start, count: width * depth)
     }
 
-    /// The size of the counters.
+    /// The size of the counters in bytes.
     public var byteCount: Int { counters.count * MemoryLayout<UInt32>.size }
 
-    /// Counts one more occurrence of `hash`; returns the new estimate.
+    /// Counts one occurrence of `hash` and returns the new estimate.
     ///
-    /// Counters stay at their highest value instead of wrapping.
+    /// Counters saturate instead of wrapping around.
     public mutating func add(_ hash: UInt64) -> UInt32 {
         let lanes = Lanes(hash, secret)
         let mask = UInt64(width - 1)
@@ -85,15 +86,15 @@ public struct CountMinSketch: ~Copyable, Sendable {
         for position in counters.indices { counters[position] = 0 }
     }
 
-    /// Two hashes from which each row gets its own, as `first + row * second`.
+    /// Two hashes from which each row derives its own hash as `first + row * second`.
     ///
-    /// That is as good as independent hashes (Kirsch and Mitzenmacher, ESA 2006, Theorem 2).
+    /// This works as well as independent hashes (Kirsch and Mitzenmacher, ESA 2006, Theorem 2).
     private struct Lanes {
         let first: UInt64
         let second: UInt64
 
         init(_ hash: UInt64, _ secret: UInt64) {
-            // SplitMix64's finisher (Steele, Lea and Flood, OOPSLA 2014) over the keyed hash.
+            // Apply SplitMix64's finalizer (Steele, Lea and Flood, OOPSLA 2014) to the keyed hash.
             var mixed = hash ^ secret
             mixed = (mixed ^ (mixed &>> 30)) &* 0xBF58_476D_1CE4_E5B9
             mixed = (mixed ^ (mixed &>> 27)) &* 0x94D0_49BB_1331_11EB

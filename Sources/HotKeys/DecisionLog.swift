@@ -1,4 +1,4 @@
-/// The last decisions of a ``PromotionPolicy``, each with its reason.
+/// The most recent decisions of a ``PromotionPolicy``, each with its reason.
 public struct DecisionLog: Sendable {
     /// The maximum number of decisions kept.
     public static let limit = 1024
@@ -15,7 +15,8 @@ public struct DecisionLog: Sendable {
         next = (next + 1) % Self.limit
     }
 
-    /// Returns the newest decisions first; with `hash`, only those on that key.
+    /// Returns up to `count` decisions, newest first, optionally only those for the key with
+    /// `hash`.
     public func latest(_ count: Int, of hash: UInt64? = nil) -> [PromotionPolicy.Decision] {
         let older = ring.count < Self.limit ? ring[...] : ring[next...] + ring[..<next]
         return Array(older.reversed().lazy.filter { hash == nil || $0.hash == hash }.prefix(count))

@@ -1,18 +1,18 @@
-// Picks the requests to sample: one in S, but not every S-th. Of a client that pipelines S keys in
-// a circle, every S-th request would always hit the same key.
+// Picks one request in S at random for sampling. Taking exactly every S-th request would always hit
+// the same key if a client cycled through S keys.
 internal import Primitives
 
-/// Draws the gaps between samples.
+/// Generates the random gaps between samples.
 ///
-/// They are geometrically distributed, so that each request is sampled with the same probability,
-/// whatever came before (Vitter, ACM TOMS 13(1), 1987, section 2).
+/// The gaps are geometrically distributed, so every request has the same probability of being
+/// sampled, regardless of earlier requests (Vitter, ACM TOMS 13(1), 1987, section 2).
 ///
-/// The distribution is approximated by 256 equally likely gaps, drawn by one random byte.
-/// ``meanGap`` is their exact mean, so counts scaled by it have no bias.
+/// The distribution is approximated by 256 equally likely gaps, selected by one random byte.
+/// ``meanGap`` is their exact mean, so counts scaled by it are unbiased.
 public struct GeometricSampler: Sendable {
     /// The mean distance between two samples, in requests; 1 if every request is sampled.
     public private(set) var meanGap = 1.0
-    /// The sampling period asked for, in requests.
+    /// The configured sampling period, in requests.
     public private(set) var period = 1
     private var gaps: [UInt32]
     private var random: SeededGenerator
@@ -23,7 +23,7 @@ public struct GeometricSampler: Sendable {
     public static let longestPeriod = 1024
     private static let steps = 256
 
-    /// Creates a sampler that takes every request.
+    /// Creates a sampler that samples every request.
     public init(seed: UInt64) {
         random = SeededGenerator(seed: seed)
         gaps = Array(repeating: 1, count: Self.steps)
@@ -31,14 +31,14 @@ public struct GeometricSampler: Sendable {
 
     /// Samples one request in `period` from now on.
     ///
-    /// `period` is clamped to 1 through ``longestPeriod``. A change takes some microseconds.
+    /// `period` is clamped to 1 through ``longestPeriod``. Changing it takes a few microseconds.
     public mutating func setPeriod(_ period: Int) {
         let period = min(max(period, 1), Self.longestPeriod)
         guard period != self.period else { return }
         self.period = period
-        // The gaps are the quantiles of the geometric distribution at the middles of 256 equal
-        // parts. The loop walks along the probability that a gap is longer than k: (1 -
-        // 1/period)^k.
+        // The gaps are the quantiles of the geometric distribution at the midpoints of 256 equal
+        // intervals. `longer` is the probability that a gap is longer than `gap`, which is (1 -
+        // 1/period)^gap.
         let step = 1 - 1 / Double(period)
         var longer = step
         var gap = 1
@@ -55,7 +55,7 @@ public struct GeometricSampler: Sendable {
         meanGap = Double(sum) / Double(Self.steps)
     }
 
-    /// Draws the distance to the next sample; 1 is the very next request.
+    /// Returns a random distance to the next sample, where 1 means the very next request.
     public mutating func nextGap() -> Int {
         if period == 1 { return 1 }
         if spareBytes == 0 {

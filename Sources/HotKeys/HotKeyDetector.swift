@@ -1,41 +1,41 @@
 // Detects the hot keys among the requests of one event loop.
 //
-// The data path calls `countDown` for every request: a decrement and a branch. When that returns
-// true the request is a sample, and `record` looks its key up among the listed heavy keys, or
-// counts it in the sketch. Every 250 ms the loop takes a report and the next sub-window begins.
-// Only `endSubWindow` and `setPeriod` allocate.
+// The data path calls `countDown` for every request, which costs a decrement and a branch. If it
+// returns true, the request is a sample, and `record` counts its key in the list of top keys if it
+// is there, or otherwise in the sketch. Every 250 ms the loop collects a report and starts the next
+// sub-window. Only `endSubWindow` and `setPeriod` allocate.
 public import Primitives
 
-/// Finds the heavy keys of one event loop's requests in bounded memory.
+/// Finds the most requested keys of one event loop, using bounded memory.
 public struct HotKeyDetector: ~Copyable, Sendable {
-    /// The length of a sub-window in nanoseconds; rates are taken over four of them.
+    /// The length of a sub-window in nanoseconds; rates are averaged over four sub-windows.
     public static let subWindowNanoseconds: Int64 = 250_000_000
     /// The number of counters in a row of the sketch.
     ///
-    /// With ``sketchDepth`` rows it takes 64 KiB per loop. One sub-window holds about 15,000
-    /// samples, so an estimate is more than 10 too high with a probability of 2 % at most.
+    /// With ``sketchDepth`` rows, the sketch takes 64 KiB per loop. A sub-window has about 15,000
+    /// samples, so the probability that an estimate is too high by more than 10 is at most 2 %.
     public static let sketchWidth = 4096
     /// The number of rows of the sketch; see ``sketchWidth``.
     public static let sketchDepth = 4
-    /// The maximum number of keys listed per loop.
+    /// The maximum number of keys in a loop's list of top keys.
     ///
-    /// Under Zipf's law a node in a cluster of 50 serves some 140 hot keys, its own and copies, and
-    /// one in a cluster of 200 some 250 (`LoadModel`).
+    /// With a Zipf distribution, a node serves about 140 hot keys (its own and copies) in a cluster
+    /// of 50 nodes, and about 250 in a cluster of 200 (see `LoadModel`).
     public static let listCapacity = 512
-    /// The share of the samples from which a key is listed.
+    /// The minimum share of the samples that a key needs to enter the list.
     public static let admissionShare = 0.0005
-    /// The number of samples in a sub-window that a listed key must have, too, so that chance alone
-    /// makes no key hot.
+    /// The minimum number of samples in a sub-window that a key needs to enter the list, so that no
+    /// key becomes hot by chance.
     public static let leastSamples = 4.0
-    /// The target number of samples a second of a loop.
+    /// The target number of samples per second for each loop.
     ///
-    /// Each costs about 100 ns, so detection takes less than one percent of a loop's time.
+    /// A sample costs about 100 ns, so detection takes less than 1 % of a loop's time.
     public static let samplesPerSecond = 60_000.0
 
-    /// The number of samples after which a sub-window ends early: twice the target.
+    /// The number of samples after which a sub-window ends early, which is twice the target.
     ///
-    /// After a quiet time every request is sampled. A sudden load must not pay for that until the
-    /// end of its sub-window.
+    /// After a quiet period every request is sampled. This limit keeps a sudden burst from paying
+    /// that cost for the rest of the sub-window.
     public static let sampleLimit = 30_000
 
     private var sketch: CountMinSketch
@@ -45,18 +45,18 @@ public struct HotKeyDetector: ~Copyable, Sendable {
     @usableFromInline var untilSample = 1
     private var samples = 0
     private var total = KeyCounts()
-    /// Samples of reads and writes by arc; empty if arcs are not counted.
+    /// The sampled reads and writes per arc; empty if arcs are not counted.
     private var arcs: [(reads: UInt32, writes: UInt32)] = []
     private var tableEpoch: UInt64 = 0
     private var start: Int64
-    /// The number of samples in this sub-window from which a key is listed.
+    /// The number of samples that a key needs in this sub-window to enter the list.
     private var threshold = leastSamples
 
     /// Creates a detector without samples.
     ///
     /// - Parameters:
-    ///   - secret: Keeps clients from aiming keys at one counter of the sketch.
-    ///   - seed: The seed of the sampling.
+    ///   - secret: Prevents clients from crafting keys that collide in the sketch.
+    ///   - seed: The random seed for sampling.
     ///   - now: The start of the first sub-window.
     public init(secret: UInt64, seed: UInt64, at now: Instant) {
         sketch = CountMinSketch(
@@ -66,33 +66,34 @@ public struct HotKeyDetector: ~Copyable, Sendable {
         start = now.nanoseconds
     }
 
-    /// The number of requests that each sample of this sub-window stands for.
+    /// The number of requests that each sample in this sub-window represents.
     public var samplingGap: Double { sampler.meanGap }
 
-    /// The size of the sketch, and of the list with its keys.
+    /// The sizes in bytes of the sketch and of the list, including its keys.
     public var byteCounts: (sketch: Int, list: Int) { (sketch.byteCount, top.byteCount) }
 
-    /// The number of arcs in a table above which arcs are not counted.
+    /// Per-arc counting is disabled for tables with more arcs than this.
     public static let arcLimit = 1 << 16
 
-    /// Starts to count by arc anew, for the `count` arcs of the table of `epoch`.
+    /// Resets the per-arc counts for the table of `epoch`, which has `count` arcs.
     public mutating func countArcs(_ count: Int, epoch: UInt64) {
         arcs = Array(repeating: (0, 0), count: count <= Self.arcLimit ? count : 0)
         tableEpoch = epoch
     }
 
-    /// True if the sub-window should end at once: the load has risen so much that its sampling
-    /// costs too much.
+    /// True if the sub-window should end now, because the load has risen so much that sampling at
+    /// the current rate is too expensive.
     public var isFull: Bool { samples >= Self.sampleLimit }
 
-    /// Returns true if this request is a sample; then ``record(_:key:)`` has to be called for it.
+    /// Returns true if this request should be sampled, in which case the caller must call
+    /// ``record(_:key:)``.
     @inlinable
     public mutating func countDown() -> Bool {
         untilSample &-= 1
         return untilSample <= 0
     }
 
-    /// Counts the sample that ``countDown()`` asked for.
+    /// Counts a request that ``countDown()`` selected as a sample.
     public mutating func record(_ sample: KeySample, key: RawSpan) {
         untilSample = sampler.nextGap()
         samples &+= 1
@@ -110,9 +111,10 @@ public struct HotKeyDetector: ~Copyable, Sendable {
         _ = top.admit(sample, key: key, count: seen, at: start)
     }
 
-    /// Returns the end of the sub-window that runs at `now`.
+    /// Returns the end of the sub-window that contains `now`.
     ///
-    /// The sub-windows of all loops begin and end together, at multiples of their length.
+    /// Sub-windows are aligned to multiples of their length, so they start and end together on all
+    /// loops.
     public static func end(ofSubWindowAt now: Instant) -> Instant {
         Instant(
             nanoseconds: (now.nanoseconds / subWindowNanoseconds + 1) * subWindowNanoseconds)
@@ -123,8 +125,8 @@ public struct HotKeyDetector: ~Copyable, Sendable {
         untilSample = .max
     }
 
-    /// Ends the sub-window: returns its report, and starts the next one at `now` with a sampling
-    /// period that follows the load.
+    /// Returns the report for the current sub-window and starts the next one at `now`, adapting the
+    /// sampling period to the load.
     public mutating func endSubWindow(at now: Instant) -> LoopReport {
         var report = LoopReport(start: start, end: max(now.nanoseconds, start &+ 1))
         let scale = sampler.meanGap
@@ -157,10 +159,11 @@ public struct HotKeyDetector: ~Copyable, Sendable {
         return report
     }
 
-    /// Sets the sampling period so that a loop takes about ``samplesPerSecond``.
+    /// Sets the sampling period so that the loop takes about ``samplesPerSecond`` samples per
+    /// second.
     ///
-    /// Periods are powers of two, and fall only if the load has dropped clearly, so that they do
-    /// not flap.
+    /// Periods are powers of two. To avoid flapping, the period decreases only after a clear drop
+    /// in load.
     private mutating func follow(requestsPerSecond rate: Double) {
         let wanted = rate / Self.samplesPerSecond
         var period = 1

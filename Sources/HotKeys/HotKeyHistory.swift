@@ -1,26 +1,26 @@
-// Remembers the hot keys of the last minutes, so that a burst is not lost between two looks.
+// Keeps the hot keys of the last few minutes, so that a short burst can still be seen afterwards.
 public import Primitives
 
-/// The top lists of the last 15 minutes, one a second, in bounded memory.
+/// One list of top keys for each second of the last 15 minutes, in bounded memory.
 public struct HotKeyHistory: Sendable {
-    /// One second's list.
+    /// The top keys of one second.
     public struct Second: Equatable, Sendable {
-        /// The end of the second, in nanoseconds of the node's clock.
+        /// The end of the second, in nanoseconds on the node's clock.
         public var end: Int64
-        /// All operations, per second.
+        /// Total operations per second.
         public var operations: Double
-        /// All bytes, per second.
+        /// Total bytes per second.
         public var bytes: Double
-        /// The heaviest keys, the most operations first.
+        /// The top keys, sorted by decreasing operation rate.
         public var keys: [HotKeyWindow.Key]
     }
 
     /// The number of seconds kept: 15 minutes.
     public static let seconds = 900
-    /// The number of keys kept of each second.
+    /// The number of keys kept for each second.
     ///
-    /// 900 x 32 keys take 3 MB if they stay the same, as equal bytes are shared, and 11 MB if every
-    /// second has 32 new ones of 250 bytes.
+    /// The full history takes 3 MB if the keys stay the same, because their bytes are shared. It
+    /// takes 11 MB if every second has 32 new keys of 250 bytes.
     public static let keysPerSecond = 32
 
     private var ring: [Second] = []
@@ -29,12 +29,12 @@ public struct HotKeyHistory: Sendable {
     /// Creates an empty history.
     public init() {}
 
-    /// Adds the list of a second, and drops the oldest if the history is full.
+    /// Adds one second's top keys, dropping the oldest second if the history is full.
     public mutating func append(_ summary: HotKeyWindow.Summary) {
         var keys = Array(summary.keys.prefix(Self.keysPerSecond))
         if let last = newest {
             for index in keys.indices {
-                // A key that was listed a second ago shares its bytes.
+                // If the key was also listed in the previous second, share its storage.
                 let known = last.keys.first { $0.hash == keys[index].hash }
                 if let known { keys[index].key = known.key }
             }
@@ -54,15 +54,15 @@ public struct HotKeyHistory: Sendable {
         ring.isEmpty ? nil : ring[(next + ring.count - 1) % ring.count]
     }
 
-    /// The seconds kept, unordered.
+    /// The stored seconds, in no particular order.
     var kept: [Second] { ring }
 
-    /// The number of seconds kept now.
+    /// The number of seconds currently stored.
     public var count: Int { ring.count }
 
-    /// Returns the mean rates over the seconds that ended within `nanoseconds` before `now`.
+    /// Returns the mean rates over the last `nanoseconds` before `now`.
     ///
-    /// A key counts as absent in seconds in which it was not listed.
+    /// A key counts as having no traffic in the seconds in which it was not listed.
     public func summary(of nanoseconds: Int64, before now: Instant) -> HotKeyWindow.Summary {
         let chosen = ring.filter { now.nanoseconds - $0.end < nanoseconds }
         var summary = HotKeyWindow.Summary()
@@ -70,10 +70,10 @@ public struct HotKeyHistory: Sendable {
         summary.milliseconds = chosen.count * 1000
         guard !chosen.isEmpty else { return summary }
         let part = 1 / Double(chosen.count)
-        // For all traffic together only the sum of reads and writes is kept.
+        // The totals do not distinguish reads from writes, so `reads` holds their sum.
         summary.total.reads = chosen.reduce(0) { $0 + $1.operations } * part
         summary.total.bytes = chosen.reduce(0) { $0 + $1.bytes } * part
-        // Up to 28,800 keys are added up by look-ups; only the distinct ones are sorted.
+        // There can be 28,800 entries, so sum them in a dictionary and sort only the distinct keys.
         var places: [UInt64: Int] = [:]
         for second in chosen {
             for key in second.keys {

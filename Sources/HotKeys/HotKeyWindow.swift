@@ -1,24 +1,24 @@
-// Merges the reports of all loops in the last second into one list.
+// Merges the last second's reports from all event loops into one list.
 public import Primitives
 
-/// The rates of the last window over all loops: four merged sub-windows of 250 ms.
+/// The request rates of all loops over the last window, which is four sub-windows of 250 ms.
 ///
-/// Loops add their reports as they make them; ``close(at:)`` ends the merged sub-window. A cluster
-/// merges the reports of its nodes in the same way.
+/// Loops add their reports as they produce them, and ``close(at:)`` ends the current sub-window. A
+/// cluster merges the reports of its nodes in the same way.
 public struct HotKeyWindow: Sendable {
     /// One key's rates.
     public struct Key: Equatable, Sendable {
         /// The key's hash.
         public var hash: UInt64
-        /// Its bytes.
+        /// The key's bytes.
         public var key: [UInt8]
         /// The rates per second.
         public var rates: KeyCounts
-        /// Its share of all operations, 0 through 1.
+        /// The key's share of all operations, 0 through 1.
         public var share: Double
-        /// Its share of all bytes, 0 through 1.
+        /// The key's share of all bytes, 0 through 1.
         public var byteShare: Double
-        /// The time at which it was first listed, in nanoseconds of the node's clock.
+        /// When the key first entered a list of top keys, in nanoseconds on the node's clock.
         public var firstSeen: Int64
 
         /// Creates a key with its rates.
@@ -37,24 +37,24 @@ public struct HotKeyWindow: Sendable {
 
     /// The merged rates of one or more sub-windows.
     public struct Summary: Equatable, Sendable {
-        /// The end of the last sub-window, in nanoseconds of the node's clock.
+        /// The end of the last sub-window, in nanoseconds on the node's clock.
         public var end: Int64 = 0
-        /// The time that the rates are taken over.
+        /// The length of the period that the rates are averaged over.
         public var milliseconds = 0
-        /// All requests, per second.
+        /// The per-second rates of all requests.
         public var total = KeyCounts()
-        /// The heavy keys, the most operations first.
+        /// The top keys, sorted by decreasing operation rate.
         public var keys: [Key] = []
-        /// Each loop's busy share in its last sub-window.
+        /// For each loop, the fraction of its last sub-window in which it was busy.
         public var loops: [Double] = []
-        /// The longest sampling period of a loop, in requests.
+        /// The longest sampling period of any loop, in requests.
         public var samplingPeriod = 1.0
 
         /// Creates an empty summary.
         public init() {}
     }
 
-    /// A merged sub-window, with sums and not rates.
+    /// A merged sub-window, which holds counts rather than rates.
     private struct SubWindow {
         var nanoseconds: Int64
         var total = KeyCounts()
@@ -72,15 +72,15 @@ public struct HotKeyWindow: Sendable {
 
     /// The number of sub-windows in a window.
     public static let subWindows = 4
-    /// The share of the window below which a key is not shown: it may be there by chance.
+    /// The minimum share of the traffic for a key to be shown; below it, the key may have been
+    /// listed by chance.
     public static let shownShare = 0.0005
 
-    /// The time after which a loop without a report counts as silent instead of late, in
-    /// nanoseconds.
+    /// How long a loop's last report is reused while its next report is late, in nanoseconds.
     private static let silenceNanoseconds: Int64 = 400_000_000
 
     private var closed: [SubWindow] = []
-    /// By loop: the reports since the last ``close(at:)``, and the last report of all.
+    /// For each loop, its reports since the last ``close(at:)`` and its most recent report.
     private var loops: [(open: [LoopReport], last: LoopReport?)] = []
 
     /// Creates a window without reports.
@@ -92,14 +92,14 @@ public struct HotKeyWindow: Sendable {
         loops[loop].open.append(report)
     }
 
-    /// Ends the sub-window; returns its own summary, for decisions, and that of the window, to
-    /// show.
+    /// Ends the sub-window and returns two summaries: the sub-window's for decisions, and the whole
+    /// window's for display.
     public mutating func close(at now: Instant) -> (latest: Summary, window: Summary) {
         var merged = SubWindow(nanoseconds: HotKeyDetector.subWindowNanoseconds)
         var keys: [LoopReport.Key] = []
         for loop in loops.indices {
             var reports = loops[loop].open
-            // A loop whose report is late is assumed to go on as before.
+            // If a loop's report is late, assume that its traffic has not changed.
             if reports.isEmpty, let last = loops[loop].last,
                 now.nanoseconds - last.end < Self.silenceNanoseconds
             {
@@ -135,8 +135,8 @@ public struct HotKeyWindow: Sendable {
         let bytes = max(summary.total.bytes, 1e-9)
         for key in Self.merge(parts.flatMap(\.keys)) {
             var rates = key.counts.scaled(by: perSecond)
-            // The error of sampling: two standard deviations of a count of which one in `period`
-            // was seen.
+            // Add the sampling error: two standard deviations when one request in `period` is
+            // sampled.
             let period = summary.samplingPeriod
             if period > 1 {
                 rates.error += 2 * (key.counts.operations * period).squareRoot() * perSecond
@@ -155,7 +155,7 @@ public struct HotKeyWindow: Sendable {
         return summary
     }
 
-    /// Adds up the counts of equal keys; returns them sorted by hash.
+    /// Sums the counts of equal keys and returns the keys sorted by hash.
     private static func merge(_ keys: [LoopReport.Key]) -> [LoopReport.Key] {
         var merged: [LoopReport.Key] = []
         for key in keys.sorted(by: { $0.hash < $1.hash }) {

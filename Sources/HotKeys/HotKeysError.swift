@@ -1,15 +1,15 @@
-/// An invalid setting of a sketch or a list.
+/// An invalid size for a sketch or a list of top keys.
 public enum HotKeysError: Error, Equatable, Sendable {
     /// The width of a sketch is not a power of two, or is above 2^30.
     case widthNotPowerOfTwo(Int)
-    /// A sketch has fewer rows than 1 or more than 8.
+    /// A sketch's number of rows is not between 1 and 8.
     case depthOutOfRange(Int)
-    /// A top list holds fewer keys than 1 or more than 4096.
+    /// A top-key list's capacity is not between 1 and 4096.
     case capacityOutOfRange(Int)
 }
 
 extension HotKeysError: CustomStringConvertible {
-    /// The problem, and the allowed range.
+    /// A message that states the problem and the allowed range.
     public var description: String {
         switch self {
         case .widthNotPowerOfTwo(let width):

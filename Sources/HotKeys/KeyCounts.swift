@@ -1,6 +1,6 @@
-/// The counts for one key over some time: of samples, or scaled to requests.
+/// The counts for one key over a period, either as raw samples or scaled up to requests.
 public struct KeyCounts: Equatable, Sendable {
-    /// Reads.
+    /// The number of reads.
     public var reads = 0.0
     /// Requests that could change the item.
     public var writes = 0.0
@@ -12,7 +12,7 @@ public struct KeyCounts: Equatable, Sendable {
     public var bytes = 0.0
     /// The maximum error of ``operations``, from the sketch and from sampling.
     public var error = 0.0
-    /// A bit for each of 64 classes of connections that asked for the key.
+    /// A bitmap of the connections that requested the key, hashed into 64 buckets.
     public var clients: UInt64 = 0
 
     /// Creates counts of zero.
@@ -24,10 +24,10 @@ public struct KeyCounts: Equatable, Sendable {
     /// The share of writes, 0 through 1.
     public var writeShare: Double { operations > 0 ? writes / operations : 0 }
 
-    /// The approximate number of clients; above some 200 it only means "many".
+    /// The approximate number of clients; values above about 200 only mean "many".
     ///
-    /// It follows from the number of clear bits in ``clients``: linear counting (Whang,
-    /// Vander-Zanden and Taylor, ACM TODS 15(2), 1990), in its coupon collector's form.
+    /// It is estimated from the number of zero bits in ``clients``, using the coupon collector's
+    /// form of linear counting (Whang, Vander-Zanden and Taylor, ACM TODS 15(2), 1990).
     public var clientCount: Int {
         let clear = clients.leadingZeroBitCount == 64 ? 64 : 64 - clients.nonzeroBitCount
         var expected = 0.0
@@ -53,7 +53,7 @@ public struct KeyCounts: Equatable, Sendable {
         clients |= 1 &<< ((sample.client &* 0x9E37_79B9_7F4A_7C15) &>> 58)
     }
 
-    /// Adds the counts of another loop, node or time.
+    /// Adds the counts from another loop, node or period.
     public mutating func add(_ other: KeyCounts) {
         reads += other.reads
         writes += other.writes

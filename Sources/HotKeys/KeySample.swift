@@ -8,9 +8,9 @@ public struct KeySample: Equatable, Sendable {
     public var isHit: Bool
     /// Bytes of the value read or written.
     public var byteCount: Int
-    /// A number for the client's connection.
+    /// A number that identifies the client's connection.
     public var client: UInt64
-    /// The node's arc that the key lies in; 0 on a single node.
+    /// The index of the arc that contains the key; 0 on a standalone node.
     public var arc: Int
 
     /// Creates a sample.

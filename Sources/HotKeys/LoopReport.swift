@@ -1,14 +1,14 @@
-/// The counts of one event loop in one sub-window, scaled to all of its requests.
+/// One event loop's counts for one sub-window, scaled up from samples to all requests.
 public struct LoopReport: Equatable, Sendable {
-    /// One heavy key.
+    /// One of the loop's top keys.
     public struct Key: Equatable, Sendable {
         /// The key's hash.
         public var hash: UInt64
-        /// Its bytes.
+        /// The key's bytes.
         public var key: [UInt8]
         /// The key's counts.
         public var counts: KeyCounts
-        /// The time at which the loop first listed it, in nanoseconds of the node's clock.
+        /// When the key first entered the loop's list, in nanoseconds on the node's clock.
         public var firstSeen: Int64
 
         /// Creates a key with its counts.
@@ -22,9 +22,9 @@ public struct LoopReport: Equatable, Sendable {
 
     /// The counts of one arc.
     public struct Arc: Equatable, Sendable {
-        /// The arc's number in the table.
+        /// The arc's index in the routing table.
         public var arc: Int
-        /// Reads.
+        /// The number of reads.
         public var reads: Double
         /// Operations that could change an item.
         public var writes: Double
@@ -37,17 +37,17 @@ public struct LoopReport: Equatable, Sendable {
         }
     }
 
-    /// The start of the sub-window, in nanoseconds of the node's clock.
+    /// The start of the sub-window, in nanoseconds on the node's clock.
     public var start: Int64
-    /// The end of the sub-window, in nanoseconds of the node's clock.
+    /// The end of the sub-window, in nanoseconds on the node's clock.
     public var end: Int64
     /// The counts of all requests.
     public var total = KeyCounts()
-    /// The heavy keys, unordered.
+    /// The top keys, in no particular order.
     public var keys: [Key] = []
-    /// The arcs with any operations, in order.
+    /// The arcs that had any operations, sorted by index.
     public var arcs: [Arc] = []
-    /// The epoch of the table that numbers the arcs; 0 if arcs were not counted.
+    /// The epoch of the table that the arc indices refer to; 0 if arcs were not counted.
     public var tableEpoch: UInt64 = 0
     /// The mean number of requests per sample.
     public var samplingPeriod = 1.0

@@ -1,5 +1,5 @@
-/// Returns bytes in a printable form: printable ASCII stays, every other byte, the space and `%`
-/// become `%XX`.
+/// Returns `bytes` as printable text, writing spaces, `%` and every byte that is not printable
+/// ASCII as `%XX`.
 public func percentEncoded(_ bytes: [UInt8]) -> String {
     var text = ""
     for byte in bytes {
@@ -13,8 +13,7 @@ public func percentEncoded(_ bytes: [UInt8]) -> String {
     return text
 }
 
-/// Returns the bytes that ``percentEncoded(_:)`` shows like this; nil if a `%` lacks its two
-/// digits.
+/// Reverses ``percentEncoded(_:)``, or returns nil if a `%` is not followed by two hex digits.
 public func percentDecoded(_ text: String) -> [UInt8]? {
     var bytes: [UInt8] = []
     var rest = Array(text.utf8)[...]

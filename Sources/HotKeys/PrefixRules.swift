@@ -1,15 +1,15 @@
-// Rules of operators for keys with a common prefix.
+// Operator-defined hot-key rules for key prefixes.
 
-/// The rules that decide by their prefixes whether keys may have copies.
+/// The rules that decide, by key prefix, whether a key may be copied.
 public struct PrefixRules: Equatable, Sendable {
-    /// The treatment of the keys that a rule matches.
+    /// How the keys that match a rule are treated.
     public enum Policy: String, CaseIterable, Sendable {
-        /// No copies, whatever their heat.
+        /// Never copy the key, however hot it is.
         case never
-        /// Copies as soon as a key is among the heavy ones and has the minimum rate, whatever its
-        /// share; but not while it is written too often.
+        /// Copy the key as soon as it is a top key with the minimum rate, regardless of its share
+        /// of the traffic, unless it is written too often.
         case always
-        /// Copies by heat, as without a rule.
+        /// Copy the key if it is hot, as if there were no rule.
         case auto
     }
 
@@ -17,7 +17,7 @@ public struct PrefixRules: Equatable, Sendable {
     public struct Rule: Equatable, Sendable {
         /// The prefix of the keys; empty for all keys.
         public var prefix: [UInt8]
-        /// The treatment of the keys.
+        /// How the matching keys are treated.
         public var policy: Policy
 
         /// Creates a rule.
@@ -30,14 +30,15 @@ public struct PrefixRules: Equatable, Sendable {
         public var shownPrefix: String { percentEncoded(prefix) }
     }
 
-    /// The maximum number of rules: each heavy key is compared with all of them four times a
+    /// The maximum number of rules, since every top key is compared with all rules four times a
     /// second.
     public static let limit = 64
 
-    /// The rules, the longest prefixes first.
+    /// The rules, longest prefix first.
     public let rules: [Rule]
 
-    /// Creates a set of rules from any order; of two with one prefix the first counts.
+    /// Creates a set from rules in any order; if two rules have the same prefix, the first one
+    /// wins.
     public init(_ rules: [Rule] = []) {
         self.rules = rules.indices.sorted { left, right in
             let (one, other) = (rules[left].prefix.count, rules[right].prefix.count)
@@ -45,8 +46,7 @@ public struct PrefixRules: Equatable, Sendable {
         }.map { rules[$0] }
     }
 
-    /// Returns the rule for a key, which is the one with the longest matching prefix; nil if there
-    /// is none.
+    /// Returns the rule with the longest prefix that matches `key`, or nil if no rule matches.
     public func rule(for key: [UInt8]) -> Rule? {
         rules.first { key.starts(with: $0.prefix) }
     }

@@ -1,15 +1,15 @@
-// Pinned keys: an operator wants copies of them, whatever their traffic.
+// Pinned keys, which an operator has asked to be copied regardless of their traffic.
 
 import Algorithms
 
 extension PromotionPolicy {
-    /// A key with copies on an operator's request.
+    /// A key that is copied at an operator's request.
     public struct Pin: Equatable, Sendable {
         /// The key's hash.
         public var hash: UInt64
-        /// Its bytes.
+        /// The key's bytes.
         public var key: [UInt8]
-        /// The number of copies beside the owner's item.
+        /// The number of copies in addition to the owner's item.
         public var copies: Int
 
         /// Creates a pin.
@@ -24,9 +24,10 @@ extension PromotionPolicy {
         pins[pins.partitioningIndex { $0.hash >= hash }...].first?.hash == hash
     }
 
-    /// Follows all pinned keys, whatever the limit for others.
+    /// Tracks all pinned keys, ignoring the limit on tracked keys.
     ///
-    /// Returns those that are no longer pinned and lose their copies unless they are hot.
+    /// Returns the hashes of the keys that were just unpinned, which lose their copies unless they
+    /// are hot.
     mutating func applyPins(at now: Int64) -> [UInt64] {
         for pin in pins {
             let place = position(of: pin.hash)
@@ -51,11 +52,11 @@ extension PromotionPolicy {
         return released
     }
 
-    /// Judges a pinned key: it has its copies unless it is written too often.
+    /// Evaluates a pinned key, which keeps its copies unless it is written too often.
     mutating func followPin(
         _ index: Int, _ key: HotKeyWindow.Key?, _ now: Int64, _ decisions: inout [Decision]
     ) {
-        // At a low rate writes do not count: each costs only one invalidation round.
+        // Ignore writes at low rates, since each costs only one invalidation round.
         let written = key.flatMap { key in
             hasRate(key, share: 1) && isWritten(index) ? key : nil
         }
@@ -77,8 +78,7 @@ extension PromotionPolicy {
         decide(index, .promote, now, "pinned, copies \(tracked[index].pinned ?? 0)", &decisions)
     }
 
-    /// Ends the copies of a key that is no longer pinned, unless its traffic has promoted it at
-    /// once.
+    /// Drops the copies of an unpinned key, unless its traffic has already promoted it again.
     func endPin(_ hash: UInt64, _ now: Int64, _ decisions: inout [Decision]) {
         let index = position(of: hash)
         guard index < tracked.count, tracked[index].hash == hash, tracked[index].state == .warm

@@ -1,14 +1,15 @@
-// Decides which keys get copies on other nodes. Two thresholds and two delays keep it from
-// following every short change of traffic.
+// Decides which keys are copied to other nodes. Two thresholds and two delays provide hysteresis,
+// so that brief changes in traffic are ignored.
 
 import Algorithms
 
-/// Decides from rates which keys are hot, as a pure value.
+/// A pure state machine that decides from request rates which keys are hot.
 ///
-/// It is called for each merged sub-window of 250 ms. A key is promoted when its heat and its rate
-/// are above the thresholds in two of three sub-windows, or in one if it is urgent. It is demoted
-/// when it was below 40 % of them for ten seconds and has been hot for its residency. The residency
-/// doubles each time that a key becomes hot again soon after its demotion.
+/// It runs once per merged sub-window of 250 ms. A key is promoted when its heat and rate exceed
+/// the thresholds in two of three sub-windows, or in one if its heat is very high. It is demoted
+/// once it has stayed below 40 % of the thresholds for ten seconds and has been hot for a minimum
+/// time, called its residency. The residency doubles each time the key becomes hot again soon after
+/// a demotion.
 public struct PromotionPolicy: Sendable {
     /// The state of a key.
     public enum State: String, Equatable, Sendable {
@@ -22,61 +23,61 @@ public struct PromotionPolicy: Sendable {
         case never
     }
 
-    /// One decision.
+    /// A decision to change a key's copies.
     public struct Decision: Equatable, Sendable {
         /// The kind of decision.
         public enum Action: String, Equatable, Sendable {
             case promote
             case demote
-            /// Copies end, or are not made, because the key is written too often.
+            /// The key is not copied, or loses its copies, because it is written too often.
             case holdBack = "hold-back"
         }
 
-        /// The time, in nanoseconds of the node's clock.
+        /// The time of the decision, in nanoseconds on the node's clock.
         public var at: Int64
         /// The key's hash.
         public var hash: UInt64
-        /// Its bytes.
+        /// The key's bytes.
         public var key: [UInt8]
         /// The kind of decision.
         public var action: Action
-        /// The number of nodes that should serve the key, the owner included.
+        /// The number of nodes that should serve the key, including the owner.
         public var copies: Int
-        /// The figures behind the decision, for a person.
+        /// A human-readable summary of the metrics behind the decision.
         public var reason: String
     }
 
-    /// A key that the policy follows.
+    /// A key that the policy tracks.
     public struct Tracked: Equatable, Sendable {
         /// The key's hash.
         public var hash: UInt64
-        /// Its bytes.
+        /// The key's bytes.
         public var key: [UInt8]
         /// The key's state.
         public var state: State
-        /// The time since which it has this state, in nanoseconds of the node's clock.
+        /// When the key entered this state, in nanoseconds on the node's clock.
         public var since: Int64
-        /// Its heat in the last sub-window.
+        /// The key's heat in the last sub-window.
         public var heat = 0.0
-        /// The number of nodes that should serve it, the owner included.
+        /// The number of nodes that should serve the key, including the owner.
         public var copies = 1
-        /// The number of promotions soon after a demotion.
+        /// How many times in a row the key was promoted again soon after losing its copies.
         public var flaps = 0
-        /// The number of copies beside the owner's item that an operator has pinned; nil if it is
-        /// not pinned.
+        /// The number of pinned copies in addition to the owner's item, or nil if the key is not
+        /// pinned.
         public internal(set) var pinned: Int?
-        /// A bit for each of the last three sub-windows, the newest in bit 0: 1 if the key was
-        /// above the thresholds.
+        /// One bit for each of the last three sub-windows, set if the key was above the thresholds;
+        /// bit 0 is the newest.
         var above: UInt8 = 0
-        /// The time since which it is below the lower thresholds; nil if it is not.
+        /// When the key fell below the demotion thresholds, or nil if it is above them.
         var coolSince: Int64?
-        /// The time of its last demotion.
+        /// When the key was last demoted.
         var demotedAt: Int64?
-        /// The time at which it was last seen.
+        /// When the key was last seen.
         var seenAt: Int64
-        /// The time of its last promotion.
+        /// When the key was last promoted.
         var promotedAt: Int64 = 0
-        /// The time at which it was last written too often to be copied; 0 for never.
+        /// When the key's share of writes was last too high for copying; 0 if it never was.
         var writtenAt: Int64 = 0
         /// Recent reads and writes, weighted by age.
         var recent = RecentCounts()
@@ -84,28 +85,28 @@ public struct PromotionPolicy: Sendable {
 
     /// The thresholds.
     public var settings: PromotionSettings
-    /// The operators' rules for prefixes; pins take precedence.
+    /// The operator's prefix rules; pins take precedence over them.
     public var rules = PrefixRules()
     /// The pinned keys, sorted by hash.
     public var pins: [Pin] = []
-    /// The keys followed, sorted by hash.
+    /// The tracked keys, sorted by hash.
     var tracked: [Tracked] = []
     /// The sampling period of this sub-window, in requests.
     private var period = 1.0
 
-    /// Creates a policy that follows no key.
+    /// Creates a policy that tracks no keys.
     public init(_ settings: PromotionSettings = PromotionSettings()) {
         self.settings = settings
     }
 
-    /// Returns what the policy knows of the key with `hash`; nil for a cold key.
+    /// Returns the tracked state of the key with `hash`, or nil if the key is cold.
     public func state(of hash: UInt64) -> Tracked? {
         let position = position(of: hash)
         guard position < tracked.count, tracked[position].hash == hash else { return nil }
         return tracked[position]
     }
 
-    /// The number of keys followed.
+    /// The number of tracked keys.
     public var count: Int { tracked.count }
 
     /// The keys that should have copies, sorted by hash.
@@ -113,7 +114,7 @@ public struct PromotionPolicy: Sendable {
         tracked.filter { $0.state == .hot && ($0.copies > 1 || settings.hasNearCaches) }
     }
 
-    /// Judges a merged sub-window, and appends its decisions to `decisions`.
+    /// Evaluates a merged sub-window and appends the resulting decisions to `decisions`.
     public mutating func step(
         _ summary: HotKeyWindow.Summary, decisions: inout [Decision]
     ) {
@@ -134,7 +135,7 @@ public struct PromotionPolicy: Sendable {
         forget(now)
     }
 
-    /// Drops keys that other nodes judge.
+    /// Stops tracking the keys for which another node is responsible.
     public mutating func forget(where isOther: ([UInt8]) -> Bool) {
         tracked.removeAll { isOther($0.key) }
     }
@@ -144,15 +145,17 @@ public struct PromotionPolicy: Sendable {
             || state(of: key.hash)?.pinned != nil || rules.rule(for: key.key)?.policy == .always
     }
 
-    /// Returns the key's heat: the larger of its shares, times the number of nodes.
+    /// Returns the key's heat: its share of operations or of bytes, whichever is larger, times the
+    /// number of nodes.
     public func heat(of key: HotKeyWindow.Key) -> Double {
         max(key.share, key.byteShare) * Double(settings.nodes)
     }
 
     /// Returns the number of nodes that should serve a key.
     ///
-    /// It is the larger of two: one node, and one more for every quarter of a node's load that the
-    /// key has, so that it overloads none; and as many as save more hops than they cost.
+    /// This is the larger of two numbers. The first prevents overload: one node, plus one more for
+    /// each quarter of a node's load that the key causes. The second is the largest number of
+    /// copies that save more network hops than they cost.
     public func copies(for key: HotKeyWindow.Key) -> Int {
         let balancing = 1 + (4 * heat(of: key)).rounded(.up)
         let reads = key.rates.reads
@@ -219,16 +222,16 @@ public struct PromotionPolicy: Sendable {
         }
     }
 
-    /// Returns true if a key was written more often of late than copies are worth.
+    /// Returns true if the key's recent share of writes is too high for copies to pay off.
     func isWritten(_ index: Int) -> Bool {
         tracked[index].recent.exceeds(settings.writeShareLimit)
     }
 
-    /// Ends the copies of a key, or does not make any, because it is written too often.
+    /// Drops or withholds a key's copies because the key is written too often.
     mutating func holdBack(
         _ index: Int, _ key: HotKeyWindow.Key, _ now: Int64, _ decisions: inout [Decision]
     ) {
-        // A key that is held back again soon after its promotion flaps, like one that is demoted.
+        // Being held back again soon after a promotion counts as flapping.
         if tracked[index].state == .hot {
             let flapped =
                 tracked[index].writtenAt > 0
@@ -242,15 +245,16 @@ public struct PromotionPolicy: Sendable {
         decide(index, .holdBack, now, reason(key, index), &decisions)
     }
 
-    /// Returns true if a key that was written too often has been quiet for long enough.
+    /// Returns true if a write-heavy key has had few writes for long enough to be copied again.
     ///
-    /// Without this delay, writes that come and go would make and end copies four times a second.
+    /// Without this delay, intermittent writes would create and drop copies four times a second.
     mutating func isQuiet(_ index: Int, _ key: HotKeyWindow.Key?, _ now: Int64) -> Bool {
         if key != nil, isWritten(index) { tracked[index].writtenAt = now }
         return now - tracked[index].writtenAt >= residency(tracked[index])
     }
 
-    /// Follows a hot key: more heat brings more copies, frequent writes end them.
+    /// Updates a hot key, adding copies if its heat has risen and dropping them if it is written
+    /// too often.
     private mutating func follow(
         _ index: Int, _ key: HotKeyWindow.Key, _ now: Int64, _ decisions: inout [Decision]
     ) {
@@ -272,7 +276,7 @@ public struct PromotionPolicy: Sendable {
         }
     }
 
-    /// Handles a key that is below the lower thresholds, or was not seen.
+    /// Handles a key that is below the demotion thresholds or was not seen in this sub-window.
     private mutating func cool(_ index: Int, _ now: Int64, _ decisions: inout [Decision]) {
         if tracked[index].pinned != nil { return followPin(index, nil, now, &decisions) }
         guard tracked[index].state != .warm else { return }
@@ -327,13 +331,13 @@ public struct PromotionPolicy: Sendable {
         return "\(tenths / 10).\(tenths % 10) %"
     }
 
-    // MARK: The list
+    // MARK: Tracked keys
 
     func position(of hash: UInt64) -> Int {
         tracked.partitioningIndex { $0.hash >= hash }
     }
 
-    /// Returns the position of the key; starts following it if `creating` is true and there is
+    /// Returns the key's index in `tracked`, adding the key if `creating` is true and there is
     /// room.
     private mutating func track(
         _ key: HotKeyWindow.Key, _ now: Int64, creating: Bool
@@ -350,11 +354,11 @@ public struct PromotionPolicy: Sendable {
         return place
     }
 
-    /// Drops a key to make room: of the warm ones colder than `heat` the coldest, and of equally
-    /// cold ones the one unseen for longest.
+    /// Evicts the coldest warm key whose heat is below `heat`, breaking ties by least recently
+    /// seen.
     ///
-    /// Otherwise a hot set that changes all the time would fill the list with keys that are only
-    /// remembered, and keep out one that is hot now.
+    /// Without eviction, a constantly changing hot set would fill the list with keys that are no
+    /// longer hot and keep out a key that is hot now.
     private mutating func makeRoom(for heat: Double) -> Bool {
         var least: Int?
         for index in tracked.indices
@@ -371,7 +375,7 @@ public struct PromotionPolicy: Sendable {
         return true
     }
 
-    /// Drops warm keys without a reason to be remembered.
+    /// Stops tracking warm keys whose history no longer matters.
     private mutating func forget(_ now: Int64) {
         tracked.removeAll { key in
             guard key.state == .warm && key.above == 0 && key.pinned == nil else { return false }

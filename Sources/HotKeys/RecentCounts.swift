@@ -1,21 +1,21 @@
 /// The recent reads and writes of a key, estimated from samples.
 ///
-/// In one sub-window a key with 200 operations a second has 50 of them; five percent writes are two
-/// or three, give or take two. So counts are kept for longer, and differences that chance can
-/// explain are ignored.
+/// One sub-window is too short to measure the share of writes: a key with 200 operations per second
+/// has 50 in a sub-window, so 5 % writes means two or three, plus or minus two. Counts are
+/// therefore kept for longer, and differences that chance could explain are ignored.
 struct RecentCounts: Equatable, Sendable {
-    /// The share of older counts that remains after a sub-window; 7/8 keeps about two seconds'
+    /// The factor by which older counts decay in each sub-window; 7/8 keeps about two seconds'
     /// worth.
     private static let decay = 0.875
-    /// The number of standard deviations that chance is allowed.
+    /// The number of standard deviations that is attributed to chance.
     private static let deviations = 2.0
 
     private var reads = 0.0
     private var writes = 0.0
-    /// The variance of ``writes``: each sample stands for many requests.
+    /// The variance of ``writes``, which arises because each sample represents many requests.
     private var variance = 0.0
 
-    /// Adds a sub-window's rates, of which one request in `period` was sampled.
+    /// Adds the rates of a sub-window in which one request in `period` was sampled.
     mutating func add(_ rates: KeyCounts, _ period: Double) {
         let seconds = Double(HotKeyDetector.subWindowNanoseconds) / 1e9
         reads = reads * Self.decay + rates.reads * seconds
@@ -23,7 +23,7 @@ struct RecentCounts: Equatable, Sendable {
         variance = variance * Self.decay * Self.decay + rates.writes * seconds * max(1, period)
     }
 
-    /// Returns true if the share of writes is above `share` by more than chance explains.
+    /// Returns true if the share of writes exceeds `share` by a statistically significant margin.
     func exceeds(_ share: Double) -> Bool {
         writes - Self.deviations * variance.squareRoot() > share * (reads + writes)
     }

@@ -1,11 +1,11 @@
-/// Returns the residency of a key or an arc that flaps, in nanoseconds: it doubles each time, up to
-/// a limit.
+/// Returns the minimum time in nanoseconds for which a key or an arc stays hot, which doubles with
+/// each flap up to a limit.
 ///
 /// - Parameters:
-///   - first: The residency without flapping.
-///   - flaps: The number of times that it became hot again soon after.
-///   - longest: The limit.
-/// - Returns: The residency.
+///   - first: The minimum time without flapping.
+///   - flaps: How many times the key or arc became hot again soon after a demotion.
+///   - longest: The upper limit.
+/// - Returns: The minimum time.
 func dampedResidency(_ first: Int64, flaps: Int, longest: Int64) -> Int64 {
     var residency = first
     for _ in 0..<flaps where residency < longest { residency *= 2 }

@@ -1,38 +1,39 @@
-// Exact counts for the few heaviest keys.
+// Exact counts for the few most frequent keys.
 
-/// The heaviest keys of a stream: Space-Saving (Metwally, Agrawal and El Abbadi, ICDT 2005) with an
-/// admission threshold.
+/// The most frequent keys of a stream, found by Space-Saving (Metwally, Agrawal and El Abbadi, ICDT
+/// 2005) with an admission threshold.
 ///
-/// Plain Space-Saving gives every new key the place of the lightest one, so a stream of keys that
-/// occur once flushes the list and copies each of their names. Here the caller offers
-/// ``admit(_:key:count:)`` only keys that a sketch has seen often, and a key is listed only if its
-/// count is above the lightest's. Keys lie in memory allocated once in `init`; nothing allocates
-/// later. A look-up costs one probe of a table that is at most a quarter full.
+/// In plain Space-Saving, every new key replaces the least frequent one, so a stream of one-off
+/// keys flushes the list and costs a copy of each key. Here the caller passes to
+/// ``admit(_:key:count:)`` only keys that a sketch has seen often, and a key enters a full list
+/// only if its count exceeds the lowest in the list. All memory is allocated in `init`. A lookup
+/// probes a hash table that is at most a quarter full.
 public struct TopKeys: ~Copyable, Sendable {
     /// One listed key.
     struct Entry: Sendable {
         var hash: UInt64 = 0
         var keyCount = 0
-        /// Its counts in the current sub-window.
+        /// The key's counts in the current sub-window.
         var counts = KeyCounts()
-        /// Its score: half of the former score plus the last sub-window's operations.
+        /// A decaying count: half of the previous score plus the last sub-window's operations.
         var score = 0.0
-        /// The time at which the key was listed, in nanoseconds of the node's clock.
+        /// When the key entered the list, in nanoseconds on the node's clock.
         var firstSeen: Int64 = 0
 
-        /// The weight by which the key to replace is chosen.
+        /// When the list is full, the entry with the lowest weight is replaced.
         var weight: Double { score + counts.operations }
     }
 
     /// The maximum length of a key, as in the protocol.
     public static let keyBytes = 250
-    /// The possible capacities of a list.
+    /// The allowed capacities of a list.
     public static let capacityRange = 1...4096
 
     private(set) var entries: [Entry]
     private(set) var count = 0
     private var keys: [UInt8]
-    /// Hash table with open addressing: 0 is empty, any other number an entry's index + 1.
+    /// An open-addressing hash table in which each slot holds an entry's index plus one, or 0 if
+    /// empty.
     private var table: [UInt16]
 
     /// Creates a list of at most `capacity` keys.
@@ -54,14 +55,14 @@ public struct TopKeys: ~Copyable, Sendable {
     /// The maximum number of keys.
     public var capacity: Int { entries.count }
 
-    /// The size of keys, entries and table.
+    /// The total size in bytes of the keys, the entries and the hash table.
     public var byteCount: Int {
         keys.count + entries.count * MemoryLayout<Entry>.stride + table.count * 2
     }
 
-    /// Returns the position of the key with `hash`; nil if it is not listed.
+    /// Returns the index of the key with `hash`, or nil if the key is not listed.
     ///
-    /// Keys are identified by their 64-bit hash: in a list of 4,096 the chance that two share one
+    /// Keys are identified by their 64-bit hash. In a list of 4,096 keys, the chance of a collision
     /// is 1 in 10^12.
     func index(of hash: UInt64) -> Int? {
         let mask = table.count - 1
@@ -79,8 +80,8 @@ public struct TopKeys: ~Copyable, Sendable {
         entries[index].counts.add(sample)
     }
 
-    /// Lists a key that the sketch has seen `count` times in this sub-window; returns false if it
-    /// is lighter than all listed keys.
+    /// Adds a key that the sketch has seen `count` times in this sub-window, or returns false if
+    /// the list is full of more frequent keys.
     ///
     /// - Complexity: O(n) if the list is full.
     mutating func admit(
@@ -102,7 +103,7 @@ public struct TopKeys: ~Copyable, Sendable {
         entry.keyCount = key.byteCount
         entry.firstSeen = now
         entry.counts.add(sample, count: estimate)
-        // Earlier occurrences were counted only by the sketch, which may be too high.
+        // Earlier occurrences were counted only by the sketch, which may overestimate.
         entry.counts.error = max(0, estimate - 1)
         entries[index] = entry
         let start = index * Self.keyBytes
@@ -119,8 +120,8 @@ public struct TopKeys: ~Copyable, Sendable {
         return Array(keys[start..<start + entries[index].keyCount])
     }
 
-    /// Ends a sub-window: halves the scores, resets the counts, and drops entries that have become
-    /// worthless.
+    /// Ends a sub-window: halves the scores, resets the counts, and drops entries whose score is
+    /// below `leastScore`.
     mutating func endSubWindow() {
         var index = 0
         while index < count {
@@ -134,7 +135,8 @@ public struct TopKeys: ~Copyable, Sendable {
         }
     }
 
-    /// Half a sample: an entry that was not seen for a few sub-windows falls below it.
+    /// The minimum score, half a sample; an entry falls below it after a few sub-windows without
+    /// samples.
     private static let leastScore = 0.5
 
     private func indexOfLightest() -> Int {
@@ -145,7 +147,7 @@ public struct TopKeys: ~Copyable, Sendable {
         return lightest
     }
 
-    /// Removes the entry at `index`; the last one moves to its place.
+    /// Removes the entry at `index` and moves the last entry into its place.
     private mutating func remove(_ index: Int) {
         removeFromTable(index)
         let last = count - 1
@@ -166,8 +168,8 @@ public struct TopKeys: ~Copyable, Sendable {
         table[slot] = UInt16(index + 1)
     }
 
-    /// Deletes without tombstones, by moving up later entries of the run (Knuth, TAOCP volume 3,
-    /// section 6.4, algorithm R).
+    /// Deletes without tombstones by shifting later entries of the probe sequence back (Knuth,
+    /// TAOCP volume 3, section 6.4, algorithm R).
     private mutating func removeFromTable(_ index: Int) {
         let mask = table.count - 1
         var hole = Int(truncatingIfNeeded: entries[index].hash &>> 20) & mask
