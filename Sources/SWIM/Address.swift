@@ -1,9 +1,11 @@
-// The address of a member. This room never opens it and hands it back to the shell unchanged.
+// The address of a member. This module treats it as opaque and passes it back to the shell
+// unchanged.
 
 extension SWIMInstance {
-    /// The address at which a member listens: `HOST:PORT`, as it advertises it.
+    /// The `HOST:PORT` address on which a member listens, as the member advertises it.
     public struct Address: Hashable, Comparable, Sendable, ExpressibleByStringLiteral {
-        /// Bytes of an address, at most: a host name has up to 253, a port five.
+        /// The maximum length of an address in bytes: 253 for the host name, a colon and five for
+        /// the port.
         public static let limitBytes = 259
 
         /// The address as text.
@@ -14,12 +16,12 @@ extension SWIMInstance {
             self.text = text
         }
 
-        /// Wraps an address written in source code.
+        /// Creates an address from a string literal.
         public init(stringLiteral text: String) {
             self.text = text
         }
 
-        /// Orders addresses by their texts.
+        /// Orders addresses by their text.
         public static func < (lhs: Self, rhs: Self) -> Bool {
             lhs.text < rhs.text
         }

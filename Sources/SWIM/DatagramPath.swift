@@ -1,34 +1,37 @@
-// Detects members that datagrams do not reach: a firewall may let only streams pass.
+// Detects members that cannot be reached by datagram, for example because a firewall allows only
+// streams.
 
-/// The datagram path to a member, judged by its acks.
+/// Tracks, from a member's acks, whether datagrams reach that member.
 ///
-/// If a ping by datagram stays unanswered while the same ping over a stream is answered, a datagram
-/// was lost on the way there or back.
+/// If a datagram ping goes unanswered while the same ping over a stream is answered, a datagram was
+/// lost in one direction or the other.
 struct DatagramPath: Equatable, Sendable {
-    /// Pings in a row that were answered only over a stream, after which an operator is told.
+    /// The number of consecutive pings answered only over a stream after which the operator is
+    /// warned.
     ///
-    /// If every tenth packet is lost, this happens by chance about once an hour.
+    /// With 10 % packet loss, this happens by chance about once an hour.
     static let patience = 5
 
-    /// The sequence number of the last ping by datagram, until it is acked.
+    /// The sequence number of the last datagram ping, or nil once it has been acked.
     private var pending: UInt64?
     private var isHeardOverStream = false
-    /// The number of pings lost in a row, at most ``patience``.
+    /// The number of consecutive lost pings, capped at ``patience``.
     private(set) var losses = 0
 
-    /// True if messages to the member go over a stream as well.
+    /// True if messages to the member should also be sent over a stream.
     var isDoubted: Bool { losses > 0 }
     /// True if the path seems to lose all datagrams.
     var isBlocked: Bool { losses == Self.patience }
 
-    /// Records a new ping, and counts the one before as lost if only a stream brought an answer.
+    /// Records a new ping, and counts the previous ping as lost if it was answered only over a
+    /// stream.
     mutating func pinged(_ sequence: UInt64) {
         if pending != nil, isHeardOverStream { losses = min(losses + 1, Self.patience) }
         pending = sequence
         isHeardOverStream = false
     }
 
-    /// Records an ack of the member itself, which may be late.
+    /// Records a direct ack from the member, which may arrive late.
     mutating func acked(_ sequence: UInt64) {
         guard sequence == pending else { return }
         pending = nil

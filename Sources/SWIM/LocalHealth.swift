@@ -1,28 +1,28 @@
-// A member's trust in its own health (Lifeguard, section IV-A, "LHA-Probe"): a slow member must not
-// take the others for dead.
+// A member's estimate of its own health (Lifeguard, section IV-A, "LHA-Probe"). It keeps a slow
+// member from declaring healthy members dead.
 
-/// The local health multiplier's counter: 0 is healthy.
+/// The counter behind the local health multiplier, where 0 means healthy.
 struct LocalHealth: Equatable, Sendable {
-    /// An event that says something about this member's own health.
+    /// An event that affects this member's health score.
     enum Event: Equatable, Sendable {
         /// A probe was answered in time.
         case probeSucceeded
-        /// A probe of a member that was not suspected before got no answer.
+        /// A probe of a member that was not already suspect went unanswered.
         case probeFailed
-        /// A relay neither acked nor nacked: the fault may be this member's.
+        /// A relay sent neither an ack nor a nack, so this member may be at fault.
         case nackMissed
-        /// Another member suspected this one.
+        /// This member had to refute a suspicion about itself.
         case refuted
-        /// This member slept past a deadline.
+        /// This member's process was stalled and missed a deadline.
         case overslept
     }
 
-    /// From 0 through ``limit`` - 1.
+    /// The health score, from 0 through ``limit`` - 1.
     private(set) var score = 0
     /// The highest multiplier (S in the paper).
     let limit: Int
 
-    /// The factor for the period and the time-out of probes: 1 through ``limit``.
+    /// The factor applied to the probe period and timeout, from 1 through ``limit``.
     var multiplier: Int { score + 1 }
 
     init(limit: Int) {

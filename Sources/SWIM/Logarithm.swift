@@ -1,8 +1,9 @@
-// Logarithms without a C library, equal to the last bit on every machine.
+// Logarithms that need no C library and give bit-identical results on every machine.
 
-/// Logarithms of small whole numbers.
+/// Logarithms of small integers.
 enum Logarithm {
-    /// The logarithm of `number` to base 2, by repeated squaring; exact to 2^-40.
+    /// Returns the base-2 logarithm of `number`, computed by repeated squaring and accurate to
+    /// 2^-40.
     static func binary(_ number: Int) -> Double {
         precondition(number >= 1, "no logarithm of \(number)")
         let whole = Int.bitWidth - 1 - number.leadingZeroBitCount
@@ -25,7 +26,7 @@ enum Logarithm {
         binary(number) / binary(10)
     }
 
-    /// `ceil(log10(number + 1))`, which for whole numbers is the count of decimal digits.
+    /// Returns `ceil(log10(number + 1))`, which for an integer is its number of decimal digits.
     static func decimalDigits(_ number: Int) -> Int {
         var digits = 1
         var rest = number / 10

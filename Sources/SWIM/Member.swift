@@ -1,49 +1,50 @@
-// A member's knowledge of another one.
+// What one member knows about another member.
 
 public import Primitives
 
 extension SWIMInstance {
-    /// A member as this one sees it.
+    /// A cluster member, as seen by the local member.
     public struct Member: Equatable, Sendable {
         /// The member's ID.
         public let id: NodeID
-        /// The number that orders claims about the member; only the member itself raises it.
+        /// The number that orders updates about the member; only the member itself increments it.
         public internal(set) var incarnation: UInt64
-        /// The number of the member's process.
+        /// The boot ID of the member's process.
         ///
-        /// A restarted process has a higher one and inherits nothing.
+        /// A restarted process has a higher boot ID and inherits no membership state.
         public internal(set) var life: UInt64
-        /// The status that this member believes it has.
+        /// The member's status, as far as the local member knows.
         public internal(set) var status: Status
-        /// The facts that it has published.
+        /// The metadata that the member has published.
         public internal(set) var metadata: Metadata {
             didSet { textBytes = metadata.textBytes }
         }
-        /// The amount it stores, from its last message to this member, in the shell's unit.
+        /// The amount of data that the member last reported storing, in a unit chosen by the shell.
         ///
-        /// It rides on every message and is not gossiped: a number that always changes would cost
-        /// gossip in proportion to the cluster's size.
+        /// It is carried in every message but is not gossiped, because gossiping a constantly
+        /// changing number would create traffic in proportion to the cluster's size.
         public internal(set) var stored: UInt32 = 0
-        /// The time at which ``status`` last changed, on this member's clock.
+        /// When ``status`` last changed, on the local clock.
         public internal(set) var since: Instant
-        /// The end of its trial after it came back from the dead; nil if it is not on trial.
+        /// The end of the member's trial period after it returned from being dead, or nil if it is
+        /// not on trial.
         ///
-        /// The ring should leave it out until then. Each death within
-        /// ``Settings/flapMemoryMinutes`` doubles the time, so that a member that comes and goes
-        /// changes the ring only once.
+        /// The member should be kept out of the ring until then. Each death within
+        /// ``Settings/flapMemoryMinutes`` doubles the period, so that a flapping member changes the
+        /// ring only once.
         public internal(set) var trialUntil: Instant?
-        /// The number of its recent deaths.
+        /// How many times the member was recently declared dead.
         public internal(set) var deaths = 0
 
-        /// The size of the texts in ``metadata``, kept so that filling a datagram does not read
-        /// them.
+        /// The total size of the strings in ``metadata``, cached so that filling a datagram does
+        /// not have to read them.
         private(set) var textBytes: Int
-        /// The claim that ``metadata`` belongs to: news of a newer status may arrive before its
-        /// facts.
+        /// The incarnation and boot ID that ``metadata`` belongs to; a newer status can arrive
+        /// before the matching metadata.
         var metadataClaim: Claim
-        /// The path of datagrams to it.
+        /// Whether datagrams reach the member.
         var datagrams = DatagramPath()
-        /// The evidence against it; not nil exactly while it is suspect.
+        /// The evidence against the member; non-nil exactly when its status is suspect.
         var suspicion: Suspicion?
 
         /// An incarnation of one process.
@@ -70,18 +71,19 @@ extension SWIMInstance {
             metadataClaim = Claim(incarnation: incarnation, life: life)
         }
 
-        /// The rank by which news of it is accepted or ignored.
+        /// The rank that an update about the member must exceed to be accepted.
         public var precedence: Precedence {
             Precedence(incarnation: incarnation, status: status, life: life)
         }
 
-        /// Members whose own probes of it failed, at most as many as count; empty unless suspect.
+        /// The members whose probes of this member failed, up to the number that shortens the
+        /// timeout; empty unless the member is suspect.
         public var accusers: [NodeID] { suspicion?.accusers ?? [] }
 
-        /// True if requests should avoid it: it is gone, it does not answer this member, or several
-        /// others accuse it.
+        /// True if requests should avoid the member, because it is dead or has left, does not
+        /// answer the local member, or is suspected by several others.
         ///
-        /// A single accuser may be at fault itself.
+        /// One accuser is not enough, since that accuser may itself be at fault.
         public var isAvoided: Bool {
             guard let suspicion else { return !status.isLive }
             return switch suspicion.evidence {
@@ -91,7 +93,8 @@ extension SWIMInstance {
             }
         }
 
-        /// Returns the news to send about it; the facts are left out unless needed, to save room.
+        /// Returns an update about the member, omitting the metadata to save space unless it is
+        /// needed.
         func update(withFacts: Bool) -> Update {
             Update(
                 id: id, incarnation: incarnation, life: life, status: status, accusers: accusers,

@@ -1,9 +1,9 @@
-// Messages in Protobuf's wire format; the schema is Message in proto/swim.proto.
+// Protobuf encoding of messages; the schema is Message in proto/swim.proto.
 
 public import Primitives
 
 extension SWIMInstance.Message {
-    /// The message as bytes.
+    /// The message encoded as Protobuf.
     public var protobuf: [UInt8] {
         var writer = ProtobufWriter(capacity: 128)
         writer.varint(UInt64(SWIMInstance.WireLimits.version), field: 1)
@@ -17,10 +17,10 @@ extension SWIMInstance.Message {
         return writer.bytes
     }
 
-    /// Reads a message that another member sent.
+    /// Decodes a message from another member.
     ///
-    /// - Throws: ``Primitives/ProtobufError`` if the bytes are no message, break a limit, need a
-    ///   later version, or have a body that this version does not know.
+    /// - Throws: ``Primitives/ProtobufError`` if the bytes are malformed, exceed a limit, require a
+    ///   later protocol version, or have a body that this version does not know.
     public init(protobuf bytes: [UInt8]) throws(ProtobufError) {
         guard bytes.count <= SWIMInstance.WireLimits.messageBytes else {
             throw .beyondLimit(
@@ -61,8 +61,8 @@ extension SWIMInstance.Message {
 extension SWIMInstance.Body {
     /// The maximum size of a datagram with this body and no updates.
     var datagramBytesBound: Int {
-        // Versions 4, sender 9, life 11, cluster 9, stored 6, the body's key and length 4, its
-        // sequence 11, its target 9.
+        // Bytes per field: versions 4, sender 9, boot ID 11, cluster 9, stored 6, body tag and
+        // length 4, sequence 11, target 9.
         let fixed = 63
         guard case .pingRequest(_, _, let address) = self else { return fixed }
         return fixed + 3 + address.text.utf8.count
@@ -76,8 +76,8 @@ extension SWIMInstance.Body {
                 $0.fixed64(target.value, field: 2)
             }
         case .streamPing(let sequence, let target):
-            // Field 12: members of a former release read it as a push-pull request, and answer with
-            // a push-pull.
+            // Members of an older release decode field 12 as a push-pull request and reply with a
+            // push-pull.
             writer.message(field: 12) {
                 $0.varint(sequence, field: 1)
                 $0.fixed64(target.value, field: 2)
@@ -97,7 +97,7 @@ extension SWIMInstance.Body {
         }
     }
 
-    /// Reads the body in field `number` of a message.
+    /// Decodes the body stored in field `number` of a message.
     init(number: Int, _ reader: inout ProtobufReader) throws(ProtobufError) {
         var sequence: UInt64 = 0
         var target = NodeID(0)

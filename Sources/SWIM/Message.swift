@@ -1,26 +1,26 @@
-// The messages between members.
+// The messages that members exchange.
 
 public import Primitives
 
 extension SWIMInstance {
     /// A message from one member to another.
     ///
-    /// Push-pulls and stream pings go over a stream, as any other message may; the others go in one
-    /// datagram.
+    /// Push-pulls and stream pings must go over a stream. Other messages fit in one datagram, but
+    /// may also be sent over a stream.
     public struct Message: Equatable, Sendable {
-        /// The member that sends it.
+        /// The sender's ID.
         public var sender: NodeID
-        /// The number of the sender's process.
+        /// The sender's boot ID.
         public var life: UInt64
-        /// The sender's cluster; 0 if it does not know it yet.
+        /// The sender's cluster ID, or 0 if the sender does not know it yet.
         public var cluster: UInt64
-        /// The amount that the sender stores, in a unit of the shell's choice.
+        /// The amount of data that the sender stores, in a unit chosen by the shell.
         public var stored: UInt32
         /// The content.
         public var body: Body
-        /// News that rides along.
+        /// The membership updates piggybacked on the message.
         ///
-        /// A push-pull has all that the sender knows, itself first.
+        /// A push-pull carries every member that the sender knows, starting with the sender itself.
         public var updates: [Update]
 
         /// Creates a message.
@@ -39,33 +39,33 @@ extension SWIMInstance {
 
     /// The content of a message.
     public enum Body: Equatable, Sendable {
-        /// Asks `target` for an ack. Another node at that address does not answer.
+        /// Asks `target` for an ack; a different node at that address does not answer.
         case ping(sequence: UInt64, target: NodeID)
-        /// Asks the same over a stream, and is answered over one, because datagrams may not pass.
+        /// A ping that is sent and answered over a stream, in case datagrams are blocked.
         case streamPing(sequence: UInt64, target: NodeID)
-        /// Says that the sender, or the target of a ping-request, is alive.
+        /// Confirms that the sender, or the target of a ping-request, is alive.
         case ack(sequence: UInt64)
-        /// Says that the sender is alive but the target has not answered it (Lifeguard, section
+        /// Reports that the sender is alive but got no answer from the target (Lifeguard, section
         /// IV-A).
         case nack(sequence: UInt64)
-        /// Asks the receiver to ping `target` for the sender.
+        /// Asks the receiver to ping `target` on the sender's behalf.
         case pingRequest(sequence: UInt64, target: NodeID, address: Address)
-        /// Brings only news.
+        /// Carries only updates.
         case gossip
-        /// Brings all that the sender knows, and asks for the same.
+        /// Carries the sender's full member list and requests the receiver's.
         case pushPullRequest
-        /// Answers ``pushPullRequest`` with all that the sender knows.
+        /// Answers ``pushPullRequest`` with the sender's full member list.
         case pushPullResponse
-        /// Says that the sender is an earlier process of the receiver's name, so that process
-        /// `life` must stop.
+        /// Tells the process with boot ID `life` to stop, because an earlier process with the same
+        /// name is still running.
         ///
-        /// It names the process, so that a delayed or repeated message can't stop a later one.
+        /// The boot ID ensures that a delayed or duplicated message cannot stop a later process.
         case nameTaken(life: UInt64)
     }
 }
 
 extension SWIMInstance.Body {
-    /// True if it must go over a stream.
+    /// True if the message must be sent over a stream.
     public var needsStream: Bool {
         switch self {
         case .streamPing, .pushPullRequest, .pushPullResponse: true

@@ -1,44 +1,47 @@
-// The facts that a member publishes about itself.
+// The metadata that a member publishes about itself.
 
 extension SWIMInstance {
-    /// The facts that others need about a member; they change only together with its incarnation.
+    /// What other members need to know about a member; it changes only together with the member's
+    /// incarnation.
     public struct Metadata: Hashable, Sendable {
-        /// The maximum size of all texts together: one such update, one accusation and a message's
-        /// head must fit into a datagram.
+        /// The maximum total size of all strings, chosen so that one metadata update, one
+        /// accusation and a message header fit in a datagram.
         public static let limitBytes = 1_000
 
-        /// The highest weight; it multiplies the number of virtual nodes.
+        /// The maximum weight; the number of virtual nodes is multiplied by the weight.
         public static let weightLimit: UInt32 = 1_000
 
         /// The name that the member's ``Primitives/NodeID`` is derived from.
         public var name: String
-        /// The address for this protocol and for connections of other nodes.
+        /// The address for the membership protocol and for connections from other nodes.
         public var peer: Address
         /// The address for clients.
         public var client: Address
-        /// The address of its admin pages.
+        /// The address of the member's admin pages.
         public var http: Address
-        /// The member's zone: hot copies prefer nodes of other zones.
+        /// The member's zone; hot-key copies go to other zones first.
         public var zone: String
-        /// The member's share of the ring; 0 owns nothing.
+        /// The member's relative share of the ring; with weight 0 it owns nothing.
         public var weight: UInt32
         /// The IP address of the host name in ``client``, once the member has resolved it.
         ///
-        /// Members of former releases neither send nor forward it.
+        /// Older releases neither send nor forward this field.
         public var clientIP = ""
-        /// The newest version of the protocol between nodes that the member speaks; 0 for former
-        /// releases, which neither tell nor repeat it.
+        /// The newest peer protocol version that the member supports, or 0 for older releases,
+        /// which neither send nor forward this field.
         public var protocolVersion: UInt16 = 0
-        /// True if the member is there for the programs of its own machine alone.
+        /// True for a near node, which serves only programs on its own machine.
         ///
-        /// Nobody else is to ask it, or to miss it. Former releases do not repeat it.
+        /// Other clients should not be sent to it, and nothing else should depend on it. Older
+        /// releases do not forward this field.
         public var isNear = false
-        /// The former life whose items the member still has; 0 for none.
+        /// The boot ID of the previous process whose items the member inherited, or 0 if there is
+        /// none.
         ///
-        /// Members of former releases neither send nor forward it.
+        /// Older releases neither send nor forward this field.
         public var heirOf: UInt64 = 0
 
-        /// Creates a member's facts.
+        /// Creates a member's metadata.
         public init(
             name: String, peer: Address, client: Address = "", http: Address = "",
             zone: String = "", weight: UInt32 = 1
@@ -51,10 +54,10 @@ extension SWIMInstance {
             self.weight = weight
         }
 
-        /// Checks the facts against the limits of other members.
+        /// Checks the metadata against the limits that other members enforce.
         ///
-        /// - Throws: ``SWIMError/metadata(field:count:limit:)`` for the first field beyond its
-        ///   limit.
+        /// - Throws: ``SWIMError/metadata(field:count:limit:)`` for the first field that exceeds
+        ///   its limit.
         public func validate() throws(SWIMError) {
             try Self.check("peer", peer.text.utf8.count, Address.limitBytes)
             try Self.check("client", client.text.utf8.count, Address.limitBytes)

@@ -1,18 +1,19 @@
-// The queue of news to spread, with the number of times each was sent (DSN 2002, section 4.1).
+// The queue of updates to gossip, with the number of times each has been sent (DSN 2002, section
+// 4.1).
 
 import Algorithms
 import Primitives
 
-/// The members that there is news of: first those whose news was sent least often, then the newest.
+/// The members that have a pending update, ordered by fewest transmissions and then newest first.
 ///
-/// It holds only names: the news is composed when it is sent. So each member has at most one entry,
-/// and the limit of the member table bounds the queue.
+/// The queue holds only IDs, and each update is built when it is sent. A member therefore has at
+/// most one entry, and the member table's limit also bounds the queue.
 struct NewsQueue: Sendable {
     struct Entry: Equatable, Sendable {
         let id: NodeID
-        /// The number of times that it was sent.
+        /// How many times the update has been sent.
         var sends: Int
-        /// A number that rises with each piece of news.
+        /// A sequence number that increases with each queued update.
         let stamp: UInt64
 
         func goesBefore(_ other: Entry) -> Bool {
@@ -25,7 +26,7 @@ struct NewsQueue: Sendable {
 
     var isEmpty: Bool { entries.isEmpty }
 
-    /// Puts `id` at the front with new news, and drops its older entry.
+    /// Queues a new update about `id` at the front, replacing any older entry for that member.
     mutating func add(_ id: NodeID) {
         remove(id)
         insert(Entry(id: id, sends: 0, stamp: nextStamp))
@@ -36,11 +37,11 @@ struct NewsQueue: Sendable {
         entries.removeAll { $0.id == id }
     }
 
-    /// Counts the entries at `sent` as sent once more, and drops those at `dropped`.
+    /// Counts one more transmission for the entries at `sent`, and removes the entries at
+    /// `dropped`.
     ///
-    /// Both lists have positions in ascending order.
-    ///
-    /// An entry leaves the queue after `limit` sends.
+    /// Both lists hold indices in ascending order. An entry leaves the queue after `limit`
+    /// transmissions.
     mutating func settle(sent: [Int], dropped: [Int], limit: Int) {
         let told = sent.map { entries[$0] }
         var leaving = (sent + dropped).sorted()[...]

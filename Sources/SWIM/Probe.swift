@@ -1,31 +1,31 @@
-// Probes in flight: a member's own, and those that it makes for others.
+// Probes in flight, both this member's own and those it relays for other members.
 
 import Primitives
 
-/// A probe that this member makes (DSN 2002, section 3.1).
+/// A probe started by this member (DSN 2002, section 3.1).
 struct Probe: Equatable, Sendable {
     let target: NodeID
-    /// The incarnation in which the target was known when the probe began.
+    /// The target's incarnation when the probe started.
     let incarnation: UInt64
-    /// The sequence number of its acks.
+    /// The sequence number that acks for this probe carry.
     let sequence: UInt64
-    /// The sequence number of its ack over a stream, once the target was pinged over one.
+    /// The sequence number of the stream ping, if one has been sent.
     var streamSequence: UInt64?
     let began: Instant
-    /// The time to ask relays; nil once they were asked.
+    /// When to ask relays for an indirect probe; nil once they have been asked.
     var indirectAt: Instant?
-    /// The time at which it has failed.
+    /// When the probe fails if it is still unanswered.
     var deadline: Instant
     /// Relays that were asked.
     var relays: [NodeID] = []
     /// Relays that have sent neither ack nor nack.
     var silentRelays: [NodeID] = []
 
-    /// The next time at which it needs attention.
+    /// The probe's next deadline.
     var nextDeadline: Instant { min(indirectAt ?? deadline, deadline) }
 }
 
-/// A probe made for another member, which asked by a ping-request.
+/// A probe that this member makes on behalf of another member, in response to a ping-request.
 struct Relay: Equatable, Sendable {
     /// The sequence number of this member's ping.
     let sequence: UInt64
@@ -34,11 +34,11 @@ struct Relay: Equatable, Sendable {
     let requester: NodeID
     let requesterAddress: SWIMInstance.Address
     let requesterSequence: UInt64
-    /// The time to send a nack; nil once it was sent.
+    /// When to send a nack; nil once it has been sent.
     var nackAt: Instant?
-    /// The time after which an ack is useless.
+    /// The time after which an ack is no longer forwarded.
     var deadline: Instant
 
-    /// The next time at which it needs attention.
+    /// The relayed probe's next deadline.
     var nextDeadline: Instant { min(nackAt ?? deadline, deadline) }
 }

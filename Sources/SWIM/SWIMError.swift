@@ -2,16 +2,16 @@
 
 /// An error that keeps an instance from starting.
 public enum SWIMError: Error, Equatable, Sendable {
-    /// A setting is outside what keeps the protocol working.
+    /// A setting is outside the range in which the protocol works.
     case setting(name: String, value: Int, allowed: ClosedRange<Int>)
-    /// The node's own facts exceed the limits of other members.
+    /// The node's own metadata exceeds the limits that other members enforce.
     case metadata(field: String, count: Int, limit: Int)
-    /// The stored incarnation is so high that it can't rise any more.
+    /// The stored incarnation is too high to be incremented.
     case incarnation(UInt64, limit: UInt64)
 }
 
 extension SWIMError: CustomStringConvertible {
-    /// The problem, and its remedy.
+    /// A message that states the problem and how to fix it.
     public var description: String {
         switch self {
         case .setting(let name, let value, let allowed):

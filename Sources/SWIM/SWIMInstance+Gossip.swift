@@ -1,10 +1,10 @@
-// Dissemination of news: it rides on every message, and is gossiped as long as there is any (DSN
-// 2002, section 4.1).
+// Dissemination: updates are piggybacked on every message, and are also sent in gossip messages
+// while any are pending (DSN 2002, section 4.1).
 
 import Primitives
 
 extension SWIMInstance {
-    /// Creates a message without news.
+    /// Creates a message from this member, without adding queued updates.
     func message(_ body: Body, updates: [Update] = []) -> Message {
         Message(
             sender: id, life: myself.life, cluster: cluster, stored: myself.stored, body: body,
@@ -15,10 +15,11 @@ extension SWIMInstance {
         send(body, to: member.id, at: member.metadata.peer, &effects)
     }
 
-    /// Sends a datagram with as much news as fits, or the same over a stream.
+    /// Sends a message with as many queued updates as fit in a datagram, optionally over a stream.
     ///
-    /// A receiver that this member does not consider alive hears that first, so that it can refute
-    /// (Lifeguard's buddy system, section IV-C). Only the updates in `first` go before that.
+    /// The updates in `first` go first. If this member does not consider the receiver alive, that
+    /// update comes next, so that the receiver can refute it (Lifeguard's buddy system, section
+    /// IV-C).
     mutating func send(
         _ body: Body, to receiver: NodeID, at address: Address, first: [Update] = [],
         isStream: Bool = false, _ effects: inout [Effect]
@@ -36,7 +37,7 @@ extension SWIMInstance {
         effects.append(isStream ? .sendStream(message, to: address) : .send(message, to: address))
     }
 
-    /// Appends as much news as fits into `room` bytes.
+    /// Appends as many queued updates as fit in `room` bytes.
     private mutating func takeNews(room: Int, for receiver: NodeID, into updates: inout [Update]) {
         guard !news.isEmpty else { return }
         var room = room
@@ -65,11 +66,12 @@ extension SWIMInstance {
         news.settle(sent: sent, dropped: dropped, limit: retransmitLimit)
     }
 
-    /// The maximum number of updates in one datagram: about as many accusations as fit.
+    /// The maximum number of updates per datagram, which is about the number of accusations that
+    /// fit.
     static var updatesPerDatagram: Int { 40 }
 
-    /// The number of updates that may be found too long for the remaining room before the search
-    /// ends: filling a datagram must not cost a look at the news of a thousand members.
+    /// The search stops after this many updates that do not fit, so that filling a datagram never
+    /// scans the updates of a thousand members.
     static var misfitLimit: Int { 64 }
 
     /// The number of times that each update is sent (DSN 2002, section 4.1: lambda * log n).
@@ -77,11 +79,11 @@ extension SWIMInstance {
         settings.retransmitFactor * Logarithm.decimalDigits(clusterSize)
     }
 
-    /// Returns true if `subject` is known, and this member may spread what it knows of it.
+    /// Returns true if `subject` is a known member and its status may be gossiped.
     ///
-    /// A member that suspects most of the cluster sends each accusation only to the accused: more
-    /// likely its own link has failed. Spread to all after the link recovers, the accusations would
-    /// make every member refute at once, and false verdicts would be believed.
+    /// A member that suspects most of the cluster has probably lost its own link, so it sends each
+    /// accusation only to the accused. Gossiping the accusations after the link recovers would make
+    /// every member refute at once, and false death reports would be believed.
     private func isTellable(_ subject: NodeID) -> Bool {
         if subject == id { return true }
         guard let index = index(of: subject), !isKeptBack(members[index]) else { return false }
@@ -90,7 +92,7 @@ extension SWIMInstance {
         return status != .suspect && status != .dead
     }
 
-    /// Returns the news of `subject` if it fits into `room` bytes.
+    /// Returns the update about `subject` if it fits in `room` bytes.
     private func update(about subject: NodeID, room: Int) -> Update? {
         if subject == id {
             let update = myself.update(withFacts: true)
@@ -102,7 +104,7 @@ extension SWIMInstance {
         return update.wireBytesBound <= room ? update : nil
     }
 
-    /// Sends news to the next few members, without waiting for pings.
+    /// Gossips pending updates to the next few members, without waiting for pings to carry them.
     mutating func gossipIfDue(at now: Instant, _ effects: inout [Effect]) {
         guard now >= gossipAt else { return }
         gossipAt = now.advanced(by: settings.gossipInterval)
@@ -110,7 +112,7 @@ extension SWIMInstance {
         var targets: [NodeID] = []
         for _ in 0..<min(settings.gossipFanOut, liveCount) {
             guard let target = nextInGossipOrder() else { break }
-            // The order may begin anew during this loop and repeat a member.
+            // The order may be reshuffled during this loop and yield a member twice.
             if !targets.contains(target) { targets.append(target) }
         }
         for member in targets.compactMap({ member($0) }) {
@@ -118,7 +120,7 @@ extension SWIMInstance {
             send(
                 .gossip, to: member.id, at: member.metadata.peer,
                 isStream: member.datagrams.isDoubted, &effects)
-            // News of the receiver itself comes with pings.
+            // Drop the message if it is only about the receiver, since pings carry that update.
             switch effects[before] {
             case .send(let message, _), .sendStream(let message, _):
                 if message.updates.contains(where: { $0.id != member.id }) { continue }
@@ -139,41 +141,42 @@ extension SWIMInstance {
         return gossipOrder.first
     }
 
-    /// Pings a dead member now and then.
+    /// Periodically pings a dead member.
     ///
-    /// If it was only cut off and the partition has healed, the ping tells it that it is considered
-    /// dead; it refutes, and both sides merge again.
+    /// If the member was only partitioned away and the partition has healed, the ping tells it that
+    /// it is considered dead. It refutes that, and the two sides merge again.
     mutating func reconnectIfDue(at now: Instant, _ effects: inout [Effect]) {
         guard now >= reconnectAt else { return }
         reconnectAt = now.advanced(by: settings.reconnectInterval)
         guard mayJudge else { return }
         askStrangeSeed(at: now, &effects)
-        // All live members do this; the dice keep the total rate of pings to each dead member
-        // constant.
+        // Every live member runs this code, so a random draw keeps the total ping rate per dead
+        // member constant.
         let wanted = deadCount * settings.caretakers
         guard deadCount > 0, Int.random(in: 0..<clusterSize, using: &random) < wanted else {
             return
         }
         for member in randomMembers(1, where: { $1 == .dead }) {
             ping(member, &effects)
-            // A member that only streams reach would never hear the ping.
+            // Sometimes add a push-pull, in case the member is reachable only over streams.
             guard Int.random(in: 0..<Self.pingsPerStream, using: &random) == 0 else { continue }
             sendPushPull(.pushPullRequest, to: member.metadata.peer, &effects)
         }
     }
 
-    /// The number of pings to dead members per push-pull with one.
+    /// The number of pings to dead members for each push-pull with a dead member.
     ///
-    /// A stream to an absent host costs more.
+    /// Push-pulls are rarer because opening a stream to an unreachable host is more expensive.
     private static var pingsPerStream: Int { 10 }
 
-    /// Asks a seed that is no live member's address, ever more rarely while nothing changes.
+    /// Contacts a seed that is not the address of any live member, backing off while the membership
+    /// is unchanged.
     ///
-    /// Members that were started during a partition know only their own side, and consider none of
-    /// the other side dead. So pings to the dead can't unite them, but their seeds can. All live
-    /// members do this; the dice keep the total rate constant. A seed may also be another name of a
-    /// member's address, or be gone for good, and so never become a known address; hence the
-    /// growing waits.
+    /// Members that started during a partition know only their own side, so they have no dead
+    /// members to ping. Only their seeds can reunite the two sides. Every live member runs this
+    /// code, so a random draw keeps the total rate constant. The backoff is needed because a seed
+    /// may never match a known address: it may be an alias of a member's address, or be gone for
+    /// good.
     private mutating func askStrangeSeed(at now: Instant, _ effects: inout [Effect]) {
         guard now >= strangersAt, !isJoining else { return }
         let strangers = seeds.filter { seed in
@@ -182,14 +185,15 @@ extension SWIMInstance {
         guard !strangers.isEmpty else { return }
         strangersAt = now.advanced(by: strangersWait)
         strangersWait = min(strangersWait * 2, .seconds(settings.strangerSeconds))
-        // The wait doubles even if the dice say no: it is the interval of all members together.
+        // The wait has doubled even if the draw fails, because it applies to the cluster as a
+        // whole.
         guard Int.random(in: 0..<clusterSize, using: &random) < settings.caretakers else { return }
         let seed = strangers[Int.random(in: 0..<strangers.count, using: &random)]
         sendPushPull(.pushPullRequest, to: seed, &effects)
     }
 
-    /// Allows the next question to such seeds at once: a member that died or is new may belong to
-    /// the other side of a partition.
+    /// Resets the backoff for contacting unknown seeds, because a new or dead member may indicate a
+    /// partition.
     mutating func resetStrangers() {
         strangersAt = lastInstant
         strangersWait = settings.reconnectInterval

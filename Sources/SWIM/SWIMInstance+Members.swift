@@ -1,10 +1,10 @@
-// The table of members, and the bookkeeping for each change of it.
+// The member table, and the bookkeeping for every change to it.
 
 import Algorithms
 public import Primitives
 
 extension SWIMInstance {
-    /// The position of `id` in ``members``.
+    /// Returns the index of `id` in ``members``.
     func index(of id: NodeID) -> Int? {
         let index = insertionIndex(of: id)
         return index < members.count && members[index].id == id ? index : nil
@@ -14,7 +14,7 @@ extension SWIMInstance {
         members.partitioningIndex { $0.id >= id }
     }
 
-    /// Adds a member that was unknown; does nothing if the table is full of live ones.
+    /// Adds a new member, unless the table is full of live members.
     mutating func insert(_ member: Member, at now: Instant, _ effects: inout [Effect]) {
         if members.count == settings.memberLimit - 1, !forgetOldestDead(&effects) { return }
         let index = insertionIndex(of: member.id)
@@ -27,9 +27,10 @@ extension SWIMInstance {
         effects.append(.memberChanged(member))
     }
 
-    /// Changes the status or the claim of the member at `index`.
+    /// Updates the status, incarnation and boot ID of the member at `index`.
     ///
-    /// All changes go through here, so that counts, probe order, news and trials stay consistent.
+    /// All such changes go through this method, so that the counts, probe order, gossip queue and
+    /// trial periods stay consistent.
     mutating func adopt(
         _ precedence: Precedence, suspicion: Suspicion? = nil, at index: Int, now: Instant,
         _ effects: inout [Effect]
@@ -73,8 +74,8 @@ extension SWIMInstance {
         }
     }
 
-    /// Starts a trial for a member that came back from the dead, or restarts it for one that was
-    /// suspected during its trial.
+    /// Starts the trial period of a member that returned from being dead, or restarts it if the
+    /// member was suspected during its trial.
     private mutating func beginTrial(at index: Int, now: Instant) {
         let deaths = members[index].deaths
         guard deaths > 0 else { return }
@@ -89,7 +90,7 @@ extension SWIMInstance {
         if status == .dead { deadCount += change }
     }
 
-    /// Inserts a new member at random places of the probe and gossip orders (DSN 2002, section
+    /// Inserts a new member at random positions in the probe and gossip orders (DSN 2002, section
     /// 4.3).
     private mutating func addToRounds(_ id: NodeID) {
         if !probeOrder.contains(id) {
@@ -115,9 +116,10 @@ extension SWIMInstance {
         return ids
     }
 
-    /// Picks up to `count` different members for which `isFit` is true, at random.
+    /// Picks up to `count` distinct random members for which `isFit` returns true.
     ///
-    /// `isFit` gets only ID and status, as copies of all members would cost too much.
+    /// `isFit` receives only the ID and status, because copying every member would be too
+    /// expensive.
     mutating func randomMembers(_ count: Int, where isFit: (NodeID, Status) -> Bool) -> [Member] {
         var candidates = members.indices.filter { isFit(members[$0].id, members[$0].status) }
         var chosen: [Member] = []
@@ -130,7 +132,8 @@ extension SWIMInstance {
         return chosen
     }
 
-    /// Removes the oldest of the dead members to make room; returns false if there is none.
+    /// Makes room by removing the member that died or left longest ago, or returns false if there
+    /// is none.
     private mutating func forgetOldestDead(_ effects: inout [Effect]) -> Bool {
         let oldest = members.indices.filter { !members[$0].status.isLive }
             .min { members[$0].since < members[$1].since }
@@ -139,10 +142,10 @@ extension SWIMInstance {
         return true
     }
 
-    /// Removes a member that is dead or has left; a live one stays.
+    /// Removes a member that is dead or has left, and ignores a live member.
     ///
-    /// Gossip does not bring it back, as news of an unknown dead member is ignored. If the member
-    /// itself returns, it counts as new.
+    /// Gossip cannot bring the member back, because updates about unknown dead members are ignored.
+    /// If the member itself returns, it counts as new.
     public mutating func forget(_ id: NodeID, effects: inout [Effect]) {
         guard let index = index(of: id), !members[index].status.isLive else { return }
         forget(at: index, &effects)
@@ -156,10 +159,10 @@ extension SWIMInstance {
         effects.append(.memberForgotten(id))
     }
 
-    /// The interval of housekeeping: long, as its deadlines are minutes away.
+    /// The housekeeping interval, which can be long because its deadlines are measured in minutes.
     static var housekeepingInterval: Duration { .seconds(1) }
 
-    /// Removes members that died long ago, and ends trials.
+    /// Removes members that died long ago, and ends expired trial periods.
     mutating func keepHouseIfDue(at now: Instant, _ effects: inout [Effect]) {
         guard now >= housekeepingAt else { return }
         housekeepingAt = now.advanced(by: Self.housekeepingInterval)

@@ -1,9 +1,9 @@
-// Merging news about members into the table (DSN 2002, section 4.2).
+// Merges membership updates into the member table (DSN 2002, section 4.2).
 
 import Primitives
 
 extension SWIMInstance {
-    /// Merges one piece of news.
+    /// Merges one update.
     mutating func apply(_ update: Update, at now: Instant, _ effects: inout [Effect]) {
         guard update.id != id else { return hearOfMyself(update, at: now, &effects) }
         guard let index = index(of: update.id) else {
@@ -26,7 +26,8 @@ extension SWIMInstance {
 
     /// Adds an unknown member.
     ///
-    /// News without its facts is ignored, as it could not be reached; so is news of a dead one.
+    /// The update is ignored if the member is dead or has left, or if it has no metadata and so no
+    /// address.
     private mutating func meet(_ update: Update, at now: Instant, _ effects: inout [Effect]) {
         guard update.status.isLive, let metadata = update.metadata else { return }
         var member = Member(
@@ -38,8 +39,11 @@ extension SWIMInstance {
         insert(member, at: now, &effects)
     }
 
-    /// Stores a member's facts if they belong to a newer claim; news of its status may have come
-    /// before them.
+    /// Stores the update's metadata unless it is outdated, and returns true if the metadata
+    /// changed.
+    ///
+    /// This is separate from the status, because a new status can arrive before the matching
+    /// metadata.
     private mutating func takeFacts(_ update: Update, at index: Int) -> Bool {
         let claim = Member.Claim(incarnation: update.incarnation, life: update.life)
         guard let metadata = update.metadata, claim >= members[index].metadataClaim else {
@@ -48,7 +52,7 @@ extension SWIMInstance {
         let known = members[index].metadata
         var facts = metadata
         if claim == members[index].metadataClaim {
-            // Members of a former release forward no more facts than they know.
+            // Older releases drop fields they do not know when forwarding, so fill in any gaps.
             facts = known
             if known.clientIP.isEmpty { facts.clientIP = metadata.clientIP }
             facts.protocolVersion = max(known.protocolVersion, metadata.protocolVersion)
@@ -60,11 +64,11 @@ extension SWIMInstance {
         return facts != known
     }
 
-    /// Exchanges all news with a member that came back from the dead.
+    /// Starts a push-pull with a member that has returned from being dead.
     ///
-    /// Its side of a healed partition may have other members that this side considers dead, and
-    /// vice versa. At most one such push-pull is sent per second, and only by a few members of a
-    /// large cluster, as the returned member has to answer them all.
+    /// After a partition heals, each side may consider members of the other side dead. At most one
+    /// such push-pull is sent per second, and in a large cluster only a few members send one,
+    /// because the returning member has to answer them all.
     private mutating func memberReturned(
         at index: Int, now: Instant, _ effects: inout [Effect]
     ) {
@@ -74,8 +78,8 @@ extension SWIMInstance {
         sendPushPull(.pushPullRequest, to: members[index].metadata.peer, &effects)
     }
 
-    /// Handles news about this member: it refutes any claim that outranks its own by raising its
-    /// incarnation.
+    /// Handles an update about this member, refuting it with a higher incarnation if it outranks
+    /// the member's own state.
     private mutating func hearOfMyself(
         _ update: Update, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -87,15 +91,15 @@ extension SWIMInstance {
             unansweredAccusation = max(update.incarnation, unansweredAccusation ?? 0)
             return
         }
-        // News about an earlier process of this name is no accusation.
+        // An update about an earlier process with this name does not count against our health.
         if update.life == myself.life, update.status != .alive { health.note(.refuted) }
         raiseIncarnation(above: update.incarnation, &effects)
     }
 
-    /// Spreads a refutation again.
+    /// Gossips a refutation again.
     ///
-    /// A member that repeats a refuted accusation has missed the refutation, perhaps because no
-    /// message got through while it was spread.
+    /// A member that repeats an already refuted accusation has missed the refutation, perhaps
+    /// because no messages got through while it was being gossiped.
     private mutating func repeatMyself(to update: Update) {
         guard update.status == .suspect || update.status == .dead, phase == .member, isServing,
             update.precedence < myself.precedence
@@ -103,7 +107,7 @@ extension SWIMInstance {
         news.add(id)
     }
 
-    /// Claims again to be alive, with an incarnation above `incarnation`.
+    /// Announces that this member is alive, with an incarnation above `incarnation`.
     mutating func raiseIncarnation(above incarnation: UInt64, _ effects: inout [Effect]) {
         let floor = max(incarnation, myself.incarnation)
         guard floor < Update.incarnationLimit else { return }

@@ -1,11 +1,11 @@
-// This member's own claims: its facts, its departure, and its right to its name.
+// The local member's own state: publishing its metadata, leaving, and resolving name conflicts.
 
 import Primitives
 
 extension SWIMInstance {
-    /// Publishes new facts.
+    /// Publishes new metadata.
     ///
-    /// They get a new incarnation, so that others can tell which are newer.
+    /// The incarnation is incremented, so that other members can tell which metadata is newer.
     mutating func change(_ metadata: Metadata, _ effects: inout [Effect]) {
         do { try metadata.validate() } catch {
             preconditionFailure("\(id) was given facts that others refuse: \(error)")
@@ -22,7 +22,7 @@ extension SWIMInstance {
         if phase == .member { raiseIncarnation(above: accusation, &effects) }
     }
 
-    /// Announces that this member leaves, and stays for a moment to spread it and to answer pings.
+    /// Announces that this member is leaving; it stays briefly to gossip that and to answer pings.
     mutating func leave(at now: Instant, _ effects: inout [Effect]) {
         guard phase == .member else { return }
         phase = .leaving(until: now.advanced(by: .milliseconds(settings.leaveMilliseconds)))
@@ -40,10 +40,10 @@ extension SWIMInstance {
         effects.append(.leaveFinished)
     }
 
-    /// Handles news of another process with this member's name.
+    /// Handles an update about another process with this member's name.
     ///
-    /// It may be an earlier process that has ended, or a rival. The later one has to stop if the
-    /// earlier one is alive to say so.
+    /// That process is either a predecessor that has exited or a duplicate that is still running.
+    /// If both are running, the earlier one tells the later one to stop.
     mutating func hearOfNamesake(
         _ update: Update, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -52,7 +52,7 @@ extension SWIMInstance {
         claimName(from: metadata.peer, life: update.life, at: now, &effects)
     }
 
-    /// Tells a later process of this name that it has to stop.
+    /// Tells a later process with the same name that it must stop.
     mutating func claimName(
         from rival: Address, life: UInt64, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -61,12 +61,12 @@ extension SWIMInstance {
         effects.append(.send(message(.nameTaken(life: life)), to: rival))
     }
 
-    /// Stops this member, because an earlier process of its name is still alive.
+    /// Stops this member because an earlier process with the same name is still running.
     mutating func receiveNameTaken(
         _ meant: UInt64, life: UInt64, from sender: NodeID, _ address: Address,
         _ effects: inout [Effect]
     ) {
-        // Members of older releases do not name the process they mean.
+        // Older releases send 0 instead of the boot ID of the process that must stop.
         guard sender == id, life < myself.life, meant == 0 || meant == myself.life else { return }
         phase = .silent
         effects.append(.nameTaken(by: address))

@@ -5,13 +5,13 @@ import Primitives
 extension SWIMInstance {
     /// Probes the next member.
     ///
-    /// Round-robin over a shuffled list bounds the time until a crash is noticed (DSN 2002, section
-    /// 4.3).
+    /// Going round-robin through a shuffled list bounds the time to detect a crash (DSN 2002,
+    /// section 4.3).
     mutating func startProbeIfDue(at now: Instant, _ effects: inout [Effect]) {
         guard now >= probeAt else { return }
         probeAt = now.advanced(by: settings.period * health.multiplier)
         guard mayJudge else { return }
-        // Bounded, as the list might hold only members that are being probed.
+        // The loop is bounded because every member in the list may already have a probe in flight.
         for _ in 0...probeOrder.count {
             guard let target = nextInProbeOrder() else { return }
             if probes.contains(where: { $0.target == target }) { continue }
@@ -30,11 +30,11 @@ extension SWIMInstance {
         return probeOrder.first
     }
 
-    /// Draws a new random order in which no member moves to the other half of the list.
+    /// Shuffles each half of the probe order separately.
     ///
-    /// The paper shuffles the whole list, so that a member may wait for nearly two rounds; here it
-    /// waits at most one and a half. Measured with five members, 99 of 100 crashes were suspected
-    /// within 1.13 s instead of 1.32 s.
+    /// The paper shuffles the whole list, so a member may go unprobed for nearly two rounds. Here
+    /// the gap is at most one and a half rounds. With five members, this cut the 99th-percentile
+    /// time to suspect a crashed member from 1.32 s to 1.13 s.
     private mutating func reorderProbes() {
         let order = probeOrder.filter { isLive($0) }
         var first = Array(order.prefix(order.count / 2))
@@ -44,7 +44,7 @@ extension SWIMInstance {
         probeOrder = first + second
     }
 
-    /// Probes a member at once, because a link to it closed.
+    /// Probes a member immediately because a connection to it has closed.
     mutating func linkClosed(_ target: NodeID, at now: Instant, _ effects: inout [Effect]) {
         guard let member = member(target), member.status.isLive, !member.accusers.contains(id),
             !urgent.contains(target), !probes.contains(where: { $0.target == target }),
@@ -87,8 +87,8 @@ extension SWIMInstance {
         return nextSequence
     }
 
-    /// Asks over a stream and through relays if a ping was not answered in time; fails the probe at
-    /// its deadline.
+    /// Retries timed-out pings over a stream and through relays, and fails the probes that have
+    /// reached their deadlines.
     mutating func expireProbes(at now: Instant, _ effects: inout [Effect]) {
         for index in probes.indices {
             guard let indirectAt = probes[index].indirectAt, now >= indirectAt else { continue }
@@ -100,7 +100,7 @@ extension SWIMInstance {
         for probe in failed { fail(probe, at: now, &effects) }
     }
 
-    /// Asks k members to ping the target, in case only the path from this member is bad.
+    /// Asks k members to ping the target, in case only the direct path from this member is broken.
     private mutating func askRelays(forProbeAt index: Int, _ effects: inout [Effect]) {
         probes[index].indirectAt = nil
         let probe = probes[index]
@@ -115,21 +115,21 @@ extension SWIMInstance {
         }
     }
 
-    /// Accuses the target: neither it nor a relay has acked within the period.
+    /// Marks the target as suspect because no direct or relayed ack arrived within the probe
+    /// period.
     private mutating func fail(_ probe: Probe, at now: Instant, _ effects: inout [Effect]) {
-        // One that has refuted an accusation since then lives, however long ago it was silent.
+        // If the target has raised its incarnation since the probe started, it is alive.
         guard let target = member(probe.target), target.status.isLive,
             target.incarnation == probe.incarnation
         else { return }
-        // If others suspect the target, too, its silence says nothing about this member's health.
+        // If the target is already suspect, its silence says nothing about this member's health.
         if target.status == .alive { health.note(.probeFailed) }
         if !probe.silentRelays.isEmpty { health.note(.nackMissed) }
         noteSilence(since: probe.began, &effects)
         accuse(target, at: now, &effects)
     }
 
-    /// Handles an ack to this member's probe, or to one that it makes for another; any other is
-    /// stale.
+    /// Handles an ack for one of this member's own or relayed probes; any other ack is stale.
     mutating func receiveAck(
         _ sequence: UInt64, from sender: NodeID, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -156,8 +156,8 @@ extension SWIMInstance {
         }
     }
 
-    /// Handles a nack: the relay is well but has not heard from the target, so the fault is hardly
-    /// this member's.
+    /// Handles a nack, which shows that the relay is reachable but the target is not, so this
+    /// member is unlikely to be at fault.
     mutating func receiveNack(
         _ sequence: UInt64, from sender: NodeID, at now: Instant, _ effects: inout [Effect]
     ) {

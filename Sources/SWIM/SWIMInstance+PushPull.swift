@@ -1,4 +1,5 @@
-// Joining, and push-pulls: two members exchange all they know, which repairs what gossip missed.
+// Joining and push-pull. In a push-pull, two members exchange their full member lists, which
+// repairs anything that gossip missed.
 
 import Primitives
 
@@ -13,7 +14,7 @@ extension SWIMInstance {
         joinIfDue(at: now, &effects)
     }
 
-    /// Asks seeds, a few at a time, until another member is known.
+    /// Contacts the seeds, a few at a time, until another member is known.
     mutating func joinIfDue(at now: Instant, _ effects: inout [Effect]) {
         guard now >= joinAt else { return }
         guard isJoining else {
@@ -27,7 +28,7 @@ extension SWIMInstance {
         let wait = min(
             settings.joinMilliseconds << min(joinAttempts, 16), settings.joinLimitMilliseconds)
         joinAttempts += 1
-        // Random, so that nodes that start together do not go on asking in step.
+        // Add jitter, so that nodes that start together do not keep retrying in lockstep.
         joinAt = now.advanced(by: .milliseconds(wait / 2) + randomPart(of: .milliseconds(wait)))
     }
 
@@ -40,7 +41,7 @@ extension SWIMInstance {
         }
     }
 
-    /// Schedules the first push-pull after a random part of the interval.
+    /// Schedules the first push-pull at a random point within the interval.
     mutating func drawPushPull(at now: Instant) {
         pushPullAt = now.advanced(by: randomPart(of: settings.pushPullInterval(size: 1)))
     }
@@ -55,7 +56,7 @@ extension SWIMInstance {
         effects.append(.sendStream(message(body, updates: updates), to: address))
     }
 
-    /// Merges all that another member knows, and answers if it asked.
+    /// Merges another member's full member list, and replies if the message was a request.
     mutating func receivePushPull(
         _ message: Message, from address: Address, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -69,12 +70,10 @@ extension SWIMInstance {
         sendPushPull(.pushPullResponse, to: own?.metadata?.peer ?? address, &effects)
     }
 
-    /// Weakens a verdict from the other side to an accusation.
+    /// Downgrades a peer's report that a member is dead to a suspicion.
     ///
-    /// After a partition each side considers the other dead, and live members must have time to
-    /// refute.
-    ///
-    /// A member that this one considers dead, too, stays dead.
+    /// After a partition, each side considers the other dead, and live members need time to refute
+    /// that. A member that is already dead in the local table stays dead.
     private func softened(_ update: Update, by accuser: NodeID) -> Update {
         guard update.status == .dead, update.id != id,
             isLive(update.id)

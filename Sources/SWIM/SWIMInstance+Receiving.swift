@@ -1,4 +1,5 @@
-// Incoming messages. News counts from any sender; answers count only if they were asked for.
+// Handles incoming messages. Updates are accepted from any sender, but acks and nacks count only if
+// they match a request.
 
 import Primitives
 
@@ -23,7 +24,7 @@ extension SWIMInstance {
         for update in message.updates { apply(update, at: now, &effects) }
         switch message.body {
         case .ping(let sequence, let target):
-            // Only the target answers, and only while its node serves clients.
+            // Ack only if this member is the intended target and its node is serving clients.
             guard target == id, isServing else { return }
             send(
                 .ack(sequence: sequence), to: message.sender, at: address,
@@ -45,15 +46,16 @@ extension SWIMInstance {
 
     /// Returns true if the message belongs to this member's cluster.
     ///
-    /// A sender that does not know its cluster yet may ask to join, and learns it from the answer.
+    /// A sender that does not know its cluster ID yet may ask to join, and learns the ID from the
+    /// reply.
     private mutating func belongsHere(_ message: Message) -> Bool {
         if cluster == 0, message.body == .pushPullResponse { cluster = message.cluster }
         if message.cluster == cluster { return true }
         return message.cluster == 0 && message.body == .pushPullRequest
     }
 
-    /// Exchanges all news with an unknown member of this cluster: it may know others that are
-    /// unknown here.
+    /// Starts a push-pull with an unknown member of this cluster, since it may know other members
+    /// that are unknown here.
     private mutating func meetStranger(
         _ message: Message, at address: Address, now: Instant, _ effects: inout [Effect]
     ) {
@@ -62,8 +64,8 @@ extension SWIMInstance {
         sendPushPull(.pushPullRequest, to: address, &effects)
     }
 
-    /// Asks a known member that has joined a cluster while this one belongs to none: its answer
-    /// makes this member join, too.
+    /// Requests a push-pull from a known member that has joined a cluster while this member has
+    /// none; the reply makes this member join too.
     private mutating func askForCluster(
         of message: Message, from address: Address, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -74,9 +76,11 @@ extension SWIMInstance {
         sendPushPull(.pushPullRequest, to: known.metadata.peer, &effects)
     }
 
-    /// Returns the news that corrects the sender of a ping: about this member, if the ping repeats
-    /// a refuted accusation, or about the sender, if another process of its name is known as alive
-    /// here.
+    /// Returns the updates that correct the sender of a ping.
+    ///
+    /// If the ping repeats an accusation that this member has refuted, the update is about this
+    /// member. If a different process with the sender's name is known to be alive, the update is
+    /// about that process.
     func corrections(of message: Message) -> [Update] {
         if message.updates.contains(where: { $0.id == id && $0.precedence < myself.precedence }) {
             return [myself.update(withFacts: true)]
@@ -87,7 +91,8 @@ extension SWIMInstance {
         return [members[index].update(withFacts: false)]
     }
 
-    /// Handles a message under this member's own name: its own, looped back, or a rival's.
+    /// Handles a message sent under this member's own name, which either looped back or came from a
+    /// duplicate process.
     private mutating func receiveFromNamesake(
         _ message: Message, from address: Address, at now: Instant, _ effects: inout [Effect]
     ) {

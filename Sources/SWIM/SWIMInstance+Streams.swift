@@ -1,10 +1,10 @@
-// Pings over a stream if a datagram is not answered, as in memberlist: a member that answers is
-// alive, whatever happens to its datagrams.
+// Falls back to pinging over a stream when a datagram goes unanswered, as memberlist does. A member
+// that answers over a stream is alive, even if its datagrams are lost.
 
 import Primitives
 
 extension SWIMInstance {
-    /// Pings a member, and over a stream, too, if datagrams to it were lost lately.
+    /// Pings a member by datagram, and also over a stream if datagrams to it were recently lost.
     mutating func ping(_ member: Member, _ effects: inout [Effect]) {
         send(.ping(sequence: takeSequence(), target: member.id), to: member, &effects)
         guard member.datagrams.isDoubted else { return }
@@ -23,14 +23,15 @@ extension SWIMInstance {
     private mutating func pingOverStream(
         _ member: Member, sequence: UInt64, _ effects: inout [Effect]
     ) {
-        // An incoming stream does not tell the sender's listening address; the first update does.
+        // An incoming stream does not reveal the sender's listening address, so the first update
+        // carries it.
         send(
             .streamPing(sequence: sequence, target: member.id), to: member.id,
             at: member.metadata.peer, first: [myself.update(withFacts: true)], isStream: true,
             &effects)
     }
 
-    /// Answers a ping over a stream, over one.
+    /// Answers a stream ping with an ack over a stream.
     mutating func receiveStreamPing(
         _ sequence: UInt64, target: NodeID, in message: Message, _ effects: inout [Effect]
     ) {
@@ -40,7 +41,8 @@ extension SWIMInstance {
             first: corrections(of: message), isStream: true, &effects)
     }
 
-    /// Accepts a push-pull as an ack: that is how members of a former release answer a stream ping.
+    /// Treats a push-pull response as an ack, because that is how older releases answer a stream
+    /// ping.
     mutating func receivePushPullAnswer(
         from sender: NodeID, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -49,7 +51,7 @@ extension SWIMInstance {
         receiveAck(sequence, from: sender, at: now, &effects)
     }
 
-    /// Records a new ping by datagram to the member at `index`.
+    /// Records a new datagram ping to the member at `index`.
     mutating func noteDatagram(_ sequence: UInt64, at index: Int, _ effects: inout [Effect]) {
         let before = members[index].datagrams
         members[index].datagrams.pinged(sequence)
@@ -57,14 +59,14 @@ extension SWIMInstance {
         if after.isBlocked, !before.isBlocked {
             effects.append(.datagramsBlocked(members[index], true))
         }
-        // One lost ping is normal. After two, news that went only by datagram may be lost, so all
-        // is exchanged.
+        // One lost ping is normal. After two, updates sent by datagram may have been lost too, so
+        // exchange the full member lists.
         guard after.losses == 2, before.losses == 1, lastInstant >= bridgeAt else { return }
         bridgeAt = lastInstant.advanced(by: .seconds(1))
         sendPushPull(.pushPullRequest, to: members[index].metadata.peer, &effects)
     }
 
-    /// Records an ack that the member at `index` sent itself.
+    /// Records a direct ack from the member at `index`.
     private mutating func noteDatagramAck(
         _ sequence: UInt64, at index: Int, _ effects: inout [Effect]
     ) {
@@ -74,38 +76,38 @@ extension SWIMInstance {
         effects.append(.datagramsBlocked(members[index], false))
     }
 
-    // MARK: Members without any answer
+    // MARK: Detecting that this member is isolated
 
-    /// The number of probes failed in a row, with no answer from any member, after which this
-    /// member takes the fault for its own.
+    /// The number of consecutive failed probes, with no answer from any member, after which this
+    /// member assumes that it is the one at fault.
     static var deafness: Int { 3 }
 
     /// True if no member has answered this one for a while.
     public var isDeaf: Bool { unheardProbes >= Self.deafness }
 
-    /// Returns true if an accusation is held back: only this member makes it, and no member answers
-    /// it.
+    /// Returns true if an accusation must not be gossiped, because this member is the only accuser
+    /// and is getting no answers from any member.
     ///
-    /// A member that can't send, because names do not resolve or a firewall drops its packets,
-    /// would accuse all others again and again. With only two members, neither can tell who is at
-    /// fault.
+    /// Otherwise a member that cannot send, for example because DNS fails or a firewall drops its
+    /// packets, would accuse all the others again and again. This does not apply with only two
+    /// members, since neither can tell which is at fault.
     func isKeptBack(_ member: Member) -> Bool {
         unheardProbes > 0 && member.status == .suspect && member.accusers == [id]
     }
 
-    /// Records a failed probe, unless another member has answered meanwhile: then the fault is not
-    /// here.
+    /// Counts a failed probe as a sign of isolation, unless some other member has answered since
+    /// the probe started.
     mutating func noteSilence(since began: Instant, _ effects: inout [Effect]) {
         guard answeredAt < began, liveCount > 1 else { return }
         unheardProbes += 1
         if unheardProbes == Self.deafness { effects.append(.deaf(true)) }
     }
 
-    /// Records an answer to a question of this member.
+    /// Records an ack or nack for one of this member's requests.
     mutating func noteAnswer(
         from sender: NodeID, to sequence: UInt64, at now: Instant, _ effects: inout [Effect]
     ) {
-        // An unknown sequence number or sender makes it no answer.
+        // Ignore replies with an unknown sequence number or sender.
         guard sequence <= nextSequence, nextSequence - sequence < Self.answerWindow,
             let index = index(of: sender)
         else { return }
@@ -116,7 +118,7 @@ extension SWIMInstance {
         let wasDeaf = isDeaf
         unheardProbes = 0
         for index in members.indices where members[index].status == .suspect {
-            // Suspects get their full time anew: none could refute while no member was heard.
+            // Restart the suspicion timeouts, since no refutation could reach an isolated member.
             if wasDeaf { members[index].suspicion?.restart(at: now) }
             news.add(members[index].id)
         }
@@ -124,6 +126,6 @@ extension SWIMInstance {
         if wasDeaf { effects.append(.deaf(false)) }
     }
 
-    /// The number of latest questions to which an answer may belong.
+    /// A reply counts only if it matches one of this many most recent sequence numbers.
     private static var answerWindow: UInt64 { 10_000 }
 }

@@ -1,5 +1,5 @@
-// Suspicion: a member that does not answer may refute before it is declared dead (DSN 2002, section
-// 4.2; Lifeguard, section IV-B).
+// Suspicion: an unresponsive member gets time to refute before it is declared dead (DSN 2002,
+// section 4.2; Lifeguard, section IV-B).
 
 import Primitives
 
@@ -14,10 +14,10 @@ extension SWIMInstance {
         if let index = index(of: target.id) { note(.isSilent, at: index, &effects) }
     }
 
-    /// Creates the suspicion of a member that `accusers` have just made a suspect.
+    /// Creates the suspicion state for a member that `accusers` have just reported as suspect.
     func suspicion(by accusers: [NodeID], at now: Instant) -> Suspicion {
         let times = settings.suspicionTimes(size: clusterSize)
-        // Neither the suspect nor its first accuser can confirm.
+        // Neither the suspect nor its first accuser can provide a confirmation.
         let needed = min(settings.confirmations, max(0, clusterSize - 2))
         var suspicion = Suspicion(
             accusers: accusers, needed: needed, minimum: times.minimum, maximum: times.maximum,
@@ -26,7 +26,8 @@ extension SWIMInstance {
         return suspicion
     }
 
-    /// Records whether a suspect answers this member; that decides whether requests avoid it.
+    /// Records whether a suspect answers this member, which determines whether requests avoid the
+    /// suspect.
     mutating func note(
         _ evidence: Suspicion.Evidence, at index: Int, _ effects: inout [Effect]
     ) {
@@ -38,8 +39,8 @@ extension SWIMInstance {
         }
     }
 
-    /// Adds accusers of a known suspect: more of them shorten its time to refute, and are spread as
-    /// long as they do.
+    /// Adds accusers to a known suspect, and gossips them as long as they shorten the suspicion
+    /// timeout.
     mutating func confirm(_ accusers: [NodeID], at index: Int, _ effects: inout [Effect]) {
         let wasAvoided = members[index].isAvoided
         guard members[index].suspicion?.add(accusers) == true else { return }
@@ -50,7 +51,7 @@ extension SWIMInstance {
         news.add(members[index].id)
     }
 
-    /// The earliest deadline of a suspect, found by a look at all members.
+    /// The earliest deadline of any suspect, found by scanning all members.
     var firstSuspicionDeadline: Instant {
         var first = Instant.distantFuture
         for index in members.indices where members[index].status == .suspect {
@@ -59,7 +60,8 @@ extension SWIMInstance {
         return first
     }
 
-    /// Updates ``suspicionsDue`` after the member at `index` got a suspicion or a shorter one.
+    /// Updates ``suspicionsDue`` after a suspicion of the member at `index` was created or
+    /// shortened.
     mutating func noteSuspicion(at index: Int) {
         guard let due = suspicionsDue, let deadline = members[index].suspicion?.deadline
         else { return }
@@ -68,9 +70,9 @@ extension SWIMInstance {
 
     /// Tells suspects once per period that they are suspected.
     ///
-    /// This is the buddy system (Lifeguard, section IV-C) without waiting for the regular ping:
-    /// where packets are lost, a single ping may not reach the suspect. In large clusters only some
-    /// members do it, and each for only a few suspects at a time.
+    /// This is the buddy system (Lifeguard, section IV-C), except that it does not wait for the
+    /// regular ping, which might be lost. In a large cluster only some members send reminders, each
+    /// to a few suspects at a time.
     mutating func remindIfDue(at now: Instant, _ effects: inout [Effect]) {
         guard now >= remindAt else { return }
         remindAt = now.advanced(by: settings.period)
@@ -82,11 +84,11 @@ extension SWIMInstance {
         }
     }
 
-    /// Declares suspects dead whose time is up, unless too many members are suspected.
+    /// Declares suspects dead once their timeouts expire, unless too many members are suspect.
     mutating func expireSuspicions(at now: Instant, _ effects: inout [Effect]) {
         guard suspectCount > 0 || isFrozen else { return }
         refreshFreeze(at: now, &effects)
-        // A member that hears no other has no proof against any.
+        // A member that gets no answers at all has no evidence against any other member.
         guard !isFrozen, unheardProbes == 0, mayJudge, now >= suspicionsDue ?? now else { return }
         for index in members.indices {
             guard let deadline = members[index].suspicion?.deadline, now >= deadline else {
@@ -98,10 +100,10 @@ extension SWIMInstance {
         }
     }
 
-    /// Freezes verdicts while more than half of the members are suspect or died recently.
+    /// Stops declaring members dead while more than half of them are suspect or died recently.
     ///
-    /// Recent deaths count, because members that vanish together would otherwise be declared dead
-    /// one by one, each a minority of those left.
+    /// Recent deaths are included because members that vanish together would otherwise be declared
+    /// dead one by one, each being a minority of those remaining.
     mutating func refreshFreeze(at now: Instant, _ effects: inout [Effect]) {
         guard settings.freezesRemovals else { return }
         // Equivalent to 2 * (suspects + fresh) > clusterSize + fresh.
@@ -112,7 +114,8 @@ extension SWIMInstance {
                 && suspects + freshlyDeadCount(at: now) > clusterSize
         if isFrozen != self.isFrozen {
             self.isFrozen = isFrozen
-            // Suspects get their full time anew: they could not refute while no member was heard.
+            // Restart the suspicion timeouts, since refutations may not have reached this member
+            // during the freeze.
             if !isFrozen {
                 for index in members.indices { members[index].suspicion?.restart(at: now) }
                 suspicionsDue = nil

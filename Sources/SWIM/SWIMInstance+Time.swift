@@ -1,11 +1,12 @@
-// Deadlines, and what follows if they were slept through.
+// Deadlines, and recovery after the process stalls and misses them.
 
 public import Primitives
 
 extension SWIMInstance {
-    /// The next time at which a tick has an effect; never, once the instance is silent.
+    /// The next time at which a tick will have an effect, or the distant future once the instance
+    /// is silent.
     ///
-    /// A shell that ticks every 10 ms need not ask.
+    /// A shell that ticks every 10 ms does not need this.
     public var nextDeadline: Instant {
         guard phase != .silent else { return .distantFuture }
         var next = min(probeAt, pushPullAt, housekeepingAt)
@@ -21,18 +22,20 @@ extension SWIMInstance {
         return next
     }
 
-    /// True while it asks seeds: it knows no live member but itself.
+    /// True while this member is contacting its seeds because it knows no other live member.
     var isJoining: Bool { liveCount == 0 && !seeds.isEmpty && phase == .member }
 
-    /// True if it may judge other members: not while it leaves, or while its node does not serve.
+    /// True if this member may probe and accuse others, which it may not do while it is leaving or
+    /// its node is not serving.
     var mayJudge: Bool { isServing && phase == .member }
 
-    /// Forgives the time that this member slept: if a deadline was missed by much, the process was
-    /// stopped, or the machine busy or suspended.
+    /// Extends all deadlines after a stall, such as a stopped process or a busy or suspended
+    /// machine.
     ///
-    /// Answers that came meanwhile have yet to be read. So all deadlines move by the time slept,
-    /// and by a little more for reading. Lifeguard (section IV) infers slowness from missing
-    /// answers; a missed deadline shows it earlier.
+    /// A stall shows up as a deadline that was missed by a wide margin. Replies that arrived during
+    /// the stall have not been read yet, so all deadlines move by the length of the stall plus some
+    /// time for reading. Lifeguard (section IV) infers slowness from missing replies, but a missed
+    /// deadline reveals it sooner.
     mutating func forgiveOversleeping(at now: Instant) {
         let late = awakeBy.duration(to: now)
         guard late > settings.oversleepLimit else { return }
@@ -62,7 +65,7 @@ extension SWIMInstance {
         if case .leaving(let until) = phase { phase = .leaving(until: until.advanced(by: pause)) }
     }
 
-    /// Returns a random part of `interval`, so that members do not act in step.
+    /// Returns a random fraction of `interval`, so that members do not act in lockstep.
     mutating func randomPart(of interval: Duration) -> Duration {
         .nanoseconds(Int64.random(in: 0..<max(1, interval.wholeNanoseconds), using: &random))
     }
@@ -81,10 +84,10 @@ extension SWIMInstance.Settings {
     var gossipInterval: Duration { .milliseconds(gossipMilliseconds) }
     var reconnectInterval: Duration { .milliseconds(reconnectMilliseconds) }
 
-    /// The shortest and the longest time that a suspect has to refute in a cluster of `size`.
+    /// Returns the minimum and maximum suspicion timeouts for a cluster of `size` members.
     ///
-    /// Beyond a hundred members an accusation and its refutation take more rounds of gossip; their
-    /// number grows with the logarithm of the size (DSN 2002, section 4.2).
+    /// Above 100 members, an accusation and its refutation need more rounds of gossip. The number
+    /// of rounds grows with the logarithm of the size (DSN 2002, section 4.2).
     func suspicionTimes(size: Int) -> (minimum: Duration, maximum: Duration) {
         let scale = max(1, Logarithm.decimal(size) - 1)
         let perMille = Int(scale * 1_000)
@@ -94,7 +97,7 @@ extension SWIMInstance.Settings {
         )
     }
 
-    /// The interval of push-pulls in a cluster of `size`.
+    /// Returns the interval between push-pulls for a cluster of `size` members.
     func pushPullInterval(size: Int) -> Duration {
         let doublings = Int(max(0, Logarithm.binary(max(1, size - 1)) - 5).rounded(.up))
         return .seconds(pushPullSeconds * (1 + doublings))

@@ -1,120 +1,125 @@
-// Membership: the members agree on who is alive, without a leader. Each one pings another per
-// period, asks relays if it gets no answer, and adds news to those messages. SWIM is Das, Gupta and
-// Motivala, DSN 2002; Lifeguard is Dadgar, Phillips and Currey, arXiv 1707.00788 (2017), which made
-// it tolerate slow members. Each file SWIMInstance+X.swift holds the rules of one part of the
-// papers.
+// Membership: the members agree on which of them are alive, without a leader. In each period, every
+// member pings one other member, asks relays to try if it gets no answer, and piggybacks updates on
+// those messages. SWIM is described in Das, Gupta and Motivala, DSN 2002. Lifeguard (Dadgar,
+// Phillips and Currey, arXiv 1707.00788, 2017) extends it to tolerate slow members. Each file
+// SWIMInstance+X.swift implements one part of these papers.
 
 public import Primitives
 
-/// One member's view of the cluster: SWIM with Lifeguard as a pure value.
+/// One member's view of the cluster, implementing SWIM with Lifeguard as a pure state machine.
 ///
-/// It reads no clock, socket or random device. The shell feeds it an ``Input`` and the time, a
-/// ``Input/tick`` at least every 10 ms or at ``nextDeadline``; it appends ``Effect`` values, which
-/// the shell carries out in order. Messages that arrived while the shell did not run should be fed
-/// before the tick; if they are not, ``Settings/oversleepMilliseconds`` make up for it.
+/// It uses no clock, socket or random device. The shell (the code that does the I/O) passes in each
+/// ``Input`` with the current time, including an ``Input/tick`` at least every 10 ms or at
+/// ``nextDeadline``. The instance appends ``Effect`` values, which the shell executes in order.
+/// After a stall, the shell should deliver pending messages before the tick. If it does not,
+/// ``Settings/oversleepMilliseconds`` provides a grace period.
 public struct SWIMInstance: Sendable {
     /// An event that the shell reports to the instance.
     public enum Input: Equatable, Sendable {
         /// Time has passed.
         case tick
-        /// A message has arrived; `from` is the address for an answer.
+        /// A message has arrived; `from` is the address to reply to.
         case received(Message, from: Address)
-        /// Join the cluster of one of these addresses; retried until it works.
+        /// Joins a cluster through these seed addresses, retrying until it succeeds.
         ///
-        /// The list may hold this member itself.
+        /// The list may include this member's own address.
         case join([Address])
-        /// The link to this member closed or timed out: probe it at once.
+        /// The connection to the given member closed or timed out, so it should be probed
+        /// immediately.
         case linkClosed(NodeID)
-        /// This member's own facts have changed.
+        /// This member's own metadata has changed.
         ///
-        /// Facts that fail ``Metadata/validate()`` are a bug of the shell.
+        /// It is a programming error to pass metadata that fails ``Metadata/validate()``.
         case metadataChanged(Metadata)
-        /// The amount that this member stores has changed; the unit is the shell's choice.
+        /// The amount of data that this member stores has changed; the shell chooses the unit.
         case storedChanged(UInt32)
-        /// The node serves its clients, or has stopped doing so. While it does not serve, it
-        /// neither answers pings nor accuses others: a process whose loops hang is not alive.
+        /// The node has started or stopped serving clients.
+        ///
+        /// While it is not serving, the member neither answers pings nor accuses others, so that a
+        /// process with hung event loops counts as dead.
         case serving(Bool)
-        /// This member has founded that cluster; ignored by one that belongs to a cluster.
+        /// This member has created the given cluster; ignored if it already belongs to one.
         case founded(cluster: UInt64)
-        /// Leave the cluster; answered by ``Effect/leaveFinished``.
+        /// Leaves the cluster; ``Effect/leaveFinished`` reports completion.
         case leave
     }
 
     /// An action that the instance asks the shell to carry out.
     public enum Effect: Equatable, Sendable {
-        /// Send a datagram of at most ``Settings/datagramLimitBytes`` less the envelope; it may be
-        /// lost.
+        /// Sends a datagram, which may be lost; it fits in ``Settings/datagramLimitBytes`` with
+        /// room for the encryption envelope.
         case send(Message, to: Address)
-        /// Send over a stream; it may be lost.
+        /// Sends a message over a stream; delivery is not guaranteed.
         case sendStream(Message, to: Address)
-        /// A member is new, or its status, incarnation, life, facts, trial or ``Member/isAvoided``
-        /// has changed.
+        /// A member is new, or its status, incarnation, boot ID, metadata, trial period or
+        /// ``Member/isAvoided`` has changed.
         case memberChanged(Member)
         /// A member that died or left long ago was removed.
         case memberForgotten(NodeID)
-        /// This member's incarnation has risen to this: store it, and start the next process above
-        /// it.
+        /// This member's incarnation has increased; the shell should persist it and start the next
+        /// process with a higher one.
         ///
-        /// No step waits for the storing; a process that starts with a lower one raises it as soon
-        /// as it meets others.
+        /// The protocol does not wait for the write. A process that starts with too low an
+        /// incarnation raises it as soon as it hears from other members.
         case incarnationRaised(UInt64)
-        /// The member answers over streams but not by datagram (true), or by datagram again
-        /// (false).
+        /// The member answers only over streams (true), or answers datagrams again (false).
         case datagramsBlocked(Member, Bool)
-        /// No member answers this one (true), or one does again (false): see ``isDeaf``.
+        /// No member answers this one (true), or answers have resumed (false); see ``isDeaf``.
         case deaf(Bool)
-        /// Verdicts are frozen, as more than half of the members are suspect or newly dead (true),
-        /// or no longer (false): see ``Settings/freezesRemovals``.
+        /// Declaring members dead is suspended because more than half are suspect or recently dead
+        /// (true), or has resumed (false); see ``Settings/freezesRemovals``.
         case removalsFrozen(Bool)
-        /// An earlier process with this name is alive: stop the node. No effect follows.
+        /// An earlier process with this name is running, so the node must stop; this is the last
+        /// effect.
         case nameTaken(by: Address)
-        /// The departure is announced. No effect follows.
+        /// The departure has been announced; this is the last effect.
         case leaveFinished
     }
 
-    /// The stage of this member's life in the cluster.
+    /// This member's stage of participation in the cluster.
     public enum Phase: Equatable, Sendable {
-        /// It takes part.
+        /// The member takes part in the protocol.
         case member
-        /// It announces its departure until this time.
+        /// The member announces its departure until the given time.
         case leaving(until: Instant)
-        /// It has left, or lost its name: it neither sends nor answers.
+        /// The member has left or lost a name conflict, and neither sends nor answers messages.
         case silent
     }
 
-    /// Times and limits.
+    /// The protocol's timeouts and limits.
     public let settings: Settings
-    /// The member's cluster; 0 until a push-pull names it.
+    /// The ID of the member's cluster; 0 until it is learned from a push-pull.
     public internal(set) var cluster: UInt64
     /// This member, as it sees itself.
     public internal(set) var myself: Member
-    /// The others, sorted by `id`: the order of effects must not depend on hashing.
+    /// The other members, sorted by `id` so that the order of effects does not depend on hashing.
     public internal(set) var members: [Member] = []
-    /// Its stage in the cluster.
+    /// This member's stage of participation in the cluster.
     public internal(set) var phase: Phase = .member
-    /// True while no member is declared dead; see ``Settings/freezesRemovals``.
+    /// True while declaring members dead is suspended; see ``Settings/freezesRemovals``.
     public internal(set) var isFrozen = false
 
     var random: SeededGenerator
     var health: LocalHealth
     var isServing = true
-    /// The highest incarnation for which this member was accused while it did not serve.
+    /// The highest incarnation in which this member was accused while it was not serving.
     var unansweredAccusation: UInt64?
 
-    /// The time of the last answer by any member to a question of this one.
+    /// When any member last answered a request from this member.
     var answeredAt: Instant
-    /// The number of probes that have failed since then.
+    /// The number of probes that have failed since `answeredAt`.
     var unheardProbes = 0
 
     var nextSequence: UInt64
     var probes: [Probe] = []
     var relays: [Relay] = []
-    /// Members whose link closed and that wait for a probe.
+    /// The members waiting to be probed because their connection closed.
     var urgent: [NodeID] = []
-    /// The members to probe, in this order, from ``probePosition`` on (DSN 2002, section 4.3).
+    /// The order in which members are probed; ``probePosition`` is the next index (DSN 2002,
+    /// section 4.3).
     var probeOrder: [NodeID] = []
     var probePosition = 0
-    /// The members to gossip with, in this order, so that the few copies of an update go to
+    /// The order in which members receive gossip, so that the few transmissions of an update go to
     /// different members.
     var gossipOrder: [NodeID] = []
     var gossipPosition = 0
@@ -128,47 +133,48 @@ public struct SWIMInstance: Sendable {
     var gossipAt: Instant
     var pushPullAt: Instant
     var reconnectAt: Instant
-    /// The earliest time to ask a seed that is no live member's address.
+    /// The earliest time to contact a seed that is not the address of a live member.
     var strangersAt: Instant
-    /// The wait after the next such question.
+    /// The backoff that applies after the next contact with such a seed.
     var strangersWait: Duration
-    /// The time to tell suspects again that they are suspected.
+    /// When to next remind suspects that they are suspected.
     var remindAt: Instant
     var joinAt: Instant
-    /// The earliest time for another push-pull with a returned or unknown member.
+    /// The earliest time for the next push-pull with a returning or unknown member.
     var bridgeAt: Instant
-    /// The earliest time to tell another process again that this name is taken.
+    /// The earliest time to send the next `nameTaken` message.
     var nameTakenAt: Instant
     var housekeepingAt: Instant
-    /// The latest time for the next step; a later one means that this member slept.
+    /// The deadline for the next step; a later step means that this process was stalled.
     var awakeBy: Instant
     var lastInstant: Instant
 
-    /// Members that are alive or suspect, this one not counted.
+    /// The number of other members that are alive or suspect.
     var liveCount = 0
     var suspectCount = 0
-    /// Members that are dead.
+    /// The number of dead members.
     var deadCount = 0
-    /// The earliest deadline of a suspect; nil if it has to be searched for.
+    /// The cached earliest deadline of any suspect, or nil if it must be recomputed.
     ///
-    /// In a large cluster with lost packets some member is always suspect, and no step may look at
-    /// all members for that.
+    /// In a large cluster with packet loss, some member is always suspect, and scanning all members
+    /// in every step would be too slow.
     var suspicionsDue: Instant? = .distantFuture
 
-    /// Creates a member that knows no other.
+    /// Creates a member that knows no other members.
     ///
     /// - Parameters:
-    ///   - id: This member; derived from its unique name.
-    ///   - life: This process: higher than those of earlier processes of the name, such as the
-    ///     time of its start. It tells a restart from two processes with one name.
-    ///   - incarnation: Where to begin: above what ``Effect/incarnationRaised(_:)`` last gave, or
-    ///     1.
-    ///   - metadata: What others are told.
-    ///   - settings: Times and limits.
-    ///   - cluster: The cluster it founded or belonged to; 0 to learn it by joining.
-    ///   - seed: For all that is random; another one at each start.
-    ///   - now: The time.
-    /// - Throws: ``SWIMError`` when settings, metadata or incarnation are out of their limits.
+    ///   - id: This member's ID, derived from its unique name.
+    ///   - life: The boot ID, which must be higher than that of any earlier process with this name,
+    ///     such as the start time. It distinguishes a restart from a name conflict.
+    ///   - incarnation: The initial incarnation: above the last value reported by
+    ///     ``Effect/incarnationRaised(_:)``, or 1.
+    ///   - metadata: The metadata to publish.
+    ///   - settings: The timeouts and limits.
+    ///   - cluster: The ID of the cluster that the member created or belonged to, or 0 to learn it
+    ///     by joining.
+    ///   - seed: The random seed, which should differ on every start.
+    ///   - now: The current time.
+    /// - Throws: ``SWIMError`` if the settings, metadata or incarnation are out of range.
     public init(
         id: NodeID, life: UInt64, incarnation: UInt64 = 1, metadata: Metadata,
         settings: Settings = Settings(), cluster: UInt64 = 0, seed: UInt64, at now: Instant
@@ -183,7 +189,7 @@ public struct SWIMInstance: Sendable {
         myself = Member(
             id: id, incarnation: incarnation, life: life, metadata: metadata, since: now)
         random = SeededGenerator(seed: seed)
-        // Random, so that acks to an earlier process match nothing.
+        // Start at a random number, so that acks meant for an earlier process do not match.
         nextSequence = random.next() &>> 1
         health = LocalHealth(limit: settings.healthLimit)
         answeredAt = now
@@ -200,7 +206,7 @@ public struct SWIMInstance: Sendable {
         housekeepingAt = now
         awakeBy = .distantFuture
         lastInstant = now
-        // Random, so that members that start together do not all ping at once.
+        // Add jitter, so that members that start together do not all ping at once.
         probeAt = now.advanced(by: randomPart(of: settings.period))
         remindAt = now.advanced(by: randomPart(of: settings.period))
         reconnectAt = now.advanced(by: randomPart(of: settings.reconnectInterval))
@@ -210,7 +216,7 @@ public struct SWIMInstance: Sendable {
 
     /// Advances the protocol by one input.
     ///
-    /// - Precondition: `now` is not earlier than in the call before.
+    /// - Precondition: `now` is not earlier than in the previous call.
     public mutating func step(_ input: Input, at now: Instant, effects: inout [Effect]) {
         precondition(now >= lastInstant, "time ran backwards: \(lastInstant) to \(now)")
         lastInstant = now
@@ -253,25 +259,26 @@ public struct SWIMInstance: Sendable {
     }
 }
 
-// State for the shell, for invariants and for operators.
+// State exposed to the shell, to invariant checks and to operators.
 extension SWIMInstance {
-    /// This member.
+    /// This member's ID.
     public var id: NodeID { myself.id }
 
-    /// The member with this id; nil if it is unknown, or this one.
+    /// Returns the member with this ID, or nil if it is unknown or is the local member.
     public func member(_ id: NodeID) -> Member? {
         index(of: id).map { members[$0] }
     }
 
-    /// Returns true if the member is known and neither dead nor gone.
+    /// Returns true if the member is known and is either alive or suspect.
     func isLive(_ id: NodeID) -> Bool {
         index(of: id).map { members[$0].status.isLive } ?? false
     }
 
-    /// The factor by which its probes are slowed: 1 when healthy, up to ``Settings/healthLimit``.
+    /// The factor by which this member's probes are slowed down, from 1 when healthy up to
+    /// ``Settings/healthLimit``.
     public var healthMultiplier: Int { health.multiplier }
 
-    /// The number of members alive or suspect, this one included.
+    /// The number of members that are alive or suspect, including this one.
     public var clusterSize: Int { liveCount + 1 }
 
     /// The number of updates that are still being spread.

@@ -1,99 +1,105 @@
-// Times and limits. Each limit is there so that a fault or a hostile member costs bounded memory.
+// Timeouts and limits. The limits bound the memory that a fault or a hostile member can consume.
 
 import Primitives
 
 extension SWIMInstance {
-    /// Times and limits of one member; all members of a cluster should use the same.
+    /// A member's timeouts and limits, which should be the same throughout a cluster.
     public struct Settings: Equatable, Sendable {
-        /// Milliseconds between two probes; each probes one member (DSN 2002, section 3.1).
+        /// The interval between probes, each of which targets one member (DSN 2002, section 3.1).
         public var periodMilliseconds = 300
-        /// Milliseconds after which relays are asked; half a period leaves them the other half.
+        /// How long to wait for a direct ack before asking relays, which get the rest of the
+        /// period.
         public var timeoutMilliseconds = 150
-        /// Relays asked when a ping is not answered (the paper's k).
+        /// The number of relays asked when a ping goes unanswered (k in the paper).
         public var relays = 3
-        /// The percentage of the time-out after which a relay sends a nack: it must arrive before
+        /// The percentage of the timeout after which a relay sends a nack, which must arrive before
         /// the probe ends.
         public var nackPercent = 80
 
-        /// Milliseconds that a fully confirmed suspect has to refute: a refutation takes a ping and
-        /// a few rounds of gossip.
+        /// How long a fully confirmed suspect has to refute, which takes a ping and a few rounds of
+        /// gossip.
         public var suspicionMinimumMilliseconds = 1_000
-        /// Milliseconds that a suspect has if only one member accuses it, which may be at fault
-        /// itself.
+        /// How long a suspect has to refute if it has only one accuser, which may itself be at
+        /// fault.
         public var suspicionMaximumMilliseconds = 3_000
-        /// Independent confirmations after which the shortest time applies; fewer in small
-        /// clusters.
+        /// The number of independent confirmations that reduce the suspicion timeout to its
+        /// minimum; small clusters need fewer.
         public var confirmations = 2
 
         /// The highest local health multiplier (Lifeguard's S).
         public var healthLimit = 8
-        /// Milliseconds past a deadline that show that this member slept.
+        /// Missing a deadline by more than this means that the process was stalled.
         ///
-        /// It then waits as long again for messages that arrived meanwhile.
+        /// The member then allows the same amount of extra time to read the messages that arrived
+        /// during the stall.
         public var oversleepMilliseconds = 100
 
-        /// Milliseconds between two rounds of gossip while there is news.
+        /// The interval between rounds of gossip while updates are pending.
         public var gossipMilliseconds = 100
-        /// Members that one round of gossip goes to.
+        /// The number of members that receive each round of gossip.
         public var gossipFanOut = 3
-        /// The paper's lambda: each member sends news lambda * ceil(log10(n + 1)) times.
+        /// Lambda in the paper: each member sends an update lambda * ceil(log10(n + 1)) times.
         ///
-        /// With 6, the probability that one update is missed by 8 of 9 members is below 1 in 10^4
-        /// without any loss (memberlist uses 4 and relies on push-pull sooner).
+        /// With 6 and no packet loss, the probability that 8 of 9 members miss an update is below 1
+        /// in 10^4. (memberlist uses 4 and relies more on push-pull.)
         public var retransmitFactor = 6
-        /// Bytes of a datagram, at most: below every path's MTU.
+        /// The maximum size of a datagram, chosen to stay below the path MTU.
         public var datagramLimitBytes = 1_400
-        /// Bytes of a datagram that encryption may need.
+        /// The bytes of each datagram that are reserved for encryption.
         public var envelopeBytes = 48
 
-        /// Seconds between push-pulls with a random member, in clusters of up to 32; each doubling
-        /// of the size adds as much again, as the messages grow, too.
+        /// The interval between push-pulls with a random member, in clusters of up to 32 members.
+        ///
+        /// Each doubling of the cluster's size adds this interval again, because the messages grow
+        /// too.
         public var pushPullSeconds = 30
-        /// Milliseconds between pings to a dead member, so that healed partitions merge again.
+        /// The interval between pings to dead members, which let healed partitions merge again.
         public var reconnectMilliseconds = 1_000
-        /// Seconds between questions to seeds that are no live member's address, at most.
+        /// The maximum interval between contacts with seeds that are not the address of a live
+        /// member.
         ///
-        /// The interval begins at ``reconnectMilliseconds`` and doubles while no member is new or
-        /// dies.
+        /// The interval starts at ``reconnectMilliseconds`` and doubles as long as no member joins
+        /// or dies.
         public var strangerSeconds = 60
-        /// The number of members that together look after one that is dead, suspect or returned.
+        /// The expected number of members that contact a dead, suspect or returning member.
         ///
-        /// They ping it, or exchange all they know with it. More of them would flood it in a large
-        /// cluster.
+        /// They ping it or start a push-pull with it. If every member of a large cluster did so,
+        /// the member would be flooded.
         public var caretakers = 8
-        /// Milliseconds between the first attempts to join; the interval doubles up to
+        /// The initial interval between attempts to join, which doubles up to
         /// ``joinLimitMilliseconds``.
         public var joinMilliseconds = 500
-        /// Milliseconds between attempts to join, at most.
+        /// The maximum interval between attempts to join.
         public var joinLimitMilliseconds = 8_000
-        /// Milliseconds that a leaving member stays to spread its departure.
+        /// How long a leaving member stays to gossip its departure.
         public var leaveMilliseconds = 1_000
 
-        /// Minutes for which dead and departed members are remembered.
+        /// How long dead and departed members are remembered.
         public var deadMemoryMinutes = 60
-        /// True if no member is declared dead while more than half are in doubt.
+        /// True if no member is declared dead while more than half of the members are suspect or
+        /// died within ``freezeSeconds``.
         ///
-        /// Those in doubt are suspects and members that died within ``freezeSeconds``. A member
-        /// that doubts most of the cluster has more likely lost its own link.
+        /// A member that cannot reach most of the cluster has probably lost its own link.
         public var freezesRemovals = true
-        /// Seconds for which a death counts as recent.
+        /// How long a death counts as recent.
         public var freezeSeconds = 60
-        /// Seconds of trial for a member that comes back from the dead for the first time.
+        /// The trial period for a member that returns after being declared dead for the first time.
         public var trialSeconds = 10
-        /// Seconds of trial, at most.
+        /// The maximum trial period.
         public var trialLimitSeconds = 300
-        /// Minutes without a death after which a member's earlier deaths are forgotten.
+        /// How long a member must stay alive before its earlier deaths are forgotten.
         public var flapMemoryMinutes = 10
 
-        /// Members in the table, at most, including the dead, which are removed first.
+        /// The maximum size of the member table, including dead members, which are evicted first.
         public var memberLimit = 2_048
-        /// Probes in flight, at most: the regular one, and those of members whose link closed.
+        /// The maximum number of probes in flight, counting the regular probe and those triggered
+        /// by closed connections.
         public var probeLimit = 8
-        /// Members that may wait for a probe because their link closed.
+        /// The maximum number of members waiting to be probed because their connection closed.
         public var urgentLimit = 64
-        /// Probes in flight for other members, at most.
+        /// The maximum number of probes in flight on behalf of other members.
         public var relayLimit = 64
-        /// Addresses to join through.
+        /// The maximum number of seed addresses.
         public var seedLimit = 64
 
         /// Creates the default settings.

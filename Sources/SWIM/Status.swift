@@ -1,43 +1,44 @@
-// The members' beliefs about each other, and the order that decides between two of them (DSN 2002,
-// section 4.2).
+// Member statuses, and the precedence rule that resolves conflicting updates (DSN 2002, section
+// 4.2).
 
 extension SWIMInstance {
-    /// The believed status of a member.
+    /// A member's status, as far as the local member knows.
     ///
-    /// The order is that of precedence within one incarnation: of two statuses the later in this
-    /// list counts.
+    /// Within one incarnation, a status later in this list overrides an earlier one.
     public enum Status: UInt8, CaseIterable, Comparable, Sendable {
-        /// It answers, or no member has claimed otherwise.
+        /// The member answers, or no other member has reported otherwise.
         case alive = 1
-        /// A member's probe of it failed; it may still refute that.
+        /// A probe of the member failed, but the member may still refute the suspicion.
         case suspect = 2
-        /// It did not refute in time. Final for this incarnation.
+        /// The member did not refute a suspicion in time; only a new incarnation can revive it.
         case dead = 3
-        /// It announced its departure. That is its own claim, so it overrides a verdict of others.
+        /// The member announced its own departure, which overrides any report that it is dead.
         case left = 4
 
-        /// Returns true if `lhs` yields to `rhs` within one incarnation.
+        /// Returns true if `rhs` overrides `lhs` within one incarnation.
         public static func < (lhs: Self, rhs: Self) -> Bool {
             lhs.rawValue < rhs.rawValue
         }
 
-        /// True if the member still counts: it is probed and gets news.
+        /// True if the member is alive or suspect, and so is still probed and sent gossip.
         public var isLive: Bool { self <= .suspect }
     }
 
-    /// The rank of a claim about a member: of two claims the higher one counts.
+    /// The rank of an update about a member; the update with the higher rank wins.
     ///
     /// The order is total, so merging (taking the higher of two) is commutative, associative and
-    /// idempotent: members that have heard the same claims agree, whatever the order of arrival.
+    /// idempotent. Members that have received the same updates therefore agree, whatever order the
+    /// updates arrived in.
     public struct Precedence: Comparable, Hashable, Sendable {
-        /// Raised only by the member itself, so that its latest claim outranks all rumours.
+        /// The incarnation, which only the member itself increments, so that it can override what
+        /// others say about it.
         public var incarnation: UInt64
-        /// Within an incarnation the worse status counts.
+        /// The status; within an incarnation, the worse status wins.
         public var status: Status
-        /// Of two processes with one name, the later one counts.
+        /// The boot ID; of two processes with the same name, the later one wins.
         public var life: UInt64
 
-        /// Compares incarnations, then status, then lives.
+        /// Compares the incarnation first, then the status, then the boot ID.
         public static func < (lhs: Self, rhs: Self) -> Bool {
             (lhs.incarnation, lhs.status, lhs.life) < (rhs.incarnation, rhs.status, rhs.life)
         }

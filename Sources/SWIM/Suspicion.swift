@@ -1,27 +1,28 @@
-// The time that a suspect has to refute. It is shorter the more members accuse it independently
-// (Lifeguard, section IV-B, "LHA-Suspicion").
+// The suspicion timeout, within which a suspect must refute. It shrinks as more members
+// independently accuse the suspect (Lifeguard, section IV-B, "LHA-Suspicion").
 
 import Primitives
 
 /// The evidence against a suspect.
 struct Suspicion: Equatable, Sendable {
-    /// The evidence that this member has found itself.
+    /// What the local member has observed directly.
     enum Evidence: Equatable, Sendable {
-        /// None: only others accuse the suspect.
+        /// Nothing has been observed directly; only other members accuse the suspect.
         case none
         /// This member's last probe of the suspect failed.
         case isSilent
-        /// The suspect has answered this member since.
+        /// The suspect has answered this member since it became suspect.
         case answers
     }
 
-    /// Members whose own probes failed, each once, in the order in which they were heard of.
+    /// The distinct members whose probes of the suspect failed, in the order in which they became
+    /// known.
     private(set) var accusers: [NodeID]
-    /// The number of independent confirmations that shorten the time the most.
+    /// The number of independent confirmations that reduce the timeout to its minimum.
     let needed: Int
-    /// The evidence of this member's own.
+    /// What the local member has observed directly.
     var evidence = Evidence.none
-    /// The time at which it becomes dead unless it refutes.
+    /// When the suspect is declared dead unless it refutes.
     private(set) var deadline: Instant
 
     private var begin: Instant
@@ -41,12 +42,12 @@ struct Suspicion: Equatable, Sendable {
         add(accusers)
     }
 
-    /// Confirmations beyond the first accusation.
+    /// The number of accusers after the first.
     var confirmations: Int { max(0, accusers.count - 1) }
 
-    /// Adds other members that accuse it; repeated accusers count once.
+    /// Adds accusers, ignoring duplicates and any beyond the number that shortens the timeout.
     ///
-    /// - Returns: True if an accuser was added. At most as many are kept as shorten the time.
+    /// - Returns: True if an accuser was added.
     @discardableResult
     mutating func add(_ others: [NodeID]) -> Bool {
         let before = accusers.count
@@ -59,19 +60,19 @@ struct Suspicion: Equatable, Sendable {
         return accusers.count > before
     }
 
-    /// Restarts the time to refute, with the confirmations so far.
+    /// Restarts the timeout, keeping the confirmations so far.
     mutating func restart(at now: Instant) {
         begin = now
         add([])
     }
 
-    /// Moves the deadline by `pause`, for which the observer slept.
+    /// Postpones the deadline by `pause`, the time for which the local member was stalled.
     mutating func shift(by pause: Duration) {
         begin = begin.advanced(by: pause)
         deadline = deadline.advanced(by: pause)
     }
 
-    /// `max(min, max - (max - min) * log(C + 1) / log(K + 1))` of the paper.
+    /// Returns the paper's timeout, `max(min, max - (max - min) * log(C + 1) / log(K + 1))`.
     static func timeout(
         confirmations: Int, needed: Int, minimum: Duration, maximum: Duration
     ) -> Duration {

@@ -1,4 +1,4 @@
-// Updates in Protobuf's wire format; the schema is Update in proto/swim.proto.
+// Protobuf encoding of updates; the schema is Update in proto/swim.proto.
 
 package import Primitives
 
@@ -6,14 +6,14 @@ extension SWIMInstance.Update {
     /// The smallest possible ``wireBytesBound``.
     static var wireBytesMinimum: Int { 37 }
 
-    /// The maximum size of this update in a message, found without encoding it.
+    /// An upper bound on the encoded size of this update, computed without encoding it.
     var wireBytesBound: Int {
-        // Key and length 3, id 9, incarnation 10, life 11, status 2, the accusers' key and length
-        // 2.
+        // The minimum, in bytes: tag and length 3, ID 9, incarnation 10, boot ID 11, status 2, tag
+        // and length of the accusers 2.
         var bound = Self.wireBytesMinimum + 8 * accusers.count
         if let metadata {
-            // Key and length 3, six texts with key and length 3 each, weight 6, version 4, a flag
-            // 2, the former life 11.
+            // Metadata, in bytes: tag and length 3, tag and length of six strings 3 each, weight 6,
+            // version 4, flag 2, previous boot ID 11.
             bound += 44 + metadata.textBytes
         }
         return bound
@@ -57,7 +57,7 @@ extension SWIMInstance.Metadata: ProtobufMessage {
 }
 
 extension ProtobufFields {
-    /// Names an address.
+    /// Encodes or decodes an address field.
     fileprivate mutating func address(
         _ number: Int, _ value: inout SWIMInstance.Address
     ) throws(ProtobufError) {

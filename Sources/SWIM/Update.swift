@@ -1,30 +1,32 @@
-// A piece of news about one member, as added to messages.
+// A membership update about one member, as piggybacked on messages.
 
 public import Primitives
 
 extension SWIMInstance {
-    /// A claim about one member.
+    /// A report of one member's status.
     public struct Update: Hashable, Sendable {
         /// The maximum number of accusers in one update.
         public static let accuserLimit = 8
 
         /// The highest incarnation accepted.
         ///
-        /// An accused member can always raise its own above that of the accusation.
+        /// The limit leaves room for an accused member to raise its incarnation above the
+        /// accusation's.
         public static let incarnationLimit: UInt64 = 1 << 60
 
-        /// The member that it is about.
+        /// The member that the update is about.
         public var id: NodeID
-        /// The incarnation of the member's own claim that it answers.
+        /// The member's incarnation that the status applies to.
         public var incarnation: UInt64
-        /// The number of the member's process.
+        /// The member's boot ID.
         public var life: UInt64
-        /// The claimed status.
+        /// The reported status.
         public var status: Status
-        /// Members whose own probes of a suspect failed: independent confirmations (Lifeguard,
-        /// section IV-B).
+        /// The members whose probes of a suspect failed, which count as independent confirmations
+        /// (Lifeguard, section IV-B).
         public var accusers: [NodeID]
-        /// The member's facts; present in news of a live member and in push-pulls.
+        /// The member's metadata, which is present in updates about alive members and in
+        /// push-pulls.
         public var metadata: Metadata?
 
         /// Creates an update.
@@ -40,7 +42,7 @@ extension SWIMInstance {
             self.metadata = metadata
         }
 
-        /// The rank that decides whether it counts.
+        /// The rank that decides whether this update overrides another.
         public var precedence: Precedence {
             Precedence(incarnation: incarnation, status: status, life: life)
         }

@@ -1,19 +1,19 @@
-// Limits of messages, checked before memory is allocated.
+// Limits on incoming messages, checked before any memory is allocated.
 
 extension SWIMInstance {
-    /// Upper bounds for input from the network, whatever the settings.
+    /// Upper bounds on input from the network, independent of the settings.
     public enum WireLimits {
-        /// Updates in one message; a push-pull has one for each member.
+        /// The maximum number of updates in a message; a push-pull has one per member.
         public static let updates = 4_096
-        /// Bytes of one update.
+        /// The maximum size of an update.
         public static let updateBytes = 2_048
-        /// Bytes of one message over a stream.
+        /// The maximum size of a message sent over a stream.
         public static let messageBytes = 4 << 20
-        /// The version of the protocol, sent with each message.
+        /// The protocol version, which is sent with every message.
         ///
-        /// A message also names the oldest version that can read it, and is refused if that is
-        /// above this one. New fields alone need no new version: readers skip what they do not
-        /// know.
+        /// A message also states the oldest version that can read it, and is rejected if that is
+        /// newer than this version. Adding fields does not require a new version, because readers
+        /// skip unknown fields.
         public static let version = 1
     }
 }
