@@ -1,9 +1,9 @@
-// Buffers for replies: raw bytes that grow, and are reused from turn to turn.
+// Growable byte buffers for replies, reused across event loop iterations.
 
-/// A growable buffer with memory of its own.
+/// A growable byte buffer that owns its memory.
 ///
-/// Appending does not allocate while ``count`` stays within the capacity, which never shrinks. A
-/// loop keeps one writer for its whole life and calls ``removeAll()`` between turns.
+/// Appending does not allocate while ``count`` stays within the capacity, which never shrinks. An
+/// event loop keeps one writer for its lifetime and calls ``removeAll()`` between iterations.
 public struct ByteWriter: ~Copyable {
     @usableFromInline
     var base: UnsafeMutableRawPointer
@@ -18,7 +18,7 @@ public struct ByteWriter: ~Copyable {
     @inlinable
     public var count: Int { used }
 
-    /// The number of bytes that fit before the next growth.
+    /// The number of bytes that fit without reallocating.
     @inlinable
     public var capacity: Int { room }
 
@@ -44,7 +44,7 @@ public struct ByteWriter: ~Copyable {
         try body(unsafeBytes.bytes)
     }
 
-    /// Makes room for `extra` more bytes; the only place that allocates.
+    /// Ensures capacity for `extra` more bytes; this is the only way the buffer grows.
     @inlinable
     public mutating func reserve(_ extra: Int) {
         if capacity &- count < extra { grow(by: extra) }
@@ -96,7 +96,7 @@ public struct ByteWriter: ~Copyable {
         appendReserved(decimal: number)
     }
 
-    /// Overwrites four bytes with `word`, lowest byte first.
+    /// Overwrites four bytes with `word` in little-endian order.
     ///
     /// - Precondition: `offset` is at least four bytes before the end.
     public mutating func overwrite(_ word: UInt32, at offset: Int) {
@@ -109,7 +109,7 @@ public struct ByteWriter: ~Copyable {
         used = 0
     }
 
-    /// Removes the first `bytes` bytes; the others move to the front.
+    /// Removes the first `bytes` bytes and moves the rest to the front.
     public mutating func removeFirst(_ bytes: Int) {
         precondition(bytes >= 0 && bytes <= used, "cannot remove \(bytes) of \(used) bytes")
         used -= bytes
@@ -126,7 +126,8 @@ public struct ByteWriter: ~Copyable {
     }
 }
 
-// Appending with a single check per reply instead of one per part: the caller reserves room first.
+// Unchecked appends. The caller reserves space first, so a reply needs one capacity check instead
+// of one per part.
 extension ByteWriter {
     /// Appends one byte; the caller must have called ``reserve(_:)``.
     @inlinable
@@ -147,9 +148,9 @@ extension ByteWriter {
         used &+= bytes.byteCount
     }
 
-    /// Appends the lowest `length` bytes of `word`, lowest first, in one store.
+    /// Appends the low `length` bytes of `word` in little-endian order, using a single store.
     ///
-    /// It writes 8 bytes whatever `length` is, so the caller must have reserved 8.
+    /// It always writes 8 bytes, so the caller must have reserved 8.
     @inlinable
     public mutating func appendReserved(word: UInt64, length: Int) {
         assert(room &- used >= 8 && length <= 8, "a word of \(length) bytes needs room for 8")
@@ -159,8 +160,8 @@ extension ByteWriter {
 
     /// Appends `number` in decimal; the caller must have reserved room for its digits, at most 20.
     ///
-    /// Numbers below 10,000, which are nearly all in a cache's replies, take one store of their
-    /// digits.
+    /// Numbers below 10,000, which make up nearly all numbers in a cache's replies, are written
+    /// with a single store.
     @inlinable
     public mutating func appendReserved(decimal number: UInt64) {
         guard number < 10_000 else { return appendLarge(decimal: number) }
@@ -170,7 +171,7 @@ extension ByteWriter {
         let low = value &- high &* 100
         let thousands = (high &* 103) &>> 10  // high / 10
         let tens = (low &* 103) &>> 10
-        // Four digits, the first one lowest; leading zeros are shifted out.
+        // Pack four digits with the first in the lowest byte, then shift out the leading zeros.
         let digits =
             (thousands | (high &- thousands &* 10) &<< 8 | tens &<< 16 | (low &- tens &* 10) &<< 24)
             | 0x3030_3030

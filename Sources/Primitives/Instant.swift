@@ -1,4 +1,4 @@
-// Time in the pure rooms: a number that the shell passes in.
+// Time for the pure modules, which read no clock themselves; the caller passes it in.
 
 /// A point in time on the node's monotonic clock, in nanoseconds since the node started.
 ///
@@ -20,11 +20,11 @@ public struct Instant: Comparable, Hashable, Sendable {
     }
 }
 
-/// A reading of the shell's two clocks at the start of a turn.
+/// A reading of the monotonic and wall clocks at the start of an event loop iteration.
 ///
-/// Deadlines use only ``instant``. ``unixSeconds`` has one purpose: an absolute expiry time from a
-/// client is converted once to a time from now, so that a step of the wall clock can neither revive
-/// items nor expire them.
+/// Deadlines use only ``instant``. ``unixSeconds`` is used only to convert a client's absolute
+/// expiry time to a relative one on arrival, so that a jump of the wall clock can neither revive
+/// nor expire items.
 public struct ClockReading: Equatable, Sendable {
     /// The monotonic clock.
     public var instant: Instant

@@ -1,72 +1,73 @@
-/// A JSON object written member by member, in one line.
+/// Builds a single-line JSON object, one member at a time.
 public struct JSONLine {
-    /// The version of every answer; it rises when a member changes its name or meaning.
+    /// The schema version of all JSON replies; it increases when a member is renamed or changes
+    /// meaning.
     public static let schemaVersion = 1
 
     private(set) var text = "{"
 
-    /// An object without members.
+    /// Creates an empty object.
     public init() {}
 
-    /// The finished object.
+    /// The complete object as JSON text.
     public var closed: String { text + "}" }
 
-    /// A text.
+    /// Adds a string.
     public mutating func add(_ name: String, _ value: String) {
         add(name, json: Self.quoted(value))
     }
 
-    /// A whole number.
+    /// Adds an integer.
     public mutating func add(_ name: String, _ value: Int) {
         add(name, json: "\(value)")
     }
 
-    /// A number with at most three decimals; null where it is not finite.
+    /// Adds a number with at most three decimals, or null if it is not finite.
     public mutating func add(_ name: String, _ value: Double) {
         add(name, json: Self.number(value))
     }
 
-    /// A list of strings.
+    /// Adds an array of strings.
     public mutating func add(_ name: String, _ values: [String]) {
         add(name, json: "[\(values.map(Self.quoted).joined(separator: ","))]")
     }
 
-    /// A list of objects.
+    /// Adds an array of objects.
     public mutating func add(_ name: String, _ values: [JSONLine]) {
         add(name, json: "[\(values.map(\.closed).joined(separator: ","))]")
     }
 
-    /// An object.
+    /// Adds a nested object.
     public mutating func add(_ name: String, _ value: JSONLine) {
         add(name, json: value.closed)
     }
 
-    /// True or false.
+    /// Adds a Boolean.
     public mutating func add(_ name: String, _ value: Bool) {
         add(name, json: value ? "true" : "false")
     }
 
-    /// Null, or an object.
+    /// Adds a nested object, or null if `value` is nil.
     public mutating func add(_ name: String, optional value: JSONLine?) {
         add(name, json: value?.closed ?? "null")
     }
 
-    /// A list of lists of two numbers.
+    /// Adds an array of two-element integer arrays.
     public mutating func add(_ name: String, pairs: [(Int, Int)]) {
         add(name, json: "[\(pairs.map { "[\($0.0),\($0.1)]" }.joined(separator: ","))]")
     }
 
-    /// Null, or a text.
+    /// Adds a string, or null if `value` is nil.
     public mutating func add(_ name: String, optional value: String?) {
         add(name, json: value.map(Self.quoted) ?? "null")
     }
 
-    /// Null, or a number.
+    /// Adds an integer, or null if `value` is nil.
     public mutating func add(_ name: String, optional value: Int?) {
         add(name, json: value.map { "\($0)" } ?? "null")
     }
 
-    /// Null, or a number with decimals.
+    /// Adds a decimal number, or null if `value` is nil.
     public mutating func add(_ name: String, optional value: Double?) {
         add(name, json: value.map(Self.number) ?? "null")
     }
@@ -84,7 +85,7 @@ public struct JSONLine {
         return whole % 1000 == 0 ? "\(whole / 1000)" : "\(Double(whole) / 1000)"
     }
 
-    /// RFC 8259, section 7.
+    /// Quotes and escapes a string as specified in RFC 8259, section 7.
     private static func quoted(_ text: String) -> String {
         var result = "\""
         for scalar in text.unicodeScalars {

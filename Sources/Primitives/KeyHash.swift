@@ -1,11 +1,11 @@
-// The hash of a key, computed once per request; ring, shard, index and sketch each use other bits
-// of it.
+// The hash of a key, computed once per request. The ring, shard, index and sketch each use
+// different bits of it.
 internal import CXXHash
 
 /// The XXH3-64 hash of a key's bytes (seed 0), the same on every node and in every release.
 ///
-/// The ring uses it directly. Everything inside one process first mixes in a secret
-/// (``mixed(with:)``), so that clients can't aim keys at one bucket.
+/// The ring uses it directly. Data structures within a process first mix in a secret
+/// (``mixed(with:)``), so that clients cannot craft keys that collide in one bucket.
 public struct KeyHash: Hashable, Sendable {
     /// The hash itself.
     public var value: UInt64
@@ -23,8 +23,7 @@ public struct KeyHash: Hashable, Sendable {
         }
     }
 
-    /// Returns the hash combined with a secret of the process: one xor, one multiplication, one
-    /// fold.
+    /// Mixes the hash with a per-process secret, using one XOR, one multiplication and one fold.
     @inlinable
     public func mixed(with secret: UInt64) -> UInt64 {
         let product = (value ^ secret).multipliedFullWidth(by: 0x9E37_79B9_7F4A_7C15)

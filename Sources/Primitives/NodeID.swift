@@ -1,19 +1,19 @@
 // The identity of a node in all messages and logs of the cluster.
 
-/// A node's identity, which survives restarts and differs for every node of a cluster.
+/// A node's identity, which survives restarts and is unique within a cluster.
 ///
-/// Processes of the same node have the same ID; they differ in their incarnation.
+/// Successive processes of a node have the same ID but different boot IDs.
 public struct NodeID: Hashable, Comparable, Sendable {
-    /// The number, which the shell derives from the node's unique name.
+    /// The numeric ID, derived from the node's unique name.
     public var value: UInt64
 
-    /// Wraps a node's number.
+    /// Wraps a numeric ID.
     @inlinable
     public init(_ value: UInt64) {
         self.value = value
     }
 
-    /// Orders nodes, so that no output depends on hashing.
+    /// Orders IDs numerically, so that output can be sorted instead of depending on hash order.
     @inlinable
     public static func < (lhs: NodeID, rhs: NodeID) -> Bool {
         lhs.value < rhs.value
@@ -21,6 +21,6 @@ public struct NodeID: Hashable, Comparable, Sendable {
 }
 
 extension NodeID: CustomStringConvertible {
-    /// `n` and the number in hexadecimal.
+    /// The letter `n` followed by the ID in hexadecimal.
     public var description: String { "n\(String(value, radix: 16))" }
 }

@@ -1,22 +1,22 @@
-// Groups of keys that a cluster deletes at once, by the beginning of their names.
+// Prefix flushes, which delete all keys with a given prefix across the cluster.
 
-/// The flush of a prefix: what was stored before under keys that begin with it does not count.
+/// A flush that invalidates all items previously stored under keys with a given prefix.
 ///
-/// Flushes overlap as they like: an item is a miss where any flush of a prefix of its key is newer.
+/// Flushes may overlap: an item is a miss if any flush that matches its key is newer than the item.
 public struct PrefixFlush: Hashable, Sendable {
-    /// Flushes that are remembered at a time, by a shard or by a cluster.
+    /// The maximum number of flushes that a shard or a cluster remembers at a time.
     public static let limit = 4_096
-    /// Bytes of a prefix, at most: a longer one would be no prefix of any key.
+    /// The maximum length of a prefix in bytes, which is the maximum key length.
     public static let prefixLimit = 250
 
-    /// The beginning of the keys.
+    /// The key prefix.
     public let prefix: [UInt8]
-    /// Its place in the cluster's log: of two flushes the later one has the higher number.
+    /// The flush's index in the cluster's log; a later flush has a higher number.
     public let number: UInt64
-    /// The epoch of the table that held when it was agreed on.
+    /// The epoch of the table that was current when the flush was committed.
     public let epoch: UInt64
 
-    /// Puts a flush together.
+    /// Creates a flush.
     public init(_ prefix: [UInt8], number: UInt64, epoch: UInt64) {
         self.prefix = prefix
         self.number = number
@@ -24,17 +24,18 @@ public struct PrefixFlush: Hashable, Sendable {
     }
 }
 
-/// The flushes of a cluster, as the shards of a node are to know them.
+/// The cluster's prefix flushes, as passed to a node's shards.
 public struct ClusterFlushes: Equatable, Sendable {
-    /// Those that are remembered, the latest last.
+    /// The flushes that are still remembered, oldest first.
     public var flushes: [PrefixFlush]
-    /// The number of the newest there was, remembered or not.
+    /// The number of the most recent flush, even if it is no longer remembered.
     public var newest: UInt64
-    /// Counts how often this process may have missed flushes that nobody remembers any more: each
-    /// time, whatever its shards hold may be older than one.
+    /// How many times this process may have missed flushes that have since been forgotten.
+    ///
+    /// Each time this increases, any item in the shards may predate a missed flush.
     public var gaps: UInt64
 
-    /// Puts them together.
+    /// Creates a list of flushes.
     public init(_ flushes: [PrefixFlush] = [], newest: UInt64 = 0, gaps: UInt64 = 0) {
         self.flushes = flushes
         self.newest = newest

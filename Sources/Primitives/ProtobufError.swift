@@ -1,4 +1,4 @@
-// Errors in bytes that should be a Protobuf message.
+// Errors from decoding a Protobuf message.
 
 /// An error in the encoding of a Protobuf message.
 ///
@@ -10,22 +10,22 @@ public enum ProtobufError: Error, Equatable, Sendable {
     case varintTooLong(offset: Int)
     /// A key names field 0, a number above 2^29 - 1, or a wire type that does not exist.
     case invalidKey(UInt64, offset: Int)
-    /// A field has another wire type than the schema gives to its number.
+    /// A field's wire type does not match the schema.
     case wrongWireType(field: Int, found: ProtobufWireType, offset: Int)
     /// A field is longer, or a repeated field has more elements, than the reader allows.
     case beyondLimit(field: Int, count: UInt64, limit: Int, offset: Int)
-    /// A number does not fit the type it is read into, or names no case of an enumeration.
+    /// A number does not fit the target type, or is not a known case of an enumeration.
     case outOfRange(field: Int, value: UInt64, offset: Int)
     /// A string is not UTF-8.
     case invalidText(field: Int, offset: Int)
     /// A message lacks a required field.
     case missingField(field: Int, offset: Int)
-    /// Groups are nested deeper than a reader follows, or end without having begun.
+    /// Groups are nested too deeply, or a group ends that was never started.
     case unbalancedGroup(field: Int, offset: Int)
 }
 
 extension ProtobufError: CustomStringConvertible {
-    /// The problem and its place, for the log; the fault is the sender's.
+    /// A log message that states what is wrong with the input and at which offset.
     public var description: String {
         switch self {
         case .truncated(let offset):

@@ -1,18 +1,19 @@
-// The key before each field's value, with the field's number and the value's encoding.
+// The key that precedes each field's value and gives the field's number and wire type.
 
 /// The encoding of a field's value: the lowest three bits of its key.
 public enum ProtobufWireType: UInt8, Equatable, Sendable {
-    /// A number of seven bits a byte, lowest first.
+    /// A variable-length integer with seven bits per byte, least significant first.
     case varint = 0
-    /// Eight bytes, lowest first.
+    /// Eight bytes, little endian.
     case fixed64 = 1
-    /// A varint with the count of bytes that follow: bytes, text, a message or a packed list.
+    /// A varint length followed by that many bytes, used for bytes, strings, messages and packed
+    /// lists.
     case lengthDelimited = 2
     /// The start of a group, which is deprecated in Protobuf; readers skip it.
     case groupStart = 3
     /// The end of a group.
     case groupEnd = 4
-    /// Four bytes, lowest first.
+    /// Four bytes, little endian.
     case fixed32 = 5
 }
 
@@ -21,7 +22,7 @@ public struct ProtobufField: Equatable, Sendable {
     /// The highest field number; the lowest is 1.
     public static let highestNumber = (1 << 29) - 1
 
-    /// The number that the schema gives to the field.
+    /// The field's number in the schema.
     public var number: Int
     /// The encoding of the value.
     public var wireType: ProtobufWireType

@@ -1,4 +1,4 @@
-// The fields of a message, named once: one list writes them, and reads them.
+// Lets a message list its fields once, in a `visit` method that both encodes and decodes them.
 //
 //     extension Lease: ProtobufMessage {
 //         package static var blank: Lease { Lease(session: 0, nodes: []) }
@@ -9,42 +9,42 @@
 //         }
 //     }
 
-/// A type that a field can hold as a message of its own.
+/// A type that can be encoded as a nested Protobuf message.
 package protocol ProtobufPart {
-    /// Appends all fields.
+    /// Encodes all fields.
     func write(_ writer: inout ProtobufWriter)
 
-    /// Reads all fields.
+    /// Decodes all fields.
     ///
-    /// - Throws: ``ProtobufError`` if the bytes are no such part, or break a limit.
+    /// - Throws: ``ProtobufError`` if the bytes are malformed or exceed a limit.
     init(_ reader: inout ProtobufReader) throws(ProtobufError)
 }
 
 extension ProtobufPart {
-    /// The part as bytes.
+    /// The value encoded as Protobuf.
     package var protobuf: [UInt8] {
         var writer = ProtobufWriter(capacity: 64)
         write(&writer)
         return writer.bytes
     }
 
-    /// Reads a part that another node, or another life of this one, has written.
+    /// Decodes a value that was encoded by another node or by a previous process of this node.
     ///
-    /// - Throws: ``ProtobufError`` if the bytes are no such part, or break a limit.
+    /// - Throws: ``ProtobufError`` if the bytes are malformed or exceed a limit.
     package init(protobuf bytes: [UInt8]) throws(ProtobufError) {
         var reader = ProtobufReader(bytes)
         try self.init(&reader)
     }
 }
 
-/// A part that names its fields once, for both directions.
+/// A message that lists its fields once, for both encoding and decoding.
 package protocol ProtobufMessage: ProtobufPart {
-    /// The message that has no fields.
+    /// The value that an empty message decodes to.
     static var blank: Self { get }
 
-    /// Names each field, in the order in which they are written.
+    /// Visits each field, in the order in which the fields are encoded.
     ///
-    /// - Throws: ``ProtobufError`` if a field that is read breaks a limit.
+    /// - Throws: ``ProtobufError`` if a decoded field exceeds a limit.
     mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError)
 }
 
@@ -66,13 +66,13 @@ extension ProtobufMessage {
     }
 }
 
-/// A message on its way to bytes, or from them.
+/// The visitor that encodes or decodes a message's fields.
 package struct ProtobufFields {
     private enum Step {
         case writing, beginning
-        /// The field with this key is read by whoever names its number.
+        /// The field with this key is decoded by whichever visit call passes its number.
         case reading(ProtobufField)
-        /// All fields have been read: those that are required must be among them.
+        /// All fields have been decoded, so required fields can now be checked.
         case ending
     }
 
@@ -80,28 +80,29 @@ package struct ProtobufFields {
     fileprivate var reader = ProtobufReader([])
     private var step = Step.writing
     private var isTaken = true
-    /// A bit for each field that was read, by its number.
+    /// One bit for each decoded field, indexed by field number.
     private var known: UInt64 = 0
 
-    /// Begins to write.
+    /// Creates a visitor for encoding.
     fileprivate init() {}
 
-    /// Begins to read.
+    /// Creates a visitor for decoding.
     fileprivate init(_ reader: ProtobufReader) {
         self.reader = reader
         step = .beginning
     }
 
-    /// True if the message is being written.
+    /// True if the message is being encoded.
     package var isWriting: Bool { if case .writing = step { true } else { false } }
 
-    /// True if all fields of a message have been read: what they are together can be judged.
+    /// True once all fields have been decoded, so that they can be validated together.
     package var isComplete: Bool { if case .ending = step { true } else { false } }
 
-    /// The number of bytes that have been read, for errors.
+    /// The number of bytes decoded so far, for error messages.
     package var offset: Int { reader.offset }
 
-    /// Goes on to the next field that is read; returns false behind the end of the message.
+    /// Advances to the next field to decode, or returns false once the end of the message has been
+    /// visited.
     fileprivate mutating func advance() throws(ProtobufError) -> Bool {
         if case .reading(let field) = step, !isTaken { try reader.skip(field) }
         if case .ending = step { return false }
@@ -110,7 +111,7 @@ package struct ProtobufFields {
         return true
     }
 
-    /// Returns the key of the field with that number, if it is to be read now.
+    /// Returns the current field's key if the field has this number, and marks it as decoded.
     private mutating func take(_ number: Int) -> ProtobufField? {
         guard case .reading(let field) = step, field.number == number else { return nil }
         isTaken = true
@@ -118,7 +119,7 @@ package struct ProtobufFields {
         return field
     }
 
-    /// Refuses a message that lacks a field.
+    /// Throws if decoding has finished without finding the field `number`.
     package func require(_ number: Int) throws(ProtobufError) {
         guard isComplete, known & 1 << UInt64(number) == 0 else { return }
         throw .missingField(field: number, offset: reader.offset)
@@ -128,7 +129,7 @@ package struct ProtobufFields {
 // MARK: Numbers
 
 extension ProtobufFields {
-    /// Names an unsigned number.
+    /// Encodes or decodes an unsigned integer.
     package mutating func varint(
         _ number: Int, _ value: inout UInt64
     ) throws(ProtobufError) {
@@ -136,7 +137,7 @@ extension ProtobufFields {
         if let field = take(number) { value = try reader.varint(field) }
     }
 
-    /// Names an unsigned number that may be absent.
+    /// Encodes or decodes an optional unsigned integer.
     package mutating func varint(
         _ number: Int, _ value: inout UInt64?
     ) throws(ProtobufError) {
@@ -144,7 +145,7 @@ extension ProtobufFields {
         if let field = take(number) { value = try reader.varint(field) }
     }
 
-    /// Names a number whose message is refused if it is above `limit`.
+    /// Encodes or decodes an integer; decoding fails if it exceeds `limit`.
     package mutating func int(
         _ number: Int, _ value: inout some FixedWidthInteger, limit: Int = .max
     ) throws(ProtobufError) {
@@ -152,7 +153,7 @@ extension ProtobufFields {
         if let field = take(number) { value = .init(try reader.int(field, limit: limit)) }
     }
 
-    /// Names a count; one that is too large is read as the largest.
+    /// Encodes or decodes a count; decoding clamps it to the type's maximum.
     package mutating func count(
         _ number: Int, _ value: inout some FixedWidthInteger
     ) throws(ProtobufError) {
@@ -160,7 +161,7 @@ extension ProtobufFields {
         if let field = take(number) { value = .init(clamping: try reader.varint(field)) }
     }
 
-    /// Names a count that may be absent.
+    /// Encodes or decodes an optional count.
     package mutating func count(
         _ number: Int, _ value: inout (some FixedWidthInteger)?
     ) throws(ProtobufError) {
@@ -170,7 +171,7 @@ extension ProtobufFields {
         if let field = take(number) { value = .init(clamping: try reader.varint(field)) }
     }
 
-    /// Names a signed number.
+    /// Encodes or decodes a signed integer.
     package mutating func zigZag(
         _ number: Int, _ value: inout Int64
     ) throws(ProtobufError) {
@@ -178,7 +179,7 @@ extension ProtobufFields {
         if let field = take(number) { value = try reader.zigZag(field) }
     }
 
-    /// Names a number that uses all its bits.
+    /// Encodes or decodes a `fixed64`, which suits numbers that use all their bits.
     package mutating func fixed64(
         _ number: Int, _ value: inout UInt64
     ) throws(ProtobufError) {
@@ -186,7 +187,7 @@ extension ProtobufFields {
         if let field = take(number) { value = try reader.fixed64(field) }
     }
 
-    /// Names a signed number that uses all its bits.
+    /// Encodes or decodes a signed integer as a `fixed64`.
     package mutating func fixed64(
         _ number: Int, _ value: inout Int64
     ) throws(ProtobufError) {
@@ -195,7 +196,7 @@ extension ProtobufFields {
         value = Int64(bitPattern: bits)
     }
 
-    /// Names a list of numbers that use all their bits.
+    /// Encodes or decodes a list of at most `limit` `fixed64` values.
     package mutating func fixed64s(
         _ number: Int, _ values: inout [UInt64], limit: Int
     ) throws(ProtobufError) {
@@ -205,13 +206,14 @@ extension ProtobufFields {
         }
     }
 
-    /// Names a truth.
+    /// Encodes or decodes a Boolean.
     package mutating func bool(_ number: Int, _ value: inout Bool) throws(ProtobufError) {
         if isWriting { return writer.bool(value, field: number) }
         if let field = take(number) { value = try reader.bool(field) }
     }
 
-    /// Names one of several cases; one that this release does not know is refused.
+    /// Encodes or decodes an enumeration; decoding fails for a case that this release does not
+    /// know.
     package mutating func code<Code: RawRepresentable>(
         _ number: Int, _ value: inout Code
     ) throws(ProtobufError) where Code.RawValue == UInt8 {
@@ -224,18 +226,18 @@ extension ProtobufFields {
         value = code
     }
 
-    /// Names a node.
+    /// Encodes or decodes a node ID.
     package mutating func id(_ number: Int, _ value: inout NodeID) throws(ProtobufError) {
         try fixed64(number, &value.value)
     }
 
-    /// Names a node that may be absent.
+    /// Encodes or decodes an optional node ID.
     package mutating func id(_ number: Int, _ value: inout NodeID?) throws(ProtobufError) {
         if let value, isWriting { return writer.presentFixed64(value.value, field: number) }
         if let field = take(number) { value = NodeID(try reader.fixed64(field)) }
     }
 
-    /// Names a list of nodes.
+    /// Encodes or decodes a list of at most `limit` node IDs.
     package mutating func ids(
         _ number: Int, _ values: inout [NodeID], limit: Int
     ) throws(ProtobufError) {
@@ -245,10 +247,10 @@ extension ProtobufFields {
     }
 }
 
-// MARK: Bytes and parts
+// MARK: Bytes and nested messages
 
 extension ProtobufFields {
-    /// Names bytes, at most `limit`.
+    /// Encodes or decodes a byte string of at most `limit` bytes.
     package mutating func bytes(
         _ number: Int, _ value: inout [UInt8], limit: Int
     ) throws(ProtobufError) {
@@ -256,7 +258,7 @@ extension ProtobufFields {
         if let field = take(number) { value = try reader.bytes(field, limit: limit) }
     }
 
-    /// Names bytes that may be absent.
+    /// Encodes or decodes an optional byte string.
     package mutating func bytes(
         _ number: Int, _ value: inout [UInt8]?, limit: Int
     ) throws(ProtobufError) {
@@ -264,7 +266,7 @@ extension ProtobufFields {
         if let field = take(number) { value = try reader.bytes(field, limit: limit) }
     }
 
-    /// Names a list of at most `limit` elements, each with at most `length` bytes.
+    /// Encodes or decodes a list of at most `limit` byte strings, each at most `length` bytes long.
     package mutating func bytes(
         _ number: Int, _ values: inout [[UInt8]], limit: Int, length: Int
     ) throws(ProtobufError) {
@@ -274,7 +276,7 @@ extension ProtobufFields {
         values.append(try reader.bytes(field, limit: length))
     }
 
-    /// Names a text of at most `limit` bytes.
+    /// Encodes or decodes a string of at most `limit` bytes.
     package mutating func string(
         _ number: Int, _ value: inout String, limit: Int
     ) throws(ProtobufError) {
@@ -282,7 +284,7 @@ extension ProtobufFields {
         if let field = take(number) { value = try reader.string(field, limit: limit) }
     }
 
-    /// Names a part.
+    /// Encodes or decodes a nested message.
     package mutating func part(
         _ number: Int, _ value: inout some ProtobufPart
     ) throws(ProtobufError) {
@@ -290,7 +292,7 @@ extension ProtobufFields {
         if let field = take(number) { value = try reader.part(field) }
     }
 
-    /// Names a part that may be absent.
+    /// Encodes or decodes an optional nested message.
     package mutating func part(
         _ number: Int, _ value: inout (some ProtobufPart)?
     ) throws(ProtobufError) {
@@ -298,7 +300,7 @@ extension ProtobufFields {
         if let field = take(number) { value = .some(try reader.part(field)) }
     }
 
-    /// Names a list of at most `limit` parts.
+    /// Encodes or decodes a list of at most `limit` nested messages.
     package mutating func parts<Part: ProtobufPart>(
         _ number: Int, _ values: inout [Part], limit: Int
     ) throws(ProtobufError) {
@@ -310,14 +312,14 @@ extension ProtobufFields {
 }
 
 extension ProtobufWriter {
-    /// Writes a part as a field, even if it has no fields itself.
+    /// Writes a nested message as a field, even if the message is empty.
     package mutating func part(_ part: some ProtobufPart, field: Int) {
         message(field: field) { part.write(&$0) }
     }
 }
 
 extension ProtobufReader {
-    /// Reads the part in this field.
+    /// Reads the nested message in this field.
     package mutating func part<Part: ProtobufPart>(
         _ field: ProtobufField
     ) throws(ProtobufError) -> Part {
@@ -325,7 +327,7 @@ extension ProtobufReader {
         return try Part(&content)
     }
 
-    /// Throws if the list that `field` adds to is full.
+    /// Throws if a repeated field that already has `count` elements has reached `limit`.
     public func expectRoom(
         in count: Int, limit: Int, _ field: ProtobufField
     ) throws(ProtobufError) {

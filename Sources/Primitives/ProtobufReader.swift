@@ -1,7 +1,7 @@
-// Reads messages in Protobuf's wire format. It trusts no length: each is compared with the
-// remaining bytes and with the caller's limit before anything is copied.
+// Reads messages in Protobuf's wire format. Lengths are untrusted: each is checked against the
+// remaining bytes and the caller's limit before anything is copied.
 
-/// Walks the fields of one Protobuf message.
+/// Iterates over the fields of one Protobuf message.
 ///
 /// ```swift
 /// var reader = ProtobufReader(bytes)
@@ -13,11 +13,11 @@
 ///     }
 /// }
 /// ```
-/// The value of each field must be read or skipped before the next one is asked for. As in every
-/// Protobuf reader the last of several values counts, fields come in any order, and unknown ones
-/// are skipped. A nested message is a reader of its own on the same bytes; nothing is copied.
+/// Each field's value must be read or skipped before requesting the next field. As usual in
+/// Protobuf, fields may come in any order, the last of several values wins, and unknown fields are
+/// skipped. A nested message gets its own reader over the same bytes, so nothing is copied.
 public struct ProtobufReader: Sendable {
-    /// The maximum depth of nested groups that are skipped; the project's schemas have none.
+    /// The maximum nesting depth of groups that can be skipped; Kiln's own schemas use no groups.
     static let groupDepthLimit = 8
 
     private let source: [UInt8]
@@ -26,7 +26,7 @@ public struct ProtobufReader: Sendable {
     /// The position of the next byte, from the first byte of the outermost message.
     public private(set) var offset: Int
 
-    /// Begins to read `bytes` as one message.
+    /// Creates a reader for the message in `bytes`.
     public init(_ bytes: [UInt8]) {
         source = bytes
         offset = 0
@@ -108,15 +108,15 @@ public struct ProtobufReader: Sendable {
         return text
     }
 
-    /// Returns a reader for the message in this field, of at most `limit` bytes; this reader goes
-    /// on after it.
+    /// Returns a reader for the nested message in this field, which may have at most `limit` bytes,
+    /// and advances past it.
     public mutating func message(
         _ field: ProtobufField, limit: Int = .max
     ) throws(ProtobufError) -> ProtobufReader {
         ProtobufReader(source, try delimited(field, limit: limit))
     }
 
-    /// Appends the elements in this field of a repeated number, packed or single, to `values`.
+    /// Appends this field's elements of a repeated varint, packed or not, to `values`.
     ///
     /// - Throws: ``ProtobufError/beyondLimit(field:count:limit:offset:)`` if there would be more
     ///   than `limit` elements.
@@ -214,7 +214,7 @@ public struct ProtobufReader: Sendable {
         while offset < end {
             let byte = source[offset]
             offset += 1
-            // The tenth byte has only the last of 64 bits.
+            // The tenth byte can hold only the 64th bit.
             if shift == 63, byte > 1 { throw .varintTooLong(offset: start) }
             value |= UInt64(byte & 0x7F) &<< shift
             if byte < 0x80 { return value }

@@ -1,17 +1,17 @@
 // Writes messages in Protobuf's wire format (protobuf.dev/programming-guides/encoding). A message
-// is a sequence of fields, each with a key (number and wire type) and a value. Rooms encode their
-// messages by hand with it; the schemas in proto/ define the numbers of the fields.
+// is a sequence of fields, each with a key (number and wire type) and a value. Modules use this
+// writer instead of generated code; the schemas in proto/ define the field numbers.
 
 /// Encodes one Protobuf message.
 ///
-/// The plain methods omit a value that is zero or empty, as proto3 does for fields without
-/// presence: readers take a missing value as zero. `present` methods always write it, as elements
-/// of repeated fields and members of a `oneof` require.
+/// Most methods omit a value that is zero or empty, as proto3 does for fields without presence,
+/// because readers treat a missing value as zero. The `present` methods always write the value, as
+/// elements of repeated fields and members of a `oneof` require.
 public struct ProtobufWriter: Sendable {
     /// The encoded bytes so far.
     public private(set) var bytes: [UInt8] = []
 
-    /// Begins an empty message with room for `capacity` bytes.
+    /// Creates an empty message with room for `capacity` bytes.
     public init(capacity: Int = 0) {
         bytes.reserveCapacity(capacity)
     }
@@ -37,7 +37,8 @@ public struct ProtobufWriter: Sendable {
         varint(ZigZag.encode(value), field: field)
     }
 
-    /// Writes a `fixed64` unless it is zero: for numbers that use all their bits, such as hashes.
+    /// Writes a `fixed64` unless it is zero; use this for numbers that fill all 64 bits, such as
+    /// hashes.
     public mutating func fixed64(_ value: UInt64, field: Int) {
         if value != 0 { presentFixed64(value, field: field) }
     }
@@ -57,12 +58,12 @@ public struct ProtobufWriter: Sendable {
         }
     }
 
-    /// Writes `bytes` unless there are none.
+    /// Writes a `bytes` field unless it is empty.
     public mutating func bytes(_ value: some Collection<UInt8>, field: Int) {
         if !value.isEmpty { presentBytes(value, field: field) }
     }
 
-    /// Writes `bytes`, even if there are none.
+    /// Writes a `bytes` field, even if it is empty.
     public mutating func presentBytes(_ value: some Collection<UInt8>, field: Int) {
         key(field, .lengthDelimited)
         append(varint: UInt64(value.count))
@@ -90,10 +91,10 @@ public struct ProtobufWriter: Sendable {
         }
     }
 
-    /// Writes a message as a field of this one; `body` writes its fields, and it may have none.
+    /// Writes a nested message, which may be empty; `body` writes its fields.
     ///
-    /// The body is written in place and its length put before it, so nesting copies each byte once
-    /// per level.
+    /// The body is written in place and its length is then inserted before it, so each byte is
+    /// copied once per level of nesting.
     public mutating func message(field: Int, _ body: (inout ProtobufWriter) -> Void) {
         key(field, .lengthDelimited)
         let start = bytes.count

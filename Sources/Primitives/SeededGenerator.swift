@@ -1,12 +1,14 @@
 // Random numbers that can be reproduced.
 
-/// A small random generator (SplitMix64: Steele, Lea and Flood, OOPSLA 2014) with its whole state
-/// in one word: the same seed gives the same sequence, on every machine.
+/// A small random generator with one word of state, which gives the same sequence for the same seed
+/// on every machine.
+///
+/// The algorithm is SplitMix64 (Steele, Lea and Flood, OOPSLA 2014).
 public struct SeededGenerator: RandomNumberGenerator, Sendable {
     @usableFromInline
     var state: UInt64
 
-    /// Starts the sequence of `seed`.
+    /// Creates a generator from `seed`.
     @inlinable
     public init(seed: UInt64) {
         state = seed

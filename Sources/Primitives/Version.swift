@@ -1,10 +1,10 @@
 // The number that decides which of two values of a key is newer.
 
-/// The version of an item: 26 bits of ownership epoch, then 37 bits of a per-shard counter.
+/// The version of an item: a 26-bit ownership epoch followed by a 37-bit per-shard counter.
 ///
-/// Versions of one key only ever rise: a shard mints them one after another, and a new owner's
-/// epoch is higher than the one before. It is also the CAS unique that clients see, so it is never
-/// 0.
+/// A key's versions only increase, because a shard issues them in sequence and a new owner has a
+/// higher epoch than the previous one. The version is also the CAS unique that clients see, so it
+/// is never 0.
 public struct Version: Comparable, Hashable, Sendable {
     /// The number of bits for the counter within one ownership epoch.
     public static let counterBits: UInt64 = 37
@@ -28,7 +28,7 @@ public struct Version: Comparable, Hashable, Sendable {
         self.value = value
     }
 
-    /// Composes a version.
+    /// Creates a version from an epoch and a counter.
     ///
     /// - Precondition: Both numbers fit their fields.
     @inlinable
