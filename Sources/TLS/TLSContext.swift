@@ -1,26 +1,28 @@
-// Certificates, keys and rules of TLS, read once and shared by many sessions.
+// TLS certificates, keys and settings, loaded once and shared by many sessions.
 internal import COpenSSL
 internal import TextFiles
 
-/// One side's identity and the authorities it trusts; any thread may open sessions from it.
+/// One endpoint's identity and trusted certificate authorities, from which any thread may open
+/// sessions.
 public final class TLSContext: Sendable {
     /// The address of an `SSL_CTX`.
     ///
-    /// OpenSSL counts references to it atomically, and lets any thread open sessions.
+    /// OpenSSL reference-counts it atomically and lets any thread open sessions from it.
     private let address: UInt
-    /// The address of the shared keys, for OpenSSL's callbacks; 0 if there are none.
+    /// The address of the pre-shared keys, for OpenSSL's callbacks; 0 if there are none.
     private let keys: UInt
-    /// True if its sessions are the server's side.
+    /// True if sessions from this context act as the server.
     public let isServer: Bool
 
     var pointer: OpaquePointer? { OpaquePointer(bitPattern: address) }
-    /// True if its sessions may use shared keys.
+    /// True if sessions from this context may use pre-shared keys.
     var hasKeys: Bool { keys != 0 }
 
-    /// Reads the certificate files of a server or a client.
+    /// Loads the certificate files of a server or a client.
     ///
-    /// With `keys`, sessions use TLS 1.3 and one of these keys: a client the first one, a server
-    /// any. Certificates in `settings` then only serve far ends without such a key.
+    /// If `keys` are given, sessions use TLS 1.3 with a pre-shared key: a client offers the first
+    /// key, and a server accepts any of them. The certificates in `settings` are then used only
+    /// with peers that have no such key.
     ///
     /// - Throws: ``TLSError`` if a file or a setting is invalid.
     public init(
@@ -33,7 +35,7 @@ public final class TLSContext: Sendable {
         address = UInt(bitPattern: context)
         let memory = Self.memory(of: keys)
         self.keys = UInt(bitPattern: memory)
-        // From here on `deinit` releases both.
+        // From here on, `deinit` frees the context and the keys if the initializer throws.
         if let memory, kiln_tls_share_keys(context, memory) != 1 {
             throw .unavailable(reason: Self.reason)
         }
@@ -66,11 +68,12 @@ public final class TLSContext: Sendable {
         }
     }
 
-    /// The maximum size of a file; more than all authorities of a system take.
+    /// The maximum size of a PEM file, which is enough for a system's whole CA bundle.
     private static let fileLimitBytes = 16 << 20
 
-    /// Returns a file's lines without leading marks and blanks: OpenSSL would skip a certificate
-    /// whose first line has one.
+    /// Reads a PEM file and strips byte-order marks and surrounding whitespace from each line.
+    ///
+    /// OpenSSL would skip a certificate whose first line starts with either.
     private static func pem(_ path: String) throws(TextProblem) -> [UInt8] {
         do throws(TextProblem) {
             let file = try TextFile(path: path, limitBytes: fileLimitBytes)
@@ -78,8 +81,8 @@ public final class TLSContext: Sendable {
             var endsHeaders = false
             for line in file.lines {
                 let line = line.trimmed
-                // A blank line ends the headers of an encrypted key, but would break any other
-                // block.
+                // Keep the blank line that ends the headers of an encrypted key. Drop all others,
+                // which would break the PEM block.
                 if line.isEmpty && !endsHeaders { continue }
                 endsHeaders = line.contains(UInt8(ascii: ":"))
                 text += line + [UInt8(ascii: "\n")]
@@ -106,8 +109,8 @@ public final class TLSContext: Sendable {
                 else { throw TextProblem(reason: Self.reason) }
             } catch { throw .badAuthorities(path: path, reason: error.reason) }
         } else if !isServer && !hasKeys {
-            // Trusts the system's own authorities. A client with a shared key trusts none: a server
-            // that does not know the key and shows a certificate instead is refused.
+            // Trust the system's certificate authorities. A client with a pre-shared key trusts
+            // none, so it rejects a server that presents a certificate instead of proving the key.
             _ = SSL_CTX_set_default_verify_paths(context)
         }
         guard isServer else { return SSL_CTX_set_verify(context, SSL_VERIFY_PEER, nil) }
@@ -122,13 +125,13 @@ public final class TLSContext: Sendable {
         UnsafeMutablePointer<kiln_tls_keys>(bitPattern: keys)?.deallocate()
     }
 
-    /// Returns true if this side's own certificate has that name; see
+    /// Returns true if this endpoint's own certificate contains `name`; see
     /// ``TLSStream/isFarEnd(named:)``.
     public func isNamed(_ name: String) -> Bool {
         kiln_tls_is_named(SSL_CTX_get0_certificate(pointer), name, UInt(name.utf8.count)) == 1
     }
 
-    /// The names in this side's own certificate, separated by spaces.
+    /// The names in this endpoint's own certificate, separated by spaces.
     public var names: String { Self.names(of: SSL_CTX_get0_certificate(pointer)) }
 
     static func names(of certificate: OpaquePointer?) -> String {

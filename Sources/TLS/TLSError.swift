@@ -1,23 +1,23 @@
 /// An error that prevents encrypted connections.
 ///
-/// Each text names the file or the setting, and its fault.
+/// Each message names the file or setting and says what is wrong with it.
 public enum TLSError: Error, Equatable, Sendable {
     /// A server has no certificate.
     case noCertificate
-    /// Certificate and key cannot be used.
+    /// The certificate or its key cannot be used.
     case badIdentity(certificate: String, key: String, reason: String)
-    /// The file of trusted authorities cannot be used.
+    /// The CA file cannot be used.
     case badAuthorities(path: String, reason: String)
-    /// Clients' certificates are to be checked, but no authorities are given.
+    /// Client certificates must be verified, but no CA file is given.
     case noAuthorities
-    /// OpenSSL knows no cipher of the list.
+    /// OpenSSL recognizes none of the ciphers in the list.
     case badCiphers(String)
     /// OpenSSL could not be initialised.
     case unavailable(reason: String)
 }
 
 extension TLSError: CustomStringConvertible {
-    /// The problem, and its remedy.
+    /// A message that states the problem and how to fix it.
     public var description: String {
         switch self {
         case .noCertificate:

@@ -1,29 +1,30 @@
-/// Limits the announced length of a client's handshake messages, as far as they are unencrypted.
+/// Limits the declared length of a client's unencrypted handshake messages.
 ///
-/// OpenSSL allocates memory for a whole message as soon as its length has arrived, up to 128 KiB.
-/// Many connections that announce so much and send nothing more would take memory that no limit
-/// covers.
+/// OpenSSL allocates memory for a whole message, up to 128 KiB, as soon as it has read the length.
+/// Without this check, many connections that declare a large message and then send nothing could
+/// use memory that no limit accounts for.
 struct TLSOpening {
-    /// The longest client hello; real ones have some kilobytes.
+    /// The maximum size of a ClientHello; real ones are a few kilobytes.
     static let greetingLimitBytes = 16 << 10
-    /// The longest other message, which is one with certificates.
+    /// The maximum size of any other message; those that carry certificates are the largest.
     static let limitBytes = 64 << 10
 
-    /// The bytes still expected of the current record, and of the current message.
+    /// The number of bytes remaining in the current record and in the current message.
     private var recordLeft = 0
     private var messageLeft = 0
     private var isHandshake = false
     private var hasBegun = false
-    /// The header bytes of a record and of a message that have arrived so far.
+    /// The bytes received so far of the current record header and message header.
     private var recordHead: [UInt8] = []
     private var messageHead: [UInt8] = []
     /// True once all further messages are encrypted.
     private(set) var isOver = false
 
-    /// Reads the next bytes; returns false if they announce more than handshakes need.
+    /// Inspects the next bytes from the client, and returns false if they declare an oversized
+    /// handshake message.
     ///
-    /// `isNewest` is true once TLS 1.3 has been agreed on: only there does the handshake stay
-    /// readable after a change-cipher-spec record, which has no meaning in that version.
+    /// `isNewest` is true once TLS 1.3 has been negotiated. That version ignores change-cipher-spec
+    /// records, so plaintext handshake messages may still follow one.
     mutating func take(_ bytes: UnsafeRawBufferPointer, isNewest: Bool) -> Bool {
         var position = 0
         while position < bytes.count && !isOver {
@@ -32,12 +33,13 @@ struct TLSOpening {
                 guard recordHead.count == 5 else { return true }
                 recordLeft = Int(recordHead[3]) << 8 | Int(recordHead[4])
                 isHandshake = recordHead[0] == 22
-                // All that follows is encrypted. OpenSSL refuses bytes that are no record.
+                // Stop checking once the rest is encrypted, or is not a record, which OpenSSL
+                // rejects.
                 isOver = !(20...22).contains(recordHead[0]) || recordHead[0] == 20 && !isNewest
                 recordHead = []
             } else if isHandshake && messageLeft == 0 {
-                // No real client sends a hello in fragments this short; later messages may be
-                // fragmented so.
+                // No real client splits the ClientHello's header across records, although later
+                // messages may be split that way.
                 if !hasBegun && messageHead.isEmpty && recordLeft < 4 { return false }
                 let count = Self.fill(
                     &messageHead, to: 4, from: bytes[position...].prefix(recordLeft))
@@ -62,7 +64,7 @@ struct TLSOpening {
         return true
     }
 
-    /// Appends bytes to a header until it is complete; returns their number.
+    /// Appends bytes to a header until it has `count` bytes, and returns how many were consumed.
     private static func fill(
         _ head: inout [UInt8], to count: Int, from bytes: Slice<UnsafeRawBufferPointer>
     ) -> Int {

@@ -1,10 +1,10 @@
-/// The TLS settings of one side: its files in PEM form, and its demands on the far end.
+/// One endpoint's TLS settings: its PEM files and what it requires of the peer.
 public struct TLSSettings: Equatable, Sendable {
-    /// The server's demand for client certificates.
+    /// Whether a server requires client certificates.
     public enum ClientCheck: String, CaseIterable, Sendable {
         /// Clients are not asked for a certificate.
         case none
-        /// A certificate is optional, but one that is shown must be valid.
+        /// A certificate is optional, but it must be valid if the client presents one.
         case request
         /// Clients without a valid certificate are refused.
         case require
@@ -18,17 +18,18 @@ public struct TLSSettings: Equatable, Sendable {
         case tls13 = "1.3"
     }
 
-    /// The file with this side's certificate, followed by the intermediate ones; a server needs it.
+    /// The file with this endpoint's certificate followed by any intermediates; required for a
+    /// server.
     public var certificate: String?
-    /// The file with the certificate's private key; nil if it is in the same file.
+    /// The file with the certificate's private key, or nil if the key is in the certificate file.
     public var key: String?
-    /// The file with the authorities that must have signed the far end's certificate.
+    /// The file with the certificate authorities that are trusted to sign the peer's certificate.
     public var authorities: String?
-    /// The demand for client certificates.
+    /// Whether client certificates are required.
     public var clientCheck = ClientCheck.none
     /// The lowest TLS version that is accepted.
     public var minimum = Version.tls12
-    /// The ciphers in OpenSSL's notation; nil for its own choice.
+    /// The cipher list in OpenSSL's notation, or nil for OpenSSL's defaults.
     public var ciphers: String?
 
     /// Creates settings with these files.

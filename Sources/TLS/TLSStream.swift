@@ -1,55 +1,58 @@
-// A TLS session on a socket, with calls that behave like the kernel's.
+// A TLS session on a socket, with methods that mirror the socket system calls.
 internal import COpenSSL
 public import Glibc
 
 /// An encrypted connection.
 ///
-/// `receive` and `send` behave like `recv` and `sendmsg`, on blocking and on non-blocking sockets.
+/// `receive` and `send` behave like `recv` and `sendmsg`, on both blocking and non-blocking
+/// sockets.
 ///
-/// Only one thread may use it at a time. Errors are reported in `errno`, like the kernel's. A
-/// broken or refused session gives `EPROTO`, and ``failure`` has the reason.
+/// Only one thread may use a stream at a time. Errors are reported in `errno`, as for system calls.
+/// A broken or rejected session sets `EPROTO`, and ``failure`` gives the reason.
 public final class TLSStream {
-    /// The maximum number of encrypted bytes kept for a far end that does not read; only an attack
-    /// needs more.
+    /// The maximum number of encrypted bytes buffered for a peer that is not reading; only an
+    /// attack exceeds it.
     private static let unsentLimit = TLSWorkspace.outputBytes
 
-    /// The address of OpenSSL's table of ``pipe``'s functions, which all sessions share; never
-    /// freed.
+    /// The address of the OpenSSL method table for ``pipe``, which all sessions share and which is
+    /// never freed.
     private static let methods = UInt(bitPattern: kiln_pipe_methods())
 
     /// The memory of an idle session, as measured with OpenSSL 3.0: 14 KiB.
     public static let memoryBytes = 14 << 10
 
-    /// Kept alive for its shared keys, which OpenSSL reads during the handshake.
+    /// Retained because OpenSSL reads the context's pre-shared keys during the handshake.
     private let context: TLSContext
     private let session: OpaquePointer
     private let pipe: UnsafeMutablePointer<kiln_pipe>
     private var workspace: TLSWorkspace
-    /// Encrypted bytes that were received but not decrypted yet, because the caller had no room.
+    /// Encrypted bytes that were received but not yet decrypted, because the caller's buffer was
+    /// full.
     private var unread: [UInt8] = []
-    /// Encrypted bytes that the socket did not accept yet.
+    /// Encrypted bytes that the socket has not accepted yet.
     private var unsent: [UInt8] = []
-    /// The number of kept bytes that ``takeGrowth()`` has reported so far.
+    /// The number of buffered bytes that ``takeGrowth()`` has reported so far.
     private var toldBytes = 0
-    /// The number of plain bytes in ``unsent``; they count as sent once all of it is sent.
+    /// The number of plaintext bytes that ``unsent`` represents; they count as sent once `unsent`
+    /// is empty.
     private var covered = 0
     /// True once the handshake is complete.
     public private(set) var isReady = false
-    /// True once any byte has arrived from the far end.
+    /// True once any data has arrived from the peer.
     public private(set) var hasReceived = false
-    /// The reason why the session failed, in OpenSSL's words; empty if it has not.
+    /// OpenSSL's reason for the session's failure, or an empty string if it has not failed.
     public private(set) var failure = ""
     private var isOver = false
-    /// True if the far end closed the session together with its last bytes; the next call reports
-    /// that.
+    /// True if the peer closed the session right after its last data, which the next `receive`
+    /// reports.
     private var hasEnded = false
-    /// The check of a client's handshake, until that is complete.
+    /// Checks the sizes of a client's handshake messages until the handshake is complete.
     private var opening: TLSOpening?
 
-    /// Opens a session of `context`; nil if the system has no memory for it.
+    /// Opens a session from `context`, or returns nil if memory runs out.
     ///
-    /// `server` is the name or address that a client demands in the server's certificate; nil
-    /// accepts any that its authorities have signed.
+    /// For a client, `server` is the name or address that the server's certificate must contain. If
+    /// it is nil, any certificate signed by a trusted authority is accepted.
     public init?(_ context: TLSContext, _ workspace: TLSWorkspace, server: String? = nil) {
         let pipe = UnsafeMutablePointer<kiln_pipe>.allocate(capacity: 1)
         pipe.initialize(to: kiln_pipe())
@@ -73,59 +76,60 @@ public final class TLSStream {
         pipe.deallocate()
     }
 
-    /// True if received bytes wait to be read.
+    /// True if received bytes are buffered and waiting to be read.
     ///
-    /// The socket does not become readable for them.
+    /// Buffered bytes do not make the socket readable.
     public var hasUnread: Bool { hasEnded || !unread.isEmpty || kiln_tls_waiting(session) != 0 }
 
-    /// True if encrypted bytes wait for the socket.
+    /// True if encrypted bytes are waiting for the socket to become writable.
     public var hasUnsent: Bool { !unsent.isEmpty }
 
-    /// Returns by how many bytes the kept data has grown since the last call, for callers with a
-    /// memory budget.
+    /// Returns the change in the number of buffered bytes since the last call, for callers that
+    /// enforce a memory budget.
     public func takeGrowth() -> Int {
         let growth = unread.count + unsent.count - toldBytes
         toldBytes += growth
         return growth
     }
 
-    /// Drops all kept bytes, as the connection is over.
+    /// Discards all buffered bytes once the connection is closed.
     public func drop() {
         unread = []
         unsent = []
     }
 
-    /// Moves the session to another thread, with that thread's workspace.
+    /// Moves the session to another thread by switching to that thread's workspace.
     public func move(to workspace: TLSWorkspace) {
         self.workspace = workspace
     }
 
-    // MARK: Identity of the far end
+    // MARK: Peer identity
 
-    /// True if the far end has proved its identity by a shared key, and so has shown no
-    /// certificate.
+    /// True if the peer authenticated with a pre-shared key instead of a certificate.
     ///
-    /// OpenSSL treats that as a resumption. There is no other kind, because such a context issues
-    /// no tickets.
+    /// OpenSSL reports that as a resumed session. No other resumption is possible, because a
+    /// context with pre-shared keys issues no tickets.
     public var isBySharedKey: Bool { context.hasKeys && SSL_session_reused(session) == 1 }
 
-    /// Returns true if the far end's certificate has `name`, a host name or an address, among its
-    /// subject alternative names; wildcards and common names do not count.
+    /// Returns true if `name`, a host name or an address, is among the subject alternative names in
+    /// the peer's certificate.
+    ///
+    /// Wildcards and common names do not count.
     public func isFarEnd(named name: String) -> Bool {
         kiln_tls_is_named(
             SSL_get0_peer_certificate(session), name, UInt(name.utf8.count)) == 1
     }
 
-    /// The names in the far end's certificate, separated by spaces.
+    /// The names in the peer's certificate, separated by spaces.
     public var farEndNames: String { TLSContext.names(of: SSL_get0_peer_certificate(session)) }
 
     // MARK: Receiving
 
-    /// Receives and decrypts like `recv`: returns the number of bytes, 0 at the end, or -1 with
-    /// `errno`.
+    /// Receives and decrypts like `recv`, returning the number of bytes, 0 at end of stream, or -1
+    /// with `errno` set.
     ///
-    /// It makes at most one system call, and none if enough bytes are already waiting. `EINTR`
-    /// means that bytes arrived, but no complete record yet.
+    /// It makes at most one system call, and none if enough bytes are already buffered. `EINTR`
+    /// means that bytes arrived but do not form a complete record yet.
     public func receive(_ descriptor: Int32, into room: UnsafeMutableRawBufferPointer) -> Int {
         guard let base = room.baseAddress, room.count > 0 else { return 0 }
         if isOver { return fail(EPROTO) }
@@ -144,7 +148,7 @@ public final class TLSStream {
         return decrypt(input, base, room.count, descriptor)
     }
 
-    /// Returns false if a client's handshake announces more than handshakes need.
+    /// Returns false if the client declares an oversized handshake message.
     private func isWelcome(_ input: UnsafeRawBufferPointer) -> Bool {
         let isNewest = SSL_version(session) == TLS1_3_VERSION
         guard opening?.take(input, isNewest: isNewest) == false else {
@@ -168,7 +172,7 @@ public final class TLSStream {
             result = kiln_tls_read(session, base + count, part)
             guard result > 0 else { break }
             count += Int(result)
-            // Calling again only to learn that nothing is left costs as much as a short record.
+            // Stop early, since a call that finds nothing left costs as much as a short record.
             if pipe.pointee.unread == 0 && kiln_tls_waiting(session) == 0 { break }
         }
         if pipe.pointee.unread > 0 {
@@ -193,9 +197,8 @@ public final class TLSStream {
 
     /// Encrypts and sends the bytes of `parts`, like `sendmsg`.
     ///
-    /// Bytes count as sent once the kernel has accepted all of their encrypted form. After a
-    /// smaller count than was offered, or `EAGAIN`, the next call must begin with the first unsent
-    /// byte.
+    /// Bytes count as sent once the kernel has accepted all of their ciphertext. After a partial
+    /// write or `EAGAIN`, the next call must start with the first unsent byte.
     public func send(
         _ descriptor: Int32, _ parts: UnsafePointer<iovec>, count partCount: Int
     ) -> Int {
@@ -240,7 +243,7 @@ public final class TLSStream {
         return flush(descriptor, plain: 0) && result != -2
     }
 
-    /// Closes the session towards the far end, if the socket accepts that at once.
+    /// Sends a TLS close notification if the socket accepts it immediately.
     public func end(_ descriptor: Int32) {
         guard isReady && !isOver && unsent.isEmpty else { return }
         isOver = true
@@ -249,7 +252,7 @@ public final class TLSStream {
         _ = flush(descriptor, plain: 0)
     }
 
-    /// Sends the bytes that wait for the socket; returns false if some still do.
+    /// Sends the buffered encrypted bytes, and returns false if some remain unsent.
     private func sendWaiting(_ descriptor: Int32) -> Bool {
         while !unsent.isEmpty {
             let count = unsent.withUnsafeBytes {
@@ -265,7 +268,7 @@ public final class TLSStream {
         return true
     }
 
-    // MARK: The session's bytes
+    // MARK: Passing bytes to and from OpenSSL
 
     private func begin(_ input: UnsafeRawBufferPointer) {
         pipe.pointee = kiln_pipe(
@@ -275,8 +278,8 @@ public final class TLSStream {
             capacity: UInt(TLSWorkspace.outputBytes))
     }
 
-    /// Sends the session's output and keeps what the socket does not accept; returns false if the
-    /// socket is broken.
+    /// Sends OpenSSL's output and buffers whatever the socket does not accept; returns false if the
+    /// connection has failed.
     private func flush(_ descriptor: Int32, plain: Int) -> Bool {
         let written = Int(pipe.pointee.written)
         guard written > 0 else { return true }
@@ -317,7 +320,7 @@ public final class TLSStream {
     }
 }
 
-/// Reads through several parts of memory, one record's worth at a time.
+/// Iterates over a list of buffers, one record's worth of bytes at a time.
 private struct PartCursor {
     private let parts: UnsafePointer<iovec>
     private let count: Int
@@ -337,7 +340,7 @@ private struct PartCursor {
         while left > 0 && index < count { left -= take(left).count }
     }
 
-    /// Returns the next record's bytes: in place if the part is large enough, or else gathered in
+    /// Returns the next record's bytes, in place if they are contiguous and otherwise copied into
     /// `space`.
     mutating func next(gatheringInto space: UnsafeMutableRawPointer) -> UnsafeRawBufferPointer {
         guard index < count else { return UnsafeRawBufferPointer(start: nil, count: 0) }
@@ -354,7 +357,7 @@ private struct PartCursor {
         return UnsafeRawBufferPointer(start: space, count: used)
     }
 
-    /// Takes at most `limit` bytes of the current part.
+    /// Consumes at most `limit` bytes of the current buffer.
     private mutating func take(_ limit: Int) -> UnsafeRawBufferPointer {
         let part = parts[index]
         let amount = min(limit, part.iov_len - offset)
