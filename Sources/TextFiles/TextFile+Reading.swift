@@ -1,4 +1,4 @@
-// Reading files, including secret ones.
+// Reads text files from disk, with a permission check for files that hold secrets.
 internal import Glibc
 
 extension TextFile {
@@ -7,15 +7,16 @@ extension TextFile {
     /// - Parameters:
     ///   - path: A file, or a pipe, which is read to its end.
     ///   - limitBytes: The maximum size.
-    ///   - isSecret: True to refuse a file that other users may read.
-    /// - Throws: ``TextProblem``, also if the file can't be read.
+    ///   - isSecret: True to reject a file that other users can read.
+    /// - Throws: ``TextProblem`` if the file cannot be read or decoded.
     public init(
         path: String, limitBytes: Int, isSecret: Bool = false
     ) throws(TextProblem) {
         try self.init(Self.contents(of: path, limitBytes: limitBytes, isSecret: isSecret))
     }
 
-    /// Returns true if the file exists and users other than the node's may read it.
+    /// Returns true if the file exists and is readable by users other than the one running the
+    /// node.
     public static func isOpenToOthers(_ path: String) -> Bool {
         var status = stat()
         return stat(path, &status) == 0 && !isPrivate(status)
@@ -52,8 +53,10 @@ extension TextFile {
         }
     }
 
-    /// Accepts a file of root that the service's group may read, as systemd and Kubernetes make
-    /// them.
+    /// Returns true if only the file's owner has access, or if root owns it and only its group can
+    /// also read it.
+    ///
+    /// systemd and Kubernetes provide secrets in the second form.
     private static func isPrivate(_ status: stat) -> Bool {
         let isHandedOver = status.st_uid == 0 && geteuid() != 0
         return status.st_mode & 0o077 == 0 || isHandedOver && status.st_mode & 0o037 == 0

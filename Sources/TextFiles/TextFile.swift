@@ -1,19 +1,20 @@
-// Reads text as editors, Windows and spreadsheets save it; all files go through here.
+// Decodes text files as saved by editors, Windows tools and spreadsheets. Every text file that Kiln
+// reads goes through this type.
 
-/// A text in UTF-8, whatever Unicode encoding it was saved in, with line ends of any system.
+/// The contents of a text file, converted to UTF-8 if necessary, with any style of line endings.
 public struct TextFile: Equatable, Sendable {
     /// The text without a byte-order mark.
     ///
-    /// Lines that aren't UTF-8 are kept unchanged and refused only by ``Line/text()``, so that
-    /// errors in lines that nobody reads do no harm.
+    /// Lines that are not valid UTF-8 are kept unchanged and are rejected only by ``Line/text()``,
+    /// so an error in an unused line does no harm.
     public let bytes: [UInt8]
 
-    /// Creates a text from a file's bytes.
+    /// Decodes a file's bytes.
     ///
-    /// UTF-16 is recognised by its byte-order mark, or by a zero byte in the first character, which
-    /// no other text has.
+    /// UTF-16 is recognized by its byte-order mark, or by a zero byte in the first character, which
+    /// cannot occur in other text.
     ///
-    /// - Throws: ``TextProblem`` for UTF-32 and for damaged UTF-16.
+    /// - Throws: ``TextProblem`` for UTF-32 and for malformed UTF-16.
     public init(_ bytes: [UInt8]) throws(TextProblem) {
         switch Self.form(of: bytes) {
         case .bytes(let markBytes): self.bytes = Array(bytes.dropFirst(markBytes))
@@ -26,7 +27,7 @@ public struct TextFile: Equatable, Sendable {
     /// The lines, including blank ones and comments.
     public var lines: Lines { Lines(bytes) }
 
-    // MARK: Forms
+    // MARK: Encodings
 
     private enum Form {
         case bytes(markBytes: Int)
@@ -62,19 +63,19 @@ public struct TextFile: Equatable, Sendable {
 }
 
 extension TextFile {
-    /// One line without its end.
+    /// One line, without its line ending.
     public struct Line: Equatable, Sendable {
-        /// Its number, from 1.
+        /// The line number, starting at 1.
         public let number: Int
-        /// Its bytes, including blanks.
+        /// The line's bytes, including whitespace.
         public let bytes: ArraySlice<UInt8>
 
-        /// The bytes without blanks at either end.
+        /// The line's bytes without leading and trailing whitespace.
         public var trimmed: ArraySlice<UInt8> { TextFile.trimmed(bytes) }
 
-        /// The line as text.
+        /// Returns the line as a string.
         ///
-        /// - Throws: ``TextProblem`` if it isn't UTF-8, as its encoding is then unknown.
+        /// - Throws: ``TextProblem`` if the line is not valid UTF-8 or contains a zero byte.
         public func text() throws(TextProblem) -> String {
             if let doubt { throw doubt }
             let text = String(decoding: bytes, as: UTF8.self)
@@ -84,10 +85,10 @@ extension TextFile {
             return text
         }
 
-        /// The problem of a line that isn't UTF-8; nil for any other line.
+        /// An error if the line is not valid UTF-8, and otherwise nil.
         ///
-        /// Keys and passwords may be any bytes: callers that accept such a line unchanged can warn
-        /// with it.
+        /// Keys and passwords may contain any bytes, so callers that accept such a line can use
+        /// this as a warning.
         public var doubt: TextProblem? {
             guard String(validating: bytes, as: UTF8.self) == nil else { return nil }
             return problem("it isn't UTF-8, maybe Latin-1: save the file as UTF-8")
@@ -96,13 +97,13 @@ extension TextFile {
         /// The line as text, read as Latin-1.
         public var fromLatin1: String { String(String.UnicodeScalarView(bytes.map { .init($0) })) }
 
-        /// Creates a problem of this line.
+        /// Creates an error that refers to this line.
         public func problem(_ reason: String) -> TextProblem {
             TextProblem(line: number, reason: reason)
         }
     }
 
-    /// The lines of a text; they end with LF, CR LF or CR.
+    /// A sequence of the lines of a text, which may end in LF, CR LF or CR.
     public struct Lines: Sequence, IteratorProtocol, Sendable {
         private var rest: ArraySlice<UInt8>
         private var number = 0
@@ -111,7 +112,7 @@ extension TextFile {
             rest = bytes[...]
         }
 
-        /// Returns the next line, or nil after the last one, which may lack its line end.
+        /// Returns the next line, or nil after the last one, which may have no line ending.
         public mutating func next() -> Line? {
             guard !rest.isEmpty else { return nil }
             number += 1
@@ -123,7 +124,7 @@ extension TextFile {
             } else {
                 rest = rest[rest.endIndex...]
             }
-            // A file that was appended to another one begins with its own mark.
+            // Concatenated files can have a byte-order mark at the start of any line.
             if line.starts(with: TextFile.mark) { line = line.dropFirst(TextFile.mark.count) }
             return Line(number: number, bytes: line)
         }
@@ -153,10 +154,11 @@ extension TextFile {
         return text
     }
 
-    /// Returns `text` without blanks at its ends, and then without one pair of quotation marks.
+    /// Returns `text` without surrounding whitespace and without one pair of enclosing quotation
+    /// marks.
     ///
-    /// The marks may belong to a password or a key: callers that read one have to accept both
-    /// forms, or to ask.
+    /// The quotation marks might be part of a password or a key, so callers that read those must
+    /// accept both forms or ask the user.
     public static func bare(_ text: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
         let text = trimmed(text)
         let marks = [UInt8(ascii: "\""), UInt8(ascii: "'")]

@@ -1,13 +1,13 @@
 /// The reason why a file can't be read as text; the caller adds the file's name.
 public struct TextProblem: Error, Equatable, Sendable {
-    /// The line, from 1; 0 if the problem is in the whole file.
+    /// The line number, starting at 1, or 0 if the problem concerns the whole file.
     public let line: Int
-    /// The problem and, unless it is plain, the remedy.
+    /// What is wrong and, unless it is obvious, how to fix it.
     public let reason: String
-    /// The system's error text, if it refused access to the file.
+    /// The operating system's error message, if the file could not be opened or read.
     public let refusal: String?
 
-    /// Creates a problem of one line, or with line 0 of the whole file.
+    /// Creates an error for one line, or for the whole file if `line` is 0.
     public init(line: Int = 0, reason: String) {
         (self.line, self.reason, refusal) = (line, reason, nil)
     }
@@ -18,6 +18,6 @@ public struct TextProblem: Error, Equatable, Sendable {
 }
 
 extension TextProblem: CustomStringConvertible {
-    /// The reason, after the line's number.
+    /// The reason, prefixed with the line number if there is one.
     public var description: String { line == 0 ? reason : "line \(line): \(reason)" }
 }
