@@ -1,26 +1,26 @@
-// The interface of Kiln for other Swift packages: a node inside another program.
+// Kiln's API for other Swift packages, which runs a node inside another program.
 internal import CacheNode
 internal import Logging
 internal import NodeTransport
 internal import NodeViews
 
-/// A cache for memcached clients on 127.0.0.1, running inside this program.
+/// A cache that runs inside this program and serves memcached clients on 127.0.0.1.
 ///
-/// It belongs to no cluster, and logs through swift-log with the label `kiln`. Keep a reference to
-/// it until ``stop()``: without one the node stops by itself, and Swift may release a variable
-/// after its last use.
+/// The node is standalone and logs through swift-log with the label `kiln`. Keep a reference to it
+/// until you call ``stop()``: the node stops when it is deallocated, and Swift may release a
+/// variable right after its last use.
 public final class EmbeddedNode: Sendable {
     /// The settings of a node, fixed when it starts.
     public struct Settings: Equatable, Sendable {
-        /// The port for clients; 0 for any free one.
+        /// The port for clients, or 0 to pick any free port.
         public var port = 0
-        /// Memory for items, in MiB; the node takes some 20 more.
+        /// The memory for items, in MiB; the node itself uses about 20 MiB more.
         public var memoryMebibytes = 64
-        /// The size of the largest value, in bytes; at most half of the memory.
+        /// The maximum size of a value, in bytes; at most half of the memory.
         public var valueLimitBytes = 1 << 20
         /// The maximum number of open connections.
         public var connectionLimit = 1024
-        /// The number of threads that serve them, 1 through 64.
+        /// The number of threads that serve connections, 1 through 64.
         public var threads = 1
 
         /// Creates the default settings.
@@ -29,7 +29,7 @@ public final class EmbeddedNode: Sendable {
 
     /// The reason why a node did not start.
     public struct StartError: Error, Equatable, CustomStringConvertible {
-        /// The problem, the limit and the remedy, as `kiln serve` prints them.
+        /// The error message, in the same words that `kiln serve` prints.
         public let description: String
     }
 
@@ -42,18 +42,18 @@ public final class EmbeddedNode: Sendable {
     /// The port that clients connect to.
     public var port: Int { node.port }
 
-    /// Starts a node; it serves clients when this returns.
+    /// Starts a node, which is ready to serve clients when this method returns.
     ///
-    /// Raises the process's limit of open files, for good, if it is too low for the node's
-    /// connections.
+    /// If the process's limit on open files is too low for the node's connections, this raises it
+    /// permanently.
     ///
-    /// - Throws: ``StartError`` if a setting is out of range or the port is taken.
+    /// - Throws: ``StartError`` if a setting is out of range or the port is in use.
     public static func start(
         _ settings: Settings = Settings()
     ) throws(StartError) -> EmbeddedNode {
         var configuration = NodeConfiguration(cores: 1)
         configuration.port = settings.port
-        // Clamped so that the shift can't overflow into a valid number; the start refuses it.
+        // Clamp so that the shift cannot overflow into a valid size; startup rejects the result.
         configuration.memoryLimitBytes = min(settings.memoryMebibytes, 1 << 40) << 20
         configuration.itemSizeLimitBytes = settings.valueLimitBytes
         configuration.connectionLimit = settings.connectionLimit
@@ -67,6 +67,6 @@ public final class EmbeddedNode: Sendable {
 
     /// Stops the node and releases its memory.
     ///
-    /// It waits for clients to read their last replies, for at most five seconds.
+    /// It waits up to five seconds for clients to read their last replies.
     public func stop() { node.stop() }
 }
