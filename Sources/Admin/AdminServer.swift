@@ -1,5 +1,5 @@
-// The admin pages of a node, on Hummingbird. They use a single thread, to leave the processor to
-// the loops that serve clients.
+// A node's admin HTTP server, built on Hummingbird. It uses a single thread, to leave the CPU to
+// the event loops that serve clients.
 public import CacheNode
 internal import Hummingbird
 internal import HummingbirdCore
@@ -8,22 +8,22 @@ internal import NIOCore
 internal import NIOPosix
 internal import Synchronization
 
-/// Serves a node's metrics, its JSON interface and its dashboard.
+/// Serves a node's metrics, JSON API and dashboard.
 public enum AdminServer {
-    /// The maximum number of connections, out of the descriptors that a node reserves for itself.
+    /// The maximum number of connections, which come out of the node's reserved file descriptors.
     ///
-    /// A further connection closes the oldest one of the address with the most, so that no client
-    /// can lock out the others.
+    /// Beyond the limit, the server closes the oldest connection of the address that has the most
+    /// connections, so that no client can lock out the others.
     static let connectionLimit = 32
-    /// The time after which a connection is closed if it sends no request or its client does not
-    /// read.
+    /// How long a client may go without sending a request or reading a response before it is
+    /// disconnected.
     ///
-    /// It is longer than Prometheus' default interval between scrapes, which is 15 s.
+    /// This is longer than the usual Prometheus scrape interval of 15 s.
     static let idleTimeout = TimeAmount.seconds(20)
-    /// The maximum size of one header, and of all headers of a request together; browsers send some
-    /// 2 KiB.
+    /// The maximum size of one header, and of all of a request's headers together; browsers send
+    /// about 2 KiB.
     static let headerBytes = 16 << 10
-    /// The maximum number of headers of a request.
+    /// The maximum number of headers in a request.
     static let headerCount = 100
 
     /// Serves `node` on open sockets; returns a function that stops it.
@@ -78,13 +78,13 @@ public enum AdminServer {
     }
 }
 
-/// The open connections, the oldest first.
+/// The open connections, oldest first.
 private final class OpenConnections: Sendable {
     private let all = Mutex<[(channel: any Channel, address: String)]>([])
 
     /// Adds a connection.
     ///
-    /// If there are too many, it removes and returns the one to close.
+    /// If that exceeds the limit, removes and returns the connection that should be closed.
     func add(_ channel: any Channel) -> (any Channel)? {
         let address = channel.remoteAddress?.ipAddress ?? ""
         return all.withLock { all in

@@ -1,14 +1,15 @@
-// Authentication for the admin pages of nodes whose clients have to log in.
+// Authenticates admin requests on nodes that require clients to log in.
 internal import CacheNode
 internal import HTTPTypes
 internal import Hummingbird
 internal import NIOCore
 
-/// Lets only users with the right `stats` pass, except for the probes' paths.
+/// Admits only users with the `stats` permission, except on the health check paths.
 struct LoginCheck: RouterMiddleware {
     typealias Context = PageContext
 
-    /// These paths reveal a single word, and the orchestrators that ask for them have no password.
+    /// The paths that need no login, because they reveal almost nothing and the orchestrators that
+    /// poll them have no password.
     private static let open = ["/healthz", "/readyz"]
 
     let node: NodeView

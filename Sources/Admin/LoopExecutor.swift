@@ -1,7 +1,7 @@
 internal import NIOCore
 
-/// Runs tasks on an event loop's own thread, so that Swift's pool, with a thread per core, never
-/// starts.
+/// Runs tasks on an event loop's thread, so that Swift's global pool of one thread per core is
+/// never started.
 final class LoopExecutor: TaskExecutor {
     private let loop: any EventLoop
 

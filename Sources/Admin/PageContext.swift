@@ -1,7 +1,7 @@
 internal import Hummingbird
 internal import NIOCore
 
-/// The context of a request: Hummingbird's own part, and the client's address.
+/// A request's context: Hummingbird's standard storage plus the client's address.
 struct PageContext: RequestContext {
     var coreContext: CoreRequestContextStorage
     /// The client's numeric address; nil if it has disconnected.

@@ -6,7 +6,7 @@ enum PrometheusText {
     /// The content type of the format.
     static let contentType = "text/plain; version=0.0.4; charset=utf-8"
 
-    /// Returns all of `metrics`, each with its help and type.
+    /// Encodes `metrics`, each with its HELP and TYPE lines.
     static func text(of metrics: [Metric]) -> String {
         var text = ""
         text.reserveCapacity(64 << 10)
@@ -35,7 +35,7 @@ enum PrometheusText {
         text += "}"
     }
 
-    /// Returns whole numbers without a decimal point if a `Double` holds them exactly.
+    /// Formats a value, omitting the decimal point for integers that a `Double` represents exactly.
     private static func number(_ value: Double) -> String {
         guard let whole = Int(exactly: value), whole.magnitude < 1 << 53 else {
             return value.isNaN

@@ -20,13 +20,13 @@ enum Reply {
             body: ResponseBody(byteBuffer: ByteBuffer(string: text)))
     }
 
-    /// A response for probes, which only read the status; the body is for people.
+    /// Returns a health check response; probes read only the status, and the body is for people.
     static func verdict(_ problem: String?) -> Response {
         text(
             "\(problem ?? "ok")\n", type: plain, status: problem == nil ? .ok : .serviceUnavailable)
     }
 
-    /// An error of the JSON interface.
+    /// Returns an error response for the JSON API.
     static func problem(
         _ status: HTTPResponse.Status, _ reason: String, headers: HTTPFields = [:]
     ) -> Response {
@@ -44,7 +44,8 @@ enum Reply {
     }
 }
 
-/// Sets the headers of every response, and refuses other methods and unknown paths.
+/// Sets the headers common to all responses, and rejects unknown paths and methods other than GET
+/// and HEAD.
 struct Manners: RouterMiddleware {
     typealias Context = PageContext
 
@@ -76,12 +77,12 @@ struct Manners: RouterMiddleware {
         }
     }
 
-    /// RFC 9110, section 5.6.7.
+    /// The current time in the HTTP date format (RFC 9110, section 5.6.7).
     private static var date: String {
         var (now, parts) = (time(nil), tm())
         gmtime_r(&now, &parts)
         var text = [CChar](repeating: 0, count: 64)
-        // The process keeps the C locale, so names are English.
+        // The process stays in the C locale, so day and month names are in English.
         strftime(&text, text.count, "%a, %d %b %Y %H:%M:%S GMT", &parts)
         return text.withUnsafeBufferPointer { $0.baseAddress.map { String(cString: $0) } ?? "" }
     }

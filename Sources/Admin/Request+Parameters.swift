@@ -2,7 +2,8 @@ internal import Hummingbird
 internal import HummingbirdCore
 
 extension Request {
-    /// Returns a query parameter, still percent-encoded, because its bytes may be no valid text.
+    /// Returns a query parameter without percent-decoding it, because its bytes may not be valid
+    /// UTF-8.
     func encodedParameter(_ name: String) -> String? {
         for part in (uri.query ?? "").split(separator: "&") {
             let sides = part.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
@@ -11,7 +12,7 @@ extension Request {
         return nil
     }
 
-    /// All query parameters as the words of a verb, `name=value`.
+    /// All query parameters as `name=value` arguments for an admin command.
     var parameterWords: [String] {
         uri.queryParameters.map { "\($0.key)=\($0.value)" }
     }

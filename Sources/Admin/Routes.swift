@@ -1,22 +1,23 @@
-// The paths of the admin server. All of them only read; changes to a node or a cluster are
-// requested on the client port.
+// The admin server's routes. They are all read-only; changes to a node or cluster go through the
+// client port.
 internal import CacheNode
 internal import HTTPTypes
 internal import Hummingbird
 internal import HummingbirdCore
 internal import NIOCore
 
-/// The paths of a node's admin server.
+/// The routes of a node's admin server.
 struct Routes: Sendable {
     let node: NodeView
     let history: NodeHistory
     /// The loop on which requests wait for the node's answers.
     let loop: any EventLoop
 
-    /// The node's time-out for a question; other nodes get a part of it.
+    /// How long to wait for the node to answer a query, including any time it spends asking other
+    /// nodes.
     private static let patience = TimeAmount.seconds(3)
 
-    /// Answers requests.
+    /// The responder that routes and handles requests.
     var responder: some HTTPResponder<PageContext> {
         let router = Router(context: PageContext.self, options: .autoGenerateHeadEndpoints)
         router.add(middleware: Manners())
@@ -48,7 +49,7 @@ struct Routes: Sendable {
             await answer(["usage", request.encodedParameter("prefix") ?? ""])
         }
         router.get("/api/v1/why") { request, _ in
-            // The node decodes the key itself, because its bytes may be no valid text.
+            // The node percent-decodes the key itself, because its bytes may not be valid UTF-8.
             guard let key = request.encodedParameter("key") else {
                 return Reply.problem(.badRequest, "?key=KEY is missing, percent-encoded")
             }
@@ -57,7 +58,7 @@ struct Routes: Sendable {
         return router.buildResponder()
     }
 
-    // MARK: Questions
+    // MARK: Querying the node
 
     private func answer(_ words: [String]) async -> Response {
         let promise = loop.makePromise(of: UnspokenAnswer.self)

@@ -10,7 +10,7 @@ enum Dashboard {
         PackageResources.usage_js, PackageResources.nodes_js, PackageResources.page_js,
     ]
 
-    /// The page, split at the places for its nonce.
+    /// The page's text, split at the points where the nonce is inserted.
     private static let pieces: [String] = {
         let script = scripts.map { text($0) }.joined(separator: "\n")
         let page = replacing(
@@ -18,7 +18,7 @@ enum Dashboard {
         return split(replacing("@script@", by: script, in: page), at: "@nonce@")
     }()
 
-    /// The page, with a policy that lets only its own scripts run.
+    /// The page, with a Content Security Policy that allows only its own scripts to run.
     static var response: Response {
         let nonce =
             String(UInt64.random(in: 0 ... .max), radix: 36)
@@ -38,7 +38,7 @@ enum Dashboard {
         split(page, at: mark).joined(separator: text)
     }
 
-    /// Splits a text at each occurrence of a mark.
+    /// Splits `text` at each occurrence of `mark`.
     private static func split(_ text: String, at mark: String) -> [String] {
         let (bytes, mark) = (Array(text.utf8), Array(mark.utf8))
         var (parts, start, position) = ([String](), 0, 0)
