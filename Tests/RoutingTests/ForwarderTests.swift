@@ -118,6 +118,18 @@ import Testing
         #expect(bench.take(client) == "END\r\n" && bench.closed == [client])
     }
 
+    @Test func aConnectionStaysCutWhenNothingIsPending() {
+        let client = bench.connect()
+        bench.close(1)
+        bench.forward("delete b noreply\r\n", of: client, to: 1)
+        #expect(bench.router.replies.cut == [client])
+        // Otherwise the loop would send its own next reply straight to the socket.
+        let mustUseQueue = bench.router.replies.hasOutstanding(client)
+        #expect(mustUseQueue)
+        _ = bench.router.disconnect(client)
+        #expect(bench.router.replies.cut == [])
+    }
+
     // MARK: Openings
 
     @Test func requestsWaitForTheFirstOpeningAlone() throws {

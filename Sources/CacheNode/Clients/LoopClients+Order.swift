@@ -93,7 +93,26 @@ extension LoopClients {
     /// a sign that all before it was done.
     mutating func cutOff(_ connection: ConnectionPointer) {
         deliver()
+        if let number = connection.pointee.routed { sendReplies(number) }
         close(connection)
+    }
+
+    /// Closes the connections on which a forwarded silent command has failed.
+    ///
+    /// The loop calls this before it executes anything, so no command runs after a known failure.
+    @inline(__always)
+    mutating func closeCutConnections() {
+        if !router.replies.cut.isEmpty { closeCutConnectionsNow() }
+    }
+
+    @inline(never)
+    private mutating func closeCutConnectionsNow() {
+        for number in router.replies.cut {
+            guard let connection = connection(number) else { continue }
+            // The reply buffer may hold half of a frame for another node, which must not be sent.
+            let isBufferFree = replyOwner == nil || replyOwner == connection
+            if isBufferFree { cutOff(connection) } else { close(connection) }
+        }
     }
 
     // MARK: Commands that wait

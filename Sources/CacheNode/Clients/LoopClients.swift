@@ -188,7 +188,10 @@ struct LoopClients: ~Copyable {
         if replyOwner == connection { dropReplies() }
         dropOutput(connection)
         if let upload = connection.pointee.takeUpload() { upload.abandon(shards: shards) }
-        connection.pointee.stream?.abandon(shared)
+        if let stream = connection.pointee.stream {
+            let isCut = connection.pointee.routed.map(router.replies.cut.contains) ?? false
+            if isCut { stream.cancel(shared) } else { stream.abandon(shared) }
+        }
         dropStream(connection)
         dropQueue(connection)
         Glibc.close(connection.pointee.descriptor)

@@ -32,6 +32,9 @@ protocol ReplyStream {
 
     /// The connection has ended first.
     func abandon(_ shared: NodeShared)
+
+    /// Drops the command without running it, because a silent command before it has failed.
+    func cancel(_ shared: NodeShared)
 }
 
 extension ReplyStream {
@@ -39,4 +42,5 @@ extension ReplyStream {
     var watchesClient: Bool { false }
 
     func abandon(_ shared: NodeShared) {}
+    func cancel(_ shared: NodeShared) { abandon(shared) }
 }

@@ -62,4 +62,6 @@ struct AnswerStream<Question: Sendable, Answer: ClientAnswer>: ReplyStream {
         guard let question, shared.cluster?.post(.request(question)) != true else { return }
         question.question.giveUp(in: shared.cluster)
     }
+
+    func cancel(_ shared: NodeShared) { question?.question.giveUp(in: shared.cluster) }
 }

@@ -26,6 +26,7 @@ extension DataLoop {
         }
         for position in 0..<count { execute(batch.entries + position) }
         sendGathered()
+        clients.closeCutConnections()
         counters.add(.keys, count)
         batch.removeAll()
         traffic.carryOut(&clients)
@@ -33,6 +34,7 @@ extension DataLoop {
 
     private mutating func execute(_ entry: UnsafeMutablePointer<BatchEntry>) {
         let connection = windows[Int(entry.pointee.window)].connection
+        clients.closeCutConnections()
         guard connection.pointee.phase != .closed else { return }
         clients.takeReplies(for: connection)
         if clients.router.hasDeferred && deferBehind(entry, connection) { return }

@@ -157,6 +157,7 @@ extension DataLoop {
     /// Executes what the windows hold, sends the replies and keeps what is left over.
     mutating func processWindows() {
         guard windowCount > 0 else { return }
+        clients.closeCutConnections()
         for window in 0..<windowCount { parse(window) }
         runBatch()
         clients.deliver()

@@ -168,6 +168,7 @@ extension DataLoop {
                 PeerCommand(command.verb, hash, ForwardFailure(command)), $0, to: owner,
                 for: connection)
         }
+        clients.closeCutConnections()
         traffic.carryOut(&clients)
         return true
     }

@@ -72,7 +72,7 @@ extension Forwarder {
     mutating func answerFailure(_ request: PendingRequest, isKnown: Bool) {
         guard let queue = replies.connections.find(request.connection) else { return }
         replies.markDirty(queue)
-        if request.failure == .close { queue.pointee.cut(behind: request.slot) }
+        if request.failure == .close { replies.cut(queue, behind: request.slot) }
         guard request.part == PendingRequest.noPart else {
             let none = UnsafeRawBufferPointer(start: nil, count: 0)
             return queue.pointee.complete(request.slot, part: Int(request.part), with: none)

@@ -34,8 +34,10 @@ extension Forwarder {
         swap(&waiting, &retries)
         let due = waiting.take(at: now, epoch: epoch) { isBeside($0) }
         swap(&waiting, &retries)
-        for retry in due where replies.connections.find(retry.request.connection) != nil {
-            guard now < retry.request.lastSending, let key = parser.key(of: retry.text),
+        for retry in due {
+            guard let queue = replies.connections.find(retry.request.connection) else { continue }
+            guard now < retry.request.lastSending, !queue.pointee.isBehindCut(retry.request.slot),
+                let key = parser.key(of: retry.text),
                 let link = way(to: key.span.bytes)
             else {
                 fail(retry.request, isKnown: true)

@@ -82,7 +82,7 @@ public struct Forwarder: ~Copyable {
     ///   never positive.
     mutating func disconnect(_ connection: ConnectionNumber) -> Int {
         guard let queue = replies.connections.find(connection) else { return 0 }
-        defer { replies.connections.close(connection) }
+        defer { replies.disconnect(connection) }
         for link in queue.pointee.blockedBy {
             links[link]?.pointee.blocked.removeAll { $0 == connection }
         }

@@ -38,6 +38,10 @@ public struct ReplyOrder: ~Copyable {
     var connections = ConnectionTable()
     /// Connections whose replies the caller has yet to look at.
     private(set) var dirty: [ConnectionNumber] = []
+    /// Open connections on which a silent command has failed.
+    ///
+    /// The caller must close them before it executes another command.
+    public private(set) var cut: [ConnectionNumber] = []
     /// The end of the shortest wait for a newer table.
     private var tableDeadline: Instant?
 
@@ -51,6 +55,18 @@ public struct ReplyOrder: ~Copyable {
     /// - Returns: Its number.
     public mutating func connect(_ client: UInt, isPeer: Bool = false) -> ConnectionNumber {
         connections.open(client, isPeer: isPeer)
+    }
+
+    /// Forgets a connection and its replies.
+    mutating func disconnect(_ connection: ConnectionNumber) {
+        connections.close(connection)
+        if !cut.isEmpty { cut.removeAll { $0 == connection } }
+    }
+
+    /// Discards all replies after that of a silent command that has failed.
+    mutating func cut(_ queue: UnsafeMutablePointer<ReplyQueue>, behind slot: Int) {
+        if !queue.pointee.isCut { cut.append(queue.pointee.number) }
+        queue.pointee.cut(behind: slot)
     }
 
     /// Returns true if another node is at the far end of a connection.
@@ -100,9 +116,11 @@ public struct ReplyOrder: ~Copyable {
         markDirty(queue)
     }
 
-    /// Returns true if replies of a connection are waited for, or wait to be taken.
+    /// Returns true if a new reply must go through the connection's queue instead of to its socket.
+    ///
+    /// That is so while earlier replies are pending, and after a cut, when the queue discards it.
     public func hasOutstanding(_ connection: ConnectionNumber) -> Bool {
-        connections.find(connection).map { !$0.pointee.isEmpty } ?? false
+        connections.find(connection).map { !$0.pointee.isEmpty || $0.pointee.isCut } ?? false
     }
 
     /// Returns the number of bytes that are kept for a connection.

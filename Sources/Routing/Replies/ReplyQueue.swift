@@ -242,6 +242,9 @@ struct ReplyQueue: ~Copyable {
     /// later answer would be taken for a sign that it was done.
     mutating func cut(behind number: Int) { lastNumber = min(lastNumber, number) }
 
+    /// Returns true if a silent command before this reply has failed.
+    func isBehindCut(_ number: Int) -> Bool { number > lastNumber }
+
     /// Hands over the replies that may be sent next.
     mutating func takeReady(into output: inout ByteWriter) {
         let end = min(readyBytes.count, handed + Self.handedBytes)
