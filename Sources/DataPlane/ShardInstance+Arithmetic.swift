@@ -150,6 +150,7 @@ extension ShardInstance {
         _ sum: NumberWrite, _ key: RawSpan, _ hash: KeyHash, _ now: Moment
     ) -> Bool {
         if sum.attributes.expiry.hasPassed(at: now.instant) {
+            expiredWrites.insert(hash)
             drop(key, hash, now)
             return true
         }

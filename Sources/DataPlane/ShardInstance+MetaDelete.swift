@@ -94,6 +94,7 @@ extension ShardInstance {
         if meta.has("I") { attributes.state = .stale }
         attributes.clientCAS = meta.has("E") ? meta.newCAS : meta.has("I") ? 0 : old.cas
         guard !attributes.expiry.hasPassed(at: now.instant) else {
+            expiredWrites.insert(hash)
             drop(key, hash, now)
             return true
         }

@@ -76,6 +76,7 @@ extension ShardInstance {
     ) -> StoreResult {
         let stored = StoreResult(outcome: .stored, cas: attributes.cas, valueCount: value.byteCount)
         if attributes.expiry.hasPassed(at: now.instant) {
+            expiredWrites.insert(hash)
             drop(key, hash, now)
             return stored
         }

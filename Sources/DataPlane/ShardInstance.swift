@@ -52,6 +52,9 @@ public struct ShardInstance: ~Copyable {
     /// The fencing tokens that its keys have seen.
     var fences = FenceMemory()
 
+    /// Keys that were written with an expiry time in the past.
+    var expiredWrites = ExpiredWrites()
+
     /// True while arcs go to other nodes, or items of a former process are still being found:
     /// changes of keys are noted then.
     public internal(set) var isHandingOff = false
@@ -217,7 +220,10 @@ extension ShardInstance {
         _ item: Item, _ key: RawSpan, _ hash: KeyHash, to attributes: ItemAttributes,
         _ now: Moment
     ) {
-        if attributes.expiry.hasPassed(at: now.instant) { return store.remove(item) }
+        if attributes.expiry.hasPassed(at: now.instant) {
+            expiredWrites.insert(hash)
+            return store.remove(item)
+        }
         do {
             try store.setAttributes(item, key, hash: hash, to: attributes, at: now.instant)
         } catch {
@@ -249,9 +255,9 @@ extension ShardInstance {
             size = store.valueCount(of: item)
         } else {
             switch store.absence(of: key, hash: hash, at: now.instant, notBefore: now.notBefore) {
-            case .unknown:
+            case .unknown where !expiredWrites.remove(hash):
                 status = "not_found"
-            case .expired:
+            case .unknown, .expired:
                 counters.getExpired &+= 1
                 status = "expired"
             case .flushed:

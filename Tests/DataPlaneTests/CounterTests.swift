@@ -1,5 +1,6 @@
-import DataPlane
 import Testing
+
+@testable import DataPlane
 
 @Suite struct CounterTests {
     /// One command after the set-up, and what it adds to the counters; all as memcached 1.6.18
@@ -81,6 +82,23 @@ import Testing
         var expected = before
         for counter in testCase.change { expected[keyPath: counter] += 1 }
         #expect(harness.counters == expected)
+    }
+
+    @Test(arguments: ["set a 0 -1 1\r\n1", "touch a -1", "gat -1 a", "ms a 1 T-1\r\n1", "mg a T-1"])
+    func anItemWrittenWithAPastTimeCountsAsExpiredOnce(_ write: String) {
+        let harness = ShardHarness()
+        _ = harness.run("set a 0 0 1\r\n1\r\n\(write)\r\n")
+        #expect(harness.run("get b\r\nget a\r\nget a\r\n") == "END\r\nEND\r\nEND\r\n")
+        #expect(harness.counters.getExpired == 1)
+    }
+
+    @Test func onlyRecentWritesWithAPastTimeAreRemembered() {
+        let harness = ShardHarness()
+        let keys = (0..<8 * ExpiredWrites.capacity).map { "k\($0)" }
+        for key in keys { _ = harness.run("set \(key) 0 -1 1\r\n1\r\n") }
+        for key in keys { _ = harness.run("get \(key)\r\n") }
+        let counted = Int(harness.counters.getExpired)
+        #expect(counted > ExpiredWrites.capacity / 2 && counted <= ExpiredWrites.capacity)
     }
 
     @Test func flushedItemsAreCounted() {
