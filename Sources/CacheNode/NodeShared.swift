@@ -56,7 +56,7 @@ final class NodeShared: Sendable {
     /// Peers that were refused, as they were logged: a peer that tries again is not news.
     let refusals = Mutex<[String]>([])
     /// Warnings of clients of the binary protocol, and of what is no client at all.
-    let (binaryClients, strangers) = (RareWarning(), RareWarning())
+    let (binaryClients, strangers, failedLogins) = (RareWarning(), RareWarning(), RareWarning())
     /// The state that loops share with the control thread; nil on a node that is alone.
     let cluster: ClusterShared?
     /// Hot copies: those that others hold of this node's keys, and the other way round.

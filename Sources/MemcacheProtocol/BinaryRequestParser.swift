@@ -135,7 +135,8 @@ public struct BinaryRequestParser: Sendable {
         case .flush: isRight = key == 0 && (extras == 0 || extras == 4) && body == extras
         case .statistics: isRight = extras == 0 && body == key
         case .logIn, .continueLogin:
-            isRight = key > 0 && key <= Self.mechanismBytes && extras == 0
+            isRight = key > 0 && extras == 0
+            if isRight && key > Self.mechanismBytes { return (.invalidArguments, .refused) }
         case .noop where BinaryOpcode(rawValue: header.code) == nil:
             return (.unknownCommand, .refused)
         default: isRight = body == 0

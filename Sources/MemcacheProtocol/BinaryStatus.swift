@@ -10,6 +10,7 @@ public enum BinaryStatus: UInt16, Equatable, Sendable, CaseIterable {
     case notStored = 0x05
     case notNumeric = 0x06
     case authenticationError = 0x20
+    case authenticationContinues = 0x21
     case unknownCommand = 0x81
     case outOfMemory = 0x82
     case busy = 0x85
@@ -18,7 +19,7 @@ public enum BinaryStatus: UInt16, Equatable, Sendable, CaseIterable {
     /// The body of a response with this status, unless the response has its own text.
     public var text: StaticString {
         switch self {
-        case .success: ""
+        case .success, .authenticationContinues: ""
         case .notFound: "Not found"
         case .exists: "Data exists for key."
         case .tooLarge: "Too large."

@@ -194,7 +194,6 @@ struct BinaryRequestTests {
         RequestBytes(code: 0x10, extras: [1]), RequestBytes(code: 0x1C, key: key),
         RequestBytes(code: 0x1D, extras: big(UInt32(0))), RequestBytes(code: 0x20, key: key),
         RequestBytes(code: 0x21), RequestBytes(code: 0x22, key: key, extras: [1]),
-        RequestBytes(code: 0x21, key: .init(repeating: 65, count: 33)),
         RequestBytes(code: 0x00, key: .init(repeating: 65, count: 251)),
         RequestBytes(code: 0x01, key: key, extras: big(UInt64(0)), bodyCount: (1 << 30) + 1),
     ])
@@ -202,6 +201,12 @@ struct BinaryRequestTests {
         let parsed = ParsedRequest(Array(request.bytes.prefix(24)))
         #expect(parsed.status == .broken)
         #expect(parsed.head.refusal == .invalidArguments)
+    }
+
+    @Test func aLongMechanismNameIsRefusedAndSkipped() {
+        let parsed = ParsedRequest(RequestBytes(code: 0x21, key: .init(repeating: 65, count: 33)))
+        #expect(parsed.status == .refused && parsed.head.refusal == .invalidArguments)
+        #expect(parsed.command.valueCount == 33)
     }
 
     @Test func bodyShorterThanItsParts() {

@@ -9,6 +9,7 @@ from blackbox import binary
 from blackbox.binary import ask, read, request, store
 from blackbox.certificates import Authority, tls_options
 from blackbox.servers import Server
+from blackbox.waiting import wait_until
 from blackbox.wire import Connection
 from test_passwords import PLAIN, hashed, secret_file
 
@@ -99,3 +100,50 @@ def test_many_refusals_end_the_connection(guarded: Server) -> None:
     with Connection(guarded.address, context=guarded.context) as connection:
         connection.send(request(binary.LOGIN, b"PLAIN", b"\0bob\0wrong") * 20)
         assert len(connection.read_to_end()) == 16 * (24 + len(b"Auth failure."))
+
+
+def statuses(server: Server, *requests: bytes) -> list[int]:
+    with Connection(server.address, context=server.context) as connection:
+        return [ask(connection, one).status for one in requests]
+
+
+GO_ON, REFUSED = binary.AUTHENTICATION_CONTINUES, binary.AUTHENTICATION_ERROR
+BOB, EVE = b"\0bob\0se:cret", b"\0eve\0one"
+#: Each exchange with the statuses that memcached 1.6.45 gives it.
+EXCHANGES = {
+    "lower-case mechanism": [(binary.LOGIN, b"plain", BOB, 0)],
+    "no initial response": [(binary.LOGIN, b"PLAIN", b"", GO_ON), (binary.STEP, b"PLAIN", BOB, 0)],
+    "no initial response, hashed password": [(binary.LOGIN, b"PLAIN", b"", GO_ON), (binary.STEP, b"PLAIN", EVE, 0)],
+    "empty step": [(binary.LOGIN, b"PLAIN", b"", GO_ON), (binary.STEP, b"PLAIN", b"", REFUSED)],
+    "step without a challenge": [(binary.STEP, b"PLAIN", BOB, REFUSED)],
+    "acts for itself": [(binary.LOGIN, b"PLAIN", b"bob" + BOB, 0)],
+    "acts for another user": [(binary.LOGIN, b"PLAIN", b"eve" + BOB, REFUSED)],
+    "long mechanism": [(binary.LOGIN, b"P" * 40, BOB, binary.INVALID), (binary.LOGIN, b"PLAIN", BOB, 0)],
+}
+
+
+@pytest.mark.parametrize("name", EXCHANGES)
+def test_exchanges_end_as_with_memcached(guarded: Server, name: str) -> None:
+    steps = EXCHANGES[name]
+    told = statuses(guarded, *(request(*step[:3]) for step in steps), request(binary.GET, b"nothing"))
+    assert told == [step[3] for step in steps] + [REFUSED if steps[-1][3] else binary.NOT_FOUND]
+
+
+def test_extstore_statistics_are_not_found(guarded: Server) -> None:
+    assert statuses(guarded, request(binary.LOGIN, b"PLAIN", BOB), request(binary.STAT, b"extstore")) == [0, 1]
+
+
+@pytest.mark.parametrize("user", [b"bob", b"eve"])
+@pytest.mark.parametrize("protocol", ["text", "binary"])
+def test_refused_logins_are_logged_once(tmp_path: Path, user: bytes, protocol: str) -> None:
+    file = secret_file(tmp_path / "users", PLAIN + hashed("eve", "one"))
+    with Server("kiln", "-m", "64", "-t", "1", "-Y", str(file), login=b"bob se:cret") as server:
+        with Connection(server.address) as connection:
+            for _ in range(3):
+                if protocol == "text":
+                    assert connection.set(b"login", user + b" guess").startswith(b"CLIENT_ERROR")
+                else:
+                    assert ask(connection, request(binary.LOGIN, b"PLAIN", b"\0%b\0guess" % user)).status == REFUSED
+        wait_until(lambda: "refused a login" in server.log(), "the refusal is logged")
+        assert server.log().count("refused a login from 127.0.0.1: wrong user name or password") == 1
+        assert "guess" not in server.log()

@@ -118,6 +118,8 @@ struct Connection: ~Copyable {
     var hasRegion = false
     /// Refused logins so far.
     var refusals = 0
+    /// True if the client was sent a SASL challenge and has not answered it yet.
+    var isChallenged = false
     /// The time by which it must have logged in, in seconds of the node's clock; 0 once it has.
     var admissionSecond: UInt32 = 0
 

@@ -18,12 +18,20 @@ extension LoopClients {
         // The file may have been read again while the password was checked.
         guard let account = login?.answer?.account.flatMap({ shared.accounts?.successor(of: $0) })
         else {
-            counters.add(.authErrors, 1)
+            recordFailedLogin(connection)
             connection.pointee.refusals += 1
             return connection.pointee.refusals >= TextLogin.refusalLimit ? .closing : .login
         }
         connection.pointee.admit(account)
         return .commands
+    }
+
+    /// Counts a refused login and logs it, without the user name: that may be a mistyped password.
+    func recordFailedLogin(
+        _ connection: ConnectionPointer, _ reason: String = "wrong user name or password"
+    ) {
+        counters.add(.authErrors, 1)
+        shared.warnOfFailedLogin(connection.pointee.peer, reason, at: now.instant)
     }
 
     /// After another reading of the accounts: who is not in them any more has to go, the others

@@ -60,6 +60,13 @@ extension NodeShared {
         logger.warning("\(what); hung up\(more)")
     }
 
+    /// Logs a refused login, at most once a minute.
+    func warnOfFailedLogin(_ peer: PeerAddress, _ reason: String, at now: Instant) {
+        guard let others = failedLogins.note(at: now) else { return }
+        let more = others == 0 ? "" : " (\(others) more since the last such warning)"
+        logger.warning("refused a login from \(peer.placeText): \(reason)\(more)")
+    }
+
     /// Refusals of other nodes that are remembered.
     private static let refusalLimit = 64
 

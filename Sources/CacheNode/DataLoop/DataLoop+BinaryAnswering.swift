@@ -75,7 +75,7 @@ extension DataLoop {
     }
 
     /// Statistics of which memcached's binary protocol has nothing, or which would take long.
-    private static let textStatistics = ["conns", "cachedump", "sizes"]
+    private static let textStatistics = ["conns", "cachedump", "extstore", "sizes"]
 
     /// Answers with a response for each line that `stats` has.
     private mutating func answerStatistics(
@@ -109,7 +109,7 @@ extension BinaryHead {
     func append(_ answer: some ClientAnswer, to writer: inout ByteWriter) {
         switch opcode {
         case .statistics: appendStatistics(Array(answer.text.utf8), to: &writer)
-        case .logIn:
+        case .logIn, .continueLogin:
             if answer.isSuccess { return append(text: Self.admitted, to: &writer) }
             appendError(.authenticationError, to: &writer)
         default:

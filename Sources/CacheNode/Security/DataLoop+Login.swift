@@ -50,7 +50,7 @@ extension DataLoop {
                 }
             }
         case .refused:
-            counters.add(.authErrors, 1)
+            clients.recordFailedLogin(connection)
             refuseLogin(connection) {
                 if let head {
                     head.appendError(.authenticationError, to: &$0)
@@ -140,9 +140,30 @@ extension DataLoop {
                 return parseCredentials(window, command, head)
             default: break
             }
+        } else if head.opcode == .logIn || head.opcode == .continueLogin,
+            command.valueCount <= TextLogin.credentialBytes
+        {
+            return refuseMechanism(window, command, head)
         }
         batch.heads[slot].refusal = .authenticationError
         appendAnswer(window, slot, closes: true)
+        return true
+    }
+
+    /// Refuses a login whose mechanism name is too long; returns false until all of it has arrived.
+    private mutating func refuseMechanism(
+        _ window: Int, _ command: Command, _ head: BinaryHead
+    ) -> Bool {
+        let connection = windows[window].connection
+        let needed = command.lineCount + command.valueCount
+        guard windows[window].count - windows[window].parsed >= needed else {
+            connection.pointee.neededBytes = needed
+            return false
+        }
+        windows[window].parsed += needed
+        clients.recordFailedLogin(connection, "the name of the SASL mechanism is too long")
+        refuseLogin(connection) { head.appendError(.invalidArguments, to: &$0) }
+        if connection.pointee.refusals >= TextLogin.refusalLimit { hangUp(window) }
         return true
     }
 
@@ -155,18 +176,25 @@ extension DataLoop {
             connection.pointee.neededBytes = needed
             return false
         }
-        let mechanism = Array(bytes(of: command.key, window))
-        let value = UnsafeRawBufferPointer(
+        let message = UnsafeRawBufferPointer(
             start: windows[window].base + command.key.upperBound, count: command.valueCount)
-        // Whom to act for, who it is, and the password.
-        let parts = value.split(separator: 0, maxSplits: 2, omittingEmptySubsequences: false)
-            .map { Array($0) }
+        let login: PlainLogin =
+            if head.opcode == .logIn {
+                PlainLogin(mechanism: bytes(of: command.key, window), message: message)
+            } else if connection.pointee.isChallenged {
+                PlainLogin(message: message)
+            } else {
+                .refused(reason: "a SASL step came without a challenge")
+            }
         windows[window].parsed += needed
-        if head.opcode == .logIn && mechanism.elementsEqual("PLAIN".utf8) && parts.count == 3 {
-            logIn(connection, parts[1], parts[2], head)
-        } else {
+        connection.pointee.isChallenged = login == .needsChallenge
+        switch login {
+        case .needsChallenge:
+            answerLogin(connection) { head.appendError(.authenticationContinues, to: &$0) }
+        case .credentials(let name, let password): logIn(connection, name, password, head)
+        case .refused(let reason):
             counters.add(.authCommands, 1)
-            counters.add(.authErrors, 1)
+            clients.recordFailedLogin(connection, reason)
             refuseLogin(connection) { head.appendError(.authenticationError, to: &$0) }
         }
         if connection.pointee.refusals >= TextLogin.refusalLimit { hangUp(window) }
