@@ -25,7 +25,7 @@ WIDTHS = {"narrow": (400, 900), "wide": (1400, 900)}
 def page(trio: Cluster, tmp_path: Path) -> Iterator[Page]:
     with Page(tmp_path / "profile", 1400, 900) as page:
         page.open(f"http://127.0.0.1:{trio.nodes[0].http_port}/")
-        wait_until(lambda: text(page, "#sentence") == "All 3 nodes serve.", "the page has asked the node")
+        wait_until(lambda: text(page, "#sentence") == "All 3 nodes are serving.", "the page has asked the node")
         yield page
         assert page.complaints == []
 
@@ -57,7 +57,7 @@ def test_its_address_may_hold_a_login(users: Path, tmp_path: Path) -> None:
     name, password = map(quote, LOGIN.decode().split(" "))
     with Server("kiln", "-t", "1", "-Y", str(users), login=LOGIN) as node, Page(tmp_path / "profile", 1400, 900) as page:
         page.open(f"http://{name}:{password}@127.0.0.1:{node.http_port}/")
-        wait_until(lambda: text(page, "#sentence") == "The node serves.", "the page has asked the node")
+        wait_until(lambda: text(page, "#sentence") == "The node is serving.", "the page has asked the node")
 
 
 def test_who_is_there_and_what_happened_stand_above_the_hot_keys(page: Page) -> None:
@@ -66,11 +66,11 @@ def test_who_is_there_and_what_happened_stand_above_the_hot_keys(page: Page) -> 
 
 
 def test_it_tells_which_keys_move(trio: Cluster, page: Page) -> None:
-    wait_until(lambda: text(page, "#moves") == "No keys move.", "it knows the plan")
+    wait_until(lambda: text(page, "#moves") == "No keys are moving.", "it knows the plan")
     trio.nodes[0].verb("rebalance pause")
     wait_until(lambda: "paused" in (text(page, "#moves") or ""), "it tells of the pause")
     trio.nodes[0].verb("rebalance resume")
-    wait_until(lambda: text(page, "#moves") == "No keys move.", "it goes on")
+    wait_until(lambda: text(page, "#moves") == "No keys are moving.", "it goes on")
 
 
 @pytest.mark.timed
@@ -110,7 +110,7 @@ def test_it_opens_with_the_time_before(trio: Cluster, page: Page) -> None:
     node = trio.nodes[0]
     wait_until(lambda: len(api(node, "history")["seconds"]) > 8, "the node has some seconds behind it")
     page.open(f"http://127.0.0.1:{node.http_port}/")
-    wait_until(lambda: text(page, "#sentence") == "All 3 nodes serve.", "the page has asked the node")
+    wait_until(lambda: text(page, "#sentence") == "All 3 nodes are serving.", "the page has asked the node")
     assert page.run("document.querySelector('#charts .line.two').getAttribute('d').split('L').length") > 7
 
 
@@ -161,7 +161,7 @@ def test_hostile_names_are_only_text(trio: Cluster, page: Page) -> None:
 def test_it_fits(trio: Cluster, width: str, is_dark: bool, tmp_path: Path) -> None:
     with Page(tmp_path / "profile", *WIDTHS[width], is_dark=is_dark) as page:
         page.open(f"http://127.0.0.1:{trio.nodes[0].http_port}/")
-        wait_until(lambda: text(page, "#sentence") == "All 3 nodes serve.", "the page has asked the node")
+        wait_until(lambda: text(page, "#sentence") == "All 3 nodes are serving.", "the page has asked the node")
         assert page.run("document.documentElement.scrollWidth") <= WIDTHS[width][0], "nothing sticks out"
         ground = page.run("getComputedStyle(document.body).backgroundColor")
         brightness = sum(int(part) for part in ground[4:-1].split(",")) / 3
@@ -178,7 +178,7 @@ def test_it_fits(trio: Cluster, width: str, is_dark: bool, tmp_path: Path) -> No
 def test_it_says_when_the_node_is_gone(tmp_path: Path) -> None:
     with Cluster([1]) as cluster, Page(tmp_path / "profile", 1400, 900) as page:
         page.open(f"http://127.0.0.1:{cluster.nodes[0].http_port}/")
-        wait_until(lambda: text(page, "#sentence") == "The node serves.", "the page has asked the node")
+        wait_until(lambda: text(page, "#sentence") == "The node is serving.", "the page has asked the node")
         cluster.nodes[0].kill()
         wait_until(lambda: (text(page, "#sentence") or "").startswith("This node has not answered"), "it notices")
         assert page.run("document.querySelector('#health').dataset.level") == "bad"

@@ -1,12 +1,12 @@
-// Line charts of the last five minutes, which is as far as the node remembers.
+// Line charts of the last five minutes, which is all the history that the node keeps.
 const historySeconds = 300;
 /** All charts on the page. */
 const charts = [];
-/** The shortest time shown, so that a node that has just started has more than a dot. */
+/** The shortest time span of a chart, used while a newly started node has little history. */
 const shortestSeconds = 60;
 
 class Chart {
-  /** `series`: [name, class]; `logarithmic` for latencies. */
+  /** `series` is a list of [name, CSS class] pairs. Latency charts set `logarithmic`. */
   constructor(title, note, series, format, logarithmic = false) {
     Object.assign(this, { title, series, format, logarithmic });
     this.points = [];
@@ -28,9 +28,9 @@ class Chart {
     charts.push(this);
   }
 
-  /** Adds the values at one time, to be drawn later; null for a missing value. */
+  /** Adds a data point without redrawing the chart. A missing value is null. */
   add(time, values) {
-    // After a restart, or if a clock was set back, the newer point counts.
+    // Time can go backwards after a restart or a clock change; the new point then replaces the later ones.
     while (this.points.length && this.points.at(-1).time >= time) this.points.pop();
     this.points.push({ time, values });
     while (this.points[0].time < time - historySeconds) this.points.shift();
@@ -125,13 +125,13 @@ class Chart {
     return ticks.length > 4 ? ticks.filter((_, at) => at % 2 === 0) : ticks;
   }
 
-  /** Writes the figures above the lines: those at the cursor, or the latest ones. */
+  /** Updates the legend with the values at the cursor, or with the latest values if there is no cursor. */
   tell(last) {
     const shown = this.points.find((point) => point.time === this.cursor) ?? this.points.at(-1);
     this.values.forEach((element, at) => write(element, this.format(shown?.values[at] ?? null)));
     write(this.when, shown && shown.time < last ? `${Math.round(last - shown.time)} s ago` : this.note);
     const figures = this.series.map(([name], at) => `${name} ${this.format(shown?.values[at] ?? null)}`);
-    this.svg.setAttribute("aria-label", `${this.title}, arrow keys look back: ${figures.join(", ")}`);
+    this.svg.setAttribute("aria-label", `${this.title} (use the arrow keys for earlier values): ${figures.join(", ")}`);
   }
 
   shape(tag, attributes) {

@@ -1,8 +1,8 @@
-// The table of hot keys. Rows are kept as long as their order stays the same, so that the keyboard focus and opened
+// The table of hot keys. Rows stay in place while their order is unchanged, so that the keyboard focus and expanded
 // rows survive an update.
 const keyRows = new Map();
 
-/** Encodes a key for a URL. The node shows it with %XX for special bytes already. */
+/** Encodes a key for a URL. The node has already escaped special bytes as %XX. */
 const keyParameter = (name) => name.replace(/[^%\w.~-]/g, encodeURIComponent);
 
 function keyRow(name) {
@@ -24,7 +24,7 @@ function toggle(row, button) {
     row.details.remove();
     row.details = null;
   } else {
-    const cell = make("td", "", "Asking the key's owner.");
+    const cell = make("td", "", "Loading details from the key's owner…");
     cell.colSpan = 8;
     row.details = make("tr", "why", cell);
     row.element.after(row.details);
@@ -33,18 +33,18 @@ function toggle(row, button) {
   button.setAttribute("aria-expanded", String(row.details !== null));
 }
 
-/** Fills an opened row with what the key's owner knows about it. */
+/** Fills an expanded row with what the key's owner knows about it. */
 async function explain(row) {
   const cell = row.details?.firstChild;
   if (!cell) return;
-  if (state.node?.names_redacted) return write(cell, "Names are redacted on this node: it can't be asked by name.");
+  if (state.node?.names_redacted) return write(cell, "Details are unavailable because this node redacts key names.");
   try {
     const why = await ask(`why?key=${keyParameter(row.name)}`);
     const facts = [
       ["Heat", percent(why.heat)], ["Reads/s", short(why.reads_per_s)], ["Writes", percent(why.write_share)],
       ["Bytes/s", bytes(why.bytes_per_s)], ["Owner", nodeName(why.owner)],
       ["Copies", why.holders.length ? why.holders.map((holder) => `${nodeName(holder.node)} (${short(holder.reads_per_s)}/s)`).join(", ") : "none"],
-      ["Reads taken from the owner", percent(why.benefit)],
+      ["Reads served by copies", percent(why.benefit)],
       ["Policy", why.policy_prefix === null ? why.policy : `${why.policy} for ${why.policy_prefix}*`],
     ];
     const decisions = why.decisions.slice(0, 5).map((decision) =>
@@ -71,7 +71,7 @@ function showKeys(answer) {
     const row = keyRows.get(key.key) ?? keyRow(key.key);
     keyRows.set(key.key, row);
     fillKey(row.cells, key, highest);
-    // Smoothed, so that keys with similar rates do not change places every second.
+    // Smooth the rate, so that keys with similar rates do not swap places every second.
     row.rate = row.rate === undefined ? key.ops_per_s : 0.8 * row.rate + 0.2 * key.ops_per_s;
     return row;
   }).sort((one, other) => other.rate - one.rate);
@@ -90,9 +90,9 @@ function showKeys(answer) {
   state.hotCount = hot;
   byId("keys").hidden = wanted.length === 0;
   byId("no-keys").hidden = wanted.length > 0;
-  write(byId("no-keys"), "No key stands out: nobody asks for any often enough.");
-  const sampling = answer.sampling > 1.5 ? `, one request in ${Math.round(answer.sampling)} looked at` : "";
-  write(byId("hotkeys-note"), wanted.length ? `${count(wanted.length, "key", "keys")} asked for most, ${hot} hot${sampling}` : "");
+  write(byId("no-keys"), "No key is requested often enough to be listed.");
+  const sampling = answer.sampling > 1.5 ? `, sampling 1 in ${Math.round(answer.sampling)} requests` : "";
+  write(byId("hotkeys-note"), wanted.length ? `Top ${count(wanted.length, "key", "keys")} by requests, ${hot} hot${sampling}` : "");
 }
 
 function fillKey(cells, key, highest) {

@@ -1,6 +1,6 @@
-// Members, consensus, and the shares of the nodes in keys and traffic.
+// Shows the members, the consensus state, events, and each node's share of the keys and the traffic.
 
-/** Draws two bars, for keys and traffic: a node whose parts differ has more work than keys, or less. */
+/** Draws one bar for keys and one for traffic, to show which nodes get more or less traffic than their share of keys. */
 function showShares(ring, loads) {
   const total = loads.reduce((sum, load) => sum + load.ops_per_s, 0);
   const parts = ring.members.map((member, at) => {
@@ -25,19 +25,19 @@ function showShares(ring, loads) {
   state.colours = new Map(parts.map((part) => [part.name, part.colour]));
 }
 
-/** Shows which keys move between nodes, and how many are still to move. */
+/** Shows the hand-offs in progress and the share of keys that still has to move. */
 function showMoves(plan) {
   const line = byId("moves");
   line.hidden = !plan?.moves_items || plan.members.length < 2;
   if (line.hidden) return;
-  const moves = plan.hand_offs.map((one) => `${one.from} hands ${percent(one.share)} of the keys to ${one.to}.`);
+  const moves = plan.hand_offs.map((one) => `${one.from} is moving ${percent(one.share)} of the keys to ${one.to}.`);
   const drained = plan.members.filter((member) => member.draining).map((member) => `${member.name} is being drained.`);
   const rest = plan.remaining_share > 0 ? [`${percent(plan.remaining_share)} of the keys have yet to move.`] : [];
   const pause = plan.paused ? ["Rebalancing is paused."] : [];
-  write(line, [...moves, ...drained, ...rest, ...pause].join(" ") || "No keys move.");
+  write(line, [...moves, ...drained, ...rest, ...pause].join(" ") || "No keys are moving.");
 }
 
-/** Rows are kept, so that the keyboard focus and a click under way survive an update. */
+/** Rows are reused, so that the keyboard focus and a click in progress survive an update. */
 const nodeRows = new Map();
 
 function nodeRow(member) {
@@ -56,7 +56,7 @@ function showNodes(loads) {
   const elements = state.members.map((member) => {
     const load = loads.find((one) => one.name === member.client);
     const busiest = load?.loops.length ? Math.max(...load.loops.map((loop) => loop.busy)) : null;
-    const role = state.cluster?.leader === member.name ? "leader" : member.voter ? "voter" : state.cluster ? "learner" : "alone";
+    const role = state.cluster?.leader === member.name ? "leader" : member.voter ? "voter" : state.cluster ? "learner" : "standalone";
     const isSilent = member.state === "alive" && state.silence.get(member.client) > 2;
     const row = nodeRow(member);
     row.swatch.className = `swatch ${state.colours.get(member.name) ?? ""}`;
@@ -74,11 +74,11 @@ function showNodes(loads) {
   if (!isSame) body.replaceChildren(...elements);
   const cluster = state.cluster;
   write(byId("consensus"), cluster
-    ? `Epoch ${cluster.epoch}, term ${cluster.term}, entry ${cluster.commit_index} agreed on by ${count(cluster.voters, "voter", "voters")}`
-    : "This node is alone");
+    ? `Epoch ${cluster.epoch}, term ${cluster.term}, commit index ${cluster.commit_index}, ${count(cluster.voters, "voter", "voters")}`
+    : "Standalone node");
 }
 
-/** Returns a node's name, as a link to the node's own page if it has one for others. */
+/** Returns a node's name, linked to its dashboard if it is another node and advertises an HTTP address. */
 function nodeLink(member) {
   if (!member.http || member.client === state.node?.client) return make("span", "", member.name);
   const link = make("a", "", member.name);

@@ -1,25 +1,25 @@
-// Polls the node and sums up its state in one sentence.
+// Polls the node and summarizes its state in one sentence.
 const state = { members: [], colours: new Map(), cluster: null, node: null, hotCount: 0, isPaused: false, lostSince: null, after: 0, usagePrefix: "" };
 const rates = new Chart("Requests", "per second", [["all nodes", "one"], ["this node", "two"]], (value) => short(value));
-const hits = new Chart("Hits", "share of reads", [["all nodes", "one"], ["this node", "two"]], percent);
+const hits = new Chart("Hit ratio", "share of reads", [["all nodes", "one"], ["this node", "two"]], percent);
 hits.fixedTop = 1;
-const here = new Chart("Latency", "inside this node", [["median", "two"], ["p99", "one"], ["p99.9", "three"]], duration, true);
-const beyond = new Chart("Forwards", "until another node answers", [["median", "two"], ["p99", "one"]], duration, true);
+const here = new Chart("Latency", "on this node", [["median", "two"], ["p99", "one"], ["p99.9", "three"]], duration, true);
+const beyond = new Chart("Forwarding", "latency to other nodes", [["median", "two"], ["p99", "one"]], duration, true);
 const errors = new Chart("Errors", "per second, this node",
-  [["forwards failed", "one"], ["turned away", "three"], ["bad commands", "two"]], (value) => short(value));
+  [["failed forwards", "one"], ["refused clients", "three"], ["bad commands", "two"]], (value) => short(value));
 const fills = new Chart("Fill leases", "per second, this node",
-  [["given", "two"], ["ended without a value", "one"], ["held back", "three"]], (value) => short(value));
+  [["granted", "two"], ["ended without a value", "one"], ["throttled", "three"]], (value) => short(value));
 
 function showOverview(overview) {
   Object.assign(state, { node: overview.node, cluster: overview.cluster });
   write(byId("node"), `${overview.node.name}, version ${overview.node.version}, up ${span(overview.node.uptime_s)}`);
   document.title = `Kiln: ${overview.node.name}`;
-  // A single late answer does not count.
+  // Count consecutive missed polls, so that a single late reply is ignored.
   state.silence = new Map(overview.nodes.filter((node) => node.state === "silent")
     .map((node) => [node.name, (state.silence?.get(node.name) ?? 0) + 1]));
 }
 
-/** Draws the new seconds. The node remembers five minutes of its own, but only the present of the others. */
+/** Adds new samples to the charts. The node keeps five minutes of its own history, but only current values for other nodes. */
 function showSeconds(seconds, loads) {
   const sum = (name) => loads.reduce((total, node) => total + (node[name] ?? 0), 0);
   const readers = loads.filter((node) => node.hit_ratio !== null);
@@ -46,34 +46,34 @@ function span(seconds) {
   return count(Math.floor(seconds / size), one, many);
 }
 
-/** Returns the worst known problem, and its consequence. */
+/** Returns the health level, a headline for the worst known problem, and an explanation. */
 function judge() {
   const { members, cluster, node } = state;
   const down = members.filter((member) => member.state !== "alive" && member.state !== "left");
   const present = members.filter((member) => member.state !== "left").length;
   if (state.lostSince !== null) {
     const silence = span(Math.max(1, Math.round((performance.now() - state.lostSince) / 1000)));
-    return ["bad", `This node has not answered for ${silence}.`, "What is shown is what it said last."];
+    return ["bad", `This node has not answered for ${silence}.`, "The page shows the last data received."];
   }
   const names = down.map((member) => `${member.name} is ${member.state}`).join(", ");
   if (!node.ready) {
-    // A lease needs a majority of the voters, so missing nodes are the likely cause.
-    return ["bad", "This node serves nothing.", sentence(node.not_ready_because) + (names && ` ${names}.`)];
+    // A serve lease needs a majority of the voters, so missing nodes are the likely cause.
+    return ["bad", "This node is not serving.", sentence(node.not_ready_because) + (names && ` ${names}.`)];
   }
   if (down.length) {
-    return ["warn", `${present - down.length} of ${present} nodes serve.`, `${names}. Others take over what it owned within three seconds.`];
+    return ["warn", `${present - down.length} of ${present} nodes are serving.`, `${names}. Other nodes take over a failed node's keys within three seconds.`];
   }
   if (cluster && cluster.leader === null) {
-    return ["warn", "Nobody leads.", "Unless a leader is elected, all nodes stop serving within two seconds."];
+    return ["warn", "The cluster has no leader.", "Unless a leader is elected, all nodes stop serving within two seconds."];
   }
   const silent = [...state.silence].filter(([, rounds]) => rounds > 2).map(([client]) => nodeName(client));
   if (silent.length) {
-    return ["warn", `${present - silent.length} of ${present} nodes answer.`, `Alive, but silent when asked how busy they are: ${silent.join(", ")}.`];
+    return ["warn", `${present - silent.length} of ${present} nodes are responding.`, `Alive, but not reporting their load: ${silent.join(", ")}.`];
   }
-  if (errors.points.slice(-10).some((point) => point.values[1] > 0)) return ["warn", "Clients are turned away.", "The node has all the connections it may have: raise -c, or use fewer."];
+  if (errors.points.slice(-10).some((point) => point.values[1] > 0)) return ["warn", "Clients are being refused.", "The node has reached its connection limit. Raise -c or use fewer connections."];
   const hot = state.hotCount === 0 ? "No key is hot." : `${count(state.hotCount, "key is", "keys are")} hot.`;
-  if (present === 1) return ["good", "The node serves.", hot];
-  return ["good", present === 2 ? "Both nodes serve." : `All ${present} nodes serve.`, `${hot} ${cluster.leader} leads.`];
+  if (present === 1) return ["good", "The node is serving.", hot];
+  return ["good", present === 2 ? "Both nodes are serving." : `All ${present} nodes are serving.`, `${hot} The leader is ${cluster.leader}.`];
 }
 
 function showHealth() {
@@ -102,7 +102,7 @@ async function update() {
     state.lostSince = null;
     showOverview(overview);
     showSeconds(history.seconds, overview.nodes);
-    // Clamped, so that the lines go on after a clock was set back.
+    // Clamp to the node's current time, so that the charts keep updating after its clock is set back.
     state.after = Math.min(history.seconds.at(-1)?.time_unix_ms ?? state.after, 1000 * overview.time_unix_s + 1000);
     if (keys instanceof Error) {
       byId("keys").hidden = true;

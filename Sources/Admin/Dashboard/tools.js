@@ -1,8 +1,8 @@
 "use strict";
-// Helpers for figures and elements. All data from the node is inserted as text, never as HTML.
+// Helpers for formatting numbers and building elements. All data from the node is inserted as text, never as HTML.
 const byId = (id) => document.getElementById(id);
 
-/** Creates an element with classes and content: texts, elements or lists of them. */
+/** Creates an element with CSS classes and children, which may be strings, elements or arrays of them. */
 function make(tag, classes = "", ...content) {
   const element = document.createElement(tag);
   if (classes) element.className = classes;
@@ -10,7 +10,7 @@ function make(tag, classes = "", ...content) {
   return element;
 }
 
-/** Writes a text only if it has changed, so that nothing flickers or is read out twice. */
+/** Sets an element's text only if it has changed, to avoid flicker and repeated screen reader announcements. */
 function write(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
@@ -48,17 +48,16 @@ const moment = (seconds) => {
 };
 const count = (number, one, many) => `${number} ${number === 1 ? one : many}`;
 
-/** A bar for a share, with a text. */
+/** Creates a labelled bar that is filled to `share` (0 to 1). */
 function meter(share, text, classes = "one") {
   const fill = make("b");
   fill.style.width = `${Math.min(100, Math.max(0, 100 * share))}%`;
   return make("div", `meter ${classes}`, make("i", "", fill), make("span", "", text));
 }
 
-/** Asks the node; throws the node's own error text if it refuses. */
+/** Fetches a path of the node's JSON API; throws an error with the node's message if the request fails. */
 async function ask(path) {
-  // The page's address may contain a login, and fetch() refuses URLs relative to such an address; the origin never has
-  // one.
+  // The page's URL may contain credentials, and fetch() rejects URLs relative to such a URL. The origin never has them.
   const answer = await fetch(`${location.origin}/api/v1/${path}`, { signal: AbortSignal.timeout(4000) });
   const json = await answer.json();
   if (!answer.ok) throw new Error(json.error);

@@ -1,10 +1,10 @@
-// What is stored by the parts of the keys. A part is a button that shows the parts below it.
+// The table of storage by key prefix. Each prefix is a button that drills down to the longer prefixes under it.
 const usageRows = new Map();
 
 function usageRow(prefix) {
   const button = make("button", "", `${prefix}*`);
   button.type = "button";
-  button.title = `What is stored under ${prefix}`;
+  button.title = `Show storage under ${prefix}`;
   const cells = ["", "number", "bar", "number", "number wide"].map((kind) => make("td", kind));
   cells[0].append(button);
   cells[0].setAttribute("role", "rowheader");
@@ -25,9 +25,9 @@ function showUsage(answer) {
   byId("no-usage").hidden = parts.length > 0;
   byId("all-usage").hidden = state.usagePrefix === "";
   if (answer instanceof Error) return write(byId("no-usage"), sentence(answer.message));
-  // An answer to an earlier click.
+  // Ignore a late reply to an earlier click.
   if (answer.prefix !== state.usagePrefix) return;
-  write(byId("no-usage"), answer.items ? "These keys have no further parts." : "Nothing is stored here.");
+  write(byId("no-usage"), answer.items ? "These keys cannot be grouped by a longer prefix." : "No items are stored here.");
   const where = answer.prefix ? `Under ${answer.prefix}: ` : "";
   write(byId("usage-note"), `${where}${short(answer.items)} items, ${bytes(answer.bytes)}, estimated`);
   const body = byId("usage").tBodies[0];
