@@ -13,11 +13,11 @@ extension HotKeysError: CustomStringConvertible {
     public var description: String {
         switch self {
         case .widthNotPowerOfTwo(let width):
-            "a sketch of width \(width): the width must be a power of two, at most 2^30"
+            "the sketch width is \(width); it must be a power of two, at most 2^30"
         case .depthOutOfRange(let depth):
-            "a sketch of \(depth) rows: 1 through 8 are possible"
+            "the sketch depth is \(depth); it must be between 1 and 8"
         case .capacityOutOfRange(let capacity):
-            "a top list of \(capacity) keys: 1 through 4096 are possible"
+            "the capacity of the top-key list is \(capacity); it must be between 1 and 4096"
         }
     }
 }

@@ -83,6 +83,6 @@ extension PromotionPolicy {
         let index = position(of: hash)
         guard index < tracked.count, tracked[index].hash == hash, tracked[index].state == .warm
         else { return }
-        decide(index, .demote, now, "pinned no longer", &decisions)
+        decide(index, .demote, now, "no longer pinned", &decisions)
     }
 }

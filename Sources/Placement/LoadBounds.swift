@@ -23,7 +23,7 @@ public struct LoadBounds: Hashable, Sendable {
     public init(capPercent: Int, floorPercent: Int) {
         precondition(
             (100...10_000).contains(capPercent) && (0...100).contains(floorPercent),
-            "no node can be within \(floorPercent) % and \(capPercent) % of its share")
+            "invalid load bounds: floor \(floorPercent) %, cap \(capPercent) %")
         self.capPercent = capPercent
         self.floorPercent = floorPercent
     }

@@ -71,7 +71,7 @@ public struct OverridePlan: Sendable {
         let (before, after) = (topology.layout, future.layout)
         precondition(
             loads.map { $0.count == before.marks.count } ?? true,
-            "\(loads?.count ?? 0) loads of \(before.marks.count) arcs")
+            "\(loads?.count ?? 0) loads given for \(before.marks.count) arcs")
         self.topology = future
         ring = after.ring
         let marks = ArcLayout.union(before.marks, after.marks, cuts.sorted())

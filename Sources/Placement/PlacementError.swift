@@ -61,16 +61,16 @@ extension PlacementError: CustomStringConvertible {
     /// A message for logs and the terminal that states the problem, the limit and how to fix it.
     public var description: String {
         switch self {
-        case .noServers: "the list of servers is empty; name at least one"
+        case .noServers: "the server list is empty; specify at least one server"
         case .tooManyServers(let count, let limit):
-            "\(count) servers, a ring has at most \(limit)"
+            "too many servers: \(count), the limit is \(limit)"
         case .noWeight: "every server has weight 0; give at least one a weight above 0"
         case .weightOutOfRange(let server, let weight, let limit):
-            "weight \(weight) of \(server) is not within 0 and \(limit)"
+            "the weight of \(server) is \(weight); it must be between 0 and \(limit)"
         case .portOutOfRange(let server, let port):
-            "port \(port) of \(server) is not within 1 and 65535"
+            "the port of \(server) is \(port); it must be between 1 and 65535"
         case .hostLengthOutOfRange(let count, let limit):
-            "a host name has \(count) bytes, it needs 1 to \(limit)"
+            "a host name is \(count) bytes long; it must be 1 to \(limit) bytes"
         default: topologyDescription
         }
     }
@@ -79,19 +79,20 @@ extension PlacementError: CustomStringConvertible {
     private var topologyDescription: String {
         switch self {
         case .invalidName(let name):
-            "\"\(name)\" is no name: 1 to \(Member.textLimit) graphic ASCII characters, no |"
+            "invalid name \"\(name)\": use 1 to \(Member.textLimit) printable ASCII characters,"
+                + " without spaces or |"
         case .duplicateMember(let name):
-            "two members are called \(name), or have the same number; rename one"
+            "member \(name) has the same name or ID as another member; rename one of them"
         case .virtualNodesOutOfRange(let count, let limit):
-            "\(count) virtual nodes are not within 1 and \(limit)"
+            "the number of virtual nodes is \(count); it must be between 1 and \(limit)"
         case .tooManyPoints(let count, let limit):
-            "the weights make \(count) points, a ring has at most \(limit); divide all weights"
-        case .splitsWithoutRanges: "boundaries are for range placement only"
+            "the weights need \(count) ring points, but the limit is \(limit); use smaller weights"
+        case .splitsWithoutRanges: "range boundaries can be used only with range placement"
         case .tooManySplits(let count, let limit):
-            "\(count) boundaries, range placement has at most \(limit)"
+            "too many range boundaries: \(count), the limit is \(limit)"
         case .splitLengthOutOfRange(let count, let limit):
-            "a boundary has \(count) bytes, it needs 1 to \(limit)"
-        case .splitsOutOfOrder(let mark): "boundary \(mark) is there twice, or not in order"
+            "a range boundary is \(count) bytes long; it must be 1 to \(limit) bytes"
+        case .splitsOutOfOrder(let mark): "range boundary \(mark) is duplicated or out of order"
         default: tableDescription
         }
     }
@@ -100,25 +101,25 @@ extension PlacementError: CustomStringConvertible {
     private var tableDescription: String {
         switch self {
         case .epochOutOfRange(let epoch, let limit):
-            "epoch \(epoch) is not within 1 and \(limit)"
+            "the epoch is \(epoch); it must be between 1 and \(limit)"
         case .tooManyOverrides(let count, let limit):
-            "\(count) overrides, a topology has at most \(limit)"
+            "too many overrides: \(count), the limit is \(limit)"
         case .tooManyReplicas(let mark, let limit):
             "the arc at \(mark) has more than \(limit) replicas"
         case .tooManyRecords(let count, let limit):
-            "\(count) records of arcs, a topology has at most \(limit)"
-        case .incompleteRecords: "the records of arcs leave out a part of the keys"
+            "too many arc records: \(count), the limit is \(limit)"
+        case .incompleteRecords: "the arc records do not cover all keys"
         case .recordOutOfRange(let mark, let epoch):
-            "the record at \(mark), of epoch \(epoch), is from the future"
-        case .duplicateMark(let mark): "two entries for the arc at \(mark)"
-        case .foreignMark(let mark): "\(mark) is no mark of this kind of ring"
-        case .invalidHandOff(let id): "hand-off \(id) contradicts the table"
+            "the arc record at \(mark) (epoch \(epoch)) is out of range for the table's epoch"
+        case .duplicateMark(let mark): "duplicate entries for the arc at \(mark)"
+        case .foreignMark(let mark): "\(mark) does not identify an arc in this kind of ring"
+        case .invalidHandOff(let id): "hand-off \(id) is inconsistent with the routing table"
         case .tooManyHandOffs(let count, let limit):
-            "\(count) hand-offs, there are \(limit) members"
+            "too many hand-offs: \(count) for \(limit) members"
         case .tooManyHotKeys(let count, let limit):
-            "\(count) hot keys, a table has at most \(limit)"
-        case .unreadable(let error): "not a topology: \(error)"
-        default: "a ring cannot be made"
+            "too many hot keys: \(count), the limit is \(limit)"
+        case .unreadable(let error): "cannot decode the topology: \(error)"
+        default: "cannot build the ring"
         }
     }
 }

@@ -24,7 +24,7 @@ public struct ByteWriter: ~Copyable {
 
     /// Creates an empty writer with room for `capacity` bytes.
     public init(capacity: Int) {
-        precondition(capacity > 0, "a writer needs room, got \(capacity) bytes")
+        precondition(capacity > 0, "capacity must be positive, got \(capacity)")
         room = capacity
         base = .allocate(byteCount: capacity, alignment: 16)
     }

@@ -33,21 +33,20 @@ extension ProtobufError: CustomStringConvertible {
         case .varintTooLong(let offset):
             "the number at byte \(offset) has more than 64 bits"
         case .invalidKey(let key, let offset):
-            "\(key) at byte \(offset) is no field key"
+            "\(key) at byte \(offset) is not a valid field key"
         case .wrongWireType(let field, let found, let offset):
-            "field \(field) at byte \(offset) has wire type \(found.rawValue), not the one of its"
-                + " type"
+            "field \(field) at byte \(offset) has the wrong wire type (\(found.rawValue))"
         case .beyondLimit(let field, let count, let limit, let offset):
             "field \(field) at byte \(offset) has \(count) bytes or elements; at most \(limit) are"
                 + " allowed"
         case .outOfRange(let field, let value, let offset):
-            "field \(field) before byte \(offset) is \(value), which its type does not allow"
+            "field \(field) before byte \(offset) is \(value), which is out of range"
         case .invalidText(let field, let offset):
             "field \(field) before byte \(offset) is not UTF-8"
         case .missingField(let field, let offset):
             "field \(field) is missing from the message that ends at byte \(offset)"
         case .unbalancedGroup(let field, let offset):
-            "group \(field) at byte \(offset) is nested too deep or ends without a beginning"
+            "group \(field) at byte \(offset) is nested too deeply or has no start marker"
         }
     }
 }

@@ -54,7 +54,7 @@ extension ProtobufMessage {
         swap(&fields.writer, &writer)
         do throws(ProtobufError) {
             try message.visit(&fields)
-        } catch { preconditionFailure("a message of this node's own is refused: \(error)") }
+        } catch { preconditionFailure("cannot encode an outgoing message: \(error)") }
         swap(&fields.writer, &writer)
     }
 

@@ -18,11 +18,11 @@ extension SWIMError: CustomStringConvertible {
             "\(name) is \(value); it must be from \(allowed.lowerBound) through"
                 + " \(allowed.upperBound)"
         case .metadata(let field, let count, let limit):
-            "this node's \(field) has \(count), at most \(limit) fits into a datagram; use shorter"
-                + " names, or a lower weight"
+            "this node's metadata is too large (\(field): \(count), limit \(limit)); use shorter"
+                + " names or a lower weight"
         case .incarnation(let incarnation, let limit):
-            "the stored incarnation is \(incarnation), the highest is \(limit); the file that holds"
-                + " it is damaged: remove it and start again"
+            "the stored incarnation \(incarnation) exceeds the limit of \(limit), so its file is"
+                + " damaged; remove the file and restart the node"
         }
     }
 }

@@ -8,7 +8,7 @@ extension SWIMInstance {
     /// The incarnation is incremented, so that other members can tell which metadata is newer.
     mutating func change(_ metadata: Metadata, _ effects: inout [Effect]) {
         do { try metadata.validate() } catch {
-            preconditionFailure("\(id) was given facts that others refuse: \(error)")
+            preconditionFailure("\(id) was given invalid metadata: \(error)")
         }
         guard metadata != myself.metadata, phase == .member else { return }
         myself.metadata = metadata

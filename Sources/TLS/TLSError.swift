@@ -24,13 +24,13 @@ extension TLSError: CustomStringConvertible {
             "TLS needs a certificate: give --tls-cert FILE, and --tls-key FILE for its key"
         case .badIdentity(let certificate, let key, let reason):
             "the certificate \(certificate) with the key \(key) cannot be used (\(reason)): both"
-                + " must be PEM files that this user may read, and belong together"
+                + " must be readable PEM files, and the key must match the certificate"
         case .badAuthorities(let path, let reason):
-            "the authorities in \(path) cannot be used (\(reason)): give a PEM file of certificates"
+            "the CA file \(path) cannot be used (\(reason)): it must contain PEM certificates"
         case .noAuthorities:
-            "clients' certificates cannot be checked without their authorities: give --tls-ca FILE"
+            "client certificates cannot be verified without a CA file: use --tls-ca FILE"
         case .badCiphers(let list):
-            "OpenSSL knows no cipher of \"\(list)\": `openssl ciphers -v` lists them"
+            "no supported cipher in \"\(list)\": `openssl ciphers -v` lists the supported ones"
         case .unavailable(let reason): "OpenSSL cannot be used (\(reason))"
         }
     }

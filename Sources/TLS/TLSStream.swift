@@ -156,7 +156,7 @@ public final class TLSStream {
             return true
         }
         isOver = true
-        failure = "its greeting is too long"
+        failure = "the client's handshake message is too long"
         return false
     }
 

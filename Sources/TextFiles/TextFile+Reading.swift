@@ -34,7 +34,7 @@ extension TextFile {
         if isSecret {
             var status = stat()
             guard fstat(descriptor, &status) == 0, isPrivate(status) else {
-                throw TextProblem(reason: "others may read it: chmod 600 \(path)")
+                throw TextProblem(reason: "other users can read it: chmod 600 \(path)")
             }
         }
         var bytes: [UInt8] = []

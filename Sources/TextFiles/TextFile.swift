@@ -57,7 +57,7 @@ public struct TextFile: Equatable, Sendable {
             return isBigEndian ? first << 8 | second : second << 8 | first
         }
         guard bytes.count.isMultiple(of: 2), let text = String(validating: units, as: UTF16.self)
-        else { throw TextProblem(reason: "it is damaged UTF-16: save it as UTF-8") }
+        else { throw TextProblem(reason: "it is not valid UTF-16: save it as UTF-8") }
         return Array(text.utf8)
     }
 }
@@ -80,7 +80,7 @@ extension TextFile {
             if let doubt { throw doubt }
             let text = String(decoding: bytes, as: UTF8.self)
             guard !bytes.contains(0) else {
-                throw problem("it has a byte of zero in it, which no text has")
+                throw problem("it contains a zero byte, which is not valid in a text file")
             }
             return text
         }

@@ -46,7 +46,7 @@ struct ArcPolicyTests {
         harness.show(share: 0.1)
         // Heat 0.4, of which 0.2 is its share: one for the excess begun, and one for the way there.
         #expect(harness.decisions.map(\.copies) == [3])
-        let reason = "20 % of a node above its share, 10000 ops/s, writes 0 %"
+        let reason = "above its share by 20 % of a node's load, 10000 ops/s, writes 0 %"
         #expect(harness.decisions[0].reason == reason)
         harness.show(seconds: 5, share: 0.1)
         #expect(harness.decisions.count == 1)

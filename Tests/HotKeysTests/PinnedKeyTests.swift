@@ -71,7 +71,7 @@ import Testing
         harness.policy.pins = []
         harness.show(share: 0)
         #expect(harness.actions == [.promote, .demote])
-        #expect(harness.decisions.last?.reason == "pinned no longer")
+        #expect(harness.decisions.last?.reason == "no longer pinned")
         #expect(harness.policy.hotKeys.isEmpty)
         harness.show(share: 0)
         #expect(harness.policy.count == 0)

@@ -44,7 +44,7 @@ import Testing
         let latin = #expect(throws: TextProblem.self) { try lines[1].text() }
         #expect(latin?.line == 2 && latin?.reason.contains("save the file as UTF-8") == true)
         let zero = #expect(throws: TextProblem.self) { try lines[2].text() }
-        #expect("\(try #require(zero))".hasPrefix("line 3: it has a byte of zero"))
+        #expect("\(try #require(zero))".hasPrefix("line 3: it contains a zero byte"))
     }
 
     @Test(
@@ -70,7 +70,7 @@ import Testing
             } catch { return error.reason }
         }
         #expect(reason(path, 4) == "it has more than 4 bytes")
-        #expect(reason(path, 5, isSecret: true) == "others may read it: chmod 600 \(path)")
+        #expect(reason(path, 5, isSecret: true) == "other users can read it: chmod 600 \(path)")
         #expect(reason("/tmp", 5).hasPrefix("it cannot be read: "))
         #expect(reason("\(path)-not", 5).hasPrefix("it cannot be opened: "))
     }
