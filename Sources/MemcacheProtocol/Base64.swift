@@ -2,14 +2,16 @@
 
 public import Primitives
 
-/// Canonical base64: the standard alphabet, padded, unused bits zero, and no other bytes.
+/// Canonical base64: the standard alphabet, with padding, unused bits set to zero, and no other
+/// characters.
 ///
-/// memcached skips invalid bytes and accepts any padding; here each key has exactly one spelling.
+/// memcached skips invalid bytes and accepts any padding. Kiln is stricter, so that each key has
+/// exactly one encoding.
 public enum Base64 {
     /// Decodes `text` into `output`.
     ///
-    /// - Returns: The number of bytes written. Nil, with nothing written, if `text` is empty, not
-    ///   canonical base64, or too long for `output`.
+    /// - Returns: The number of bytes written, or nil if `text` is empty, is not canonical base64,
+    ///   or does not fit in `output`. On failure nothing is written.
     public static func decode(
         _ text: RawSpan, into output: UnsafeMutableRawBufferPointer
     ) -> Int? {
@@ -71,7 +73,7 @@ public enum Base64 {
 
     private static let padding = UInt8(ascii: "=")
 
-    /// Returns the six bits of the letter at `offset`; 0 for any other byte.
+    /// Returns the six-bit value of the character at `offset`, or 0 if it is not in the alphabet.
     private static func value(_ base: UnsafeRawPointer, _ offset: Int) -> UInt8 {
         let byte = ByteScan.byte(base, offset)
         switch byte {
@@ -84,7 +86,7 @@ public enum Base64 {
         }
     }
 
-    /// Returns true if `byte` is one of the 64 letters.
+    /// Returns true if `byte` is in the base64 alphabet.
     private static func isLetter(_ byte: UInt8) -> Bool {
         switch byte {
         case UInt8(ascii: "A")...UInt8(ascii: "Z"), UInt8(ascii: "a")...UInt8(ascii: "z"),
@@ -94,7 +96,7 @@ public enum Base64 {
         }
     }
 
-    /// Returns the letter for six bits.
+    /// Returns the character that encodes six bits.
     private static func letter(_ bits: UInt8) -> UInt8 {
         switch bits {
         case 0..<26: bits &+ 65

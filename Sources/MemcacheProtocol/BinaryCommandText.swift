@@ -1,15 +1,15 @@
-// Binary requests as lines of text, for other nodes, and for shards that queue a command.
+// Converts binary requests to text commands, so that they can be forwarded to other nodes or queued
+// by a shard.
 public import Primitives
 
 extension Command {
-    /// Returns true if a key can be sent unencoded in a line of text; other keys are sent in
-    /// base64.
+    /// Returns true if a key can appear as is in a text command; other keys must be sent in base64.
     public static func isText(_ key: RawSpan) -> Bool {
         key.withUnsafeBytes { $0.allSatisfy { $0 > 32 && $0 != 127 } }
     }
 
-    /// Appends the text command with the same meaning as this binary request: its line, and its
-    /// value if it has one.
+    /// Appends the text equivalent of this binary request: the command line, followed by the value
+    /// if there is one.
     public func appendText(key: RawSpan, value: RawSpan, to writer: inout ByteWriter) {
         appendLine(key: key, to: &writer)
         guard verb == .metaSet else { return }
@@ -17,10 +17,11 @@ extension Command {
         writer.append(ReplyText.lineEnd)
     }
 
-    /// Appends the line of that text command.
+    /// Appends the command line of this binary request's text equivalent.
     ///
-    /// Reads are classic commands if the key allows it. All others have the flag to ignore stubs.
-    /// Each reply contains all that a binary response needs.
+    /// Reads become classic commands if the key allows it. Everything else becomes a meta command
+    /// with the flag that ignores stubs. Either way, the reply contains everything needed to build
+    /// the binary response.
     public func appendLine(key: RawSpan, to writer: inout ByteWriter) {
         let isText = Self.isText(key)
         switch verb {
@@ -68,11 +69,11 @@ extension Command {
         writer.append(Self.ignoringStubs)
     }
 
-    /// The flag for ``MetaArguments/ignoresStubs``, which is the last word of a line.
+    /// The flag for ``MetaArguments/ignoresStubs``, which is always the last word of the line.
     private static let ignoringStubs: StaticString = " B"
 
-    /// Returns a line of ``appendLine(key:to:)``, and what follows it, without that flag, for nodes
-    /// of former releases, which refuse it.
+    /// Removes the flag that ignores stubs from a command built by ``appendLine(key:to:)``, because
+    /// nodes of older releases reject it.
     public static func withoutStubFlag(_ text: UnsafeRawBufferPointer) -> [UInt8] {
         let line = text.prefix { $0 != 10 }
         let word = " B\r"

@@ -1,8 +1,8 @@
-// Responses to binary requests that the text protocol answers otherwise.
+// Binary responses whose form differs from the corresponding text replies.
 public import Primitives
 
 extension BinaryHead {
-    /// Appends a response for each `STAT name value`, and one for their end.
+    /// Converts a text `stats` reply to one response per statistic, followed by the end marker.
     public func appendStatistics(_ text: [UInt8], to writer: inout ByteWriter) {
         if text.starts(with: "SERVER_ERROR".utf8) {
             return text.withUnsafeBytes { appendError(line: $0, to: &writer) }
@@ -22,13 +22,13 @@ extension BinaryHead {
         appendStatistic(RawSpan(), RawSpan(), to: &writer)
     }
 
-    /// Answers a request on a key that this node owns and must not serve now: nothing of it is
-    /// told.
+    /// Answers a request for a key that this node owns but may not serve now: a read gets a miss,
+    /// and a write gets a temporary failure.
     public func appendWithheld(_ key: RawSpan, isChange: Bool, to writer: inout ByteWriter) {
         guard isChange else { return appendMiss(key: key, to: &writer) }
         appendError(.temporaryFailure, text: "no serve lease", to: &writer)
     }
 
-    /// The body of the response to a login, as in memcached.
+    /// The body of the response to a successful login, as in memcached.
     public static let admitted: StaticString = "Authenticated"
 }

@@ -1,17 +1,17 @@
-// The parts of a binary request that its response needs, and the responses themselves.
+// Builds binary responses from the few request fields that they depend on.
 public import Primitives
 
-/// The parts of a request that its response depends on.
+/// The fields of a binary request that its response depends on.
 public struct BinaryHead: Equatable, Sendable {
-    /// The command's number as received, even if it is unknown.
+    /// The opcode as received, even if it is unknown.
     public var code: UInt8
     /// The command in its non-quiet form.
     public var opcode: BinaryOpcode
-    /// True if the expected reply is suppressed.
+    /// True for a quiet command, which suppresses a read's miss or a write's success.
     public var isQuiet: Bool
-    /// The reason why the request is refused; nil if it is not.
+    /// The error status if the request is rejected, and otherwise nil.
     public var refusal: BinaryStatus?
-    /// Four bytes that the response repeats.
+    /// Four bytes that the response echoes.
     public var opaque: UInt32
 
     /// Creates the head of a request.
@@ -24,7 +24,8 @@ public struct BinaryHead: Equatable, Sendable {
         isQuiet = sent.map { $0 != $0.loud } ?? false
     }
 
-    /// Creates the head of a read: codes 0x00 and 0x0C, and their quiet forms 0x09 and 0x0D.
+    /// Creates the head of a read, which has opcode 0x00 or 0x0C, or their quiet forms 0x09 or
+    /// 0x0D.
     @inline(__always)
     init(ofRead header: BinaryHeader) {
         code = header.code
@@ -33,11 +34,11 @@ public struct BinaryHead: Equatable, Sendable {
         isQuiet = header.code & 1 != 0
     }
 
-    /// True if hits and misses repeat the key.
+    /// True if hit and miss responses include the key.
     @inlinable
     public var repeatsKey: Bool { opcode == .getWithKey || opcode == .getAndTouchWithKey }
 
-    /// The status of a change whose condition was not met; like memcached, it tells whether the
+    /// The status for a write whose condition was not met; as in memcached, it shows whether the
     /// item exists.
     public var statusOfNotStored: BinaryStatus {
         switch opcode {
@@ -58,7 +59,8 @@ public struct BinaryHead: Equatable, Sendable {
         return header
     }
 
-    /// Appends the start of a hit; the caller appends the `valueCount` bytes of its value.
+    /// Appends a hit response up to the value; the caller then appends the `valueCount` value
+    /// bytes.
     @inlinable
     public func appendHit(
         flags: UInt32, cas: UInt64, key: RawSpan, valueCount: Int, to writer: inout ByteWriter
@@ -73,7 +75,7 @@ public struct BinaryHead: Equatable, Sendable {
         if keyCount > 0 { writer.appendReserved(key) }
     }
 
-    /// Appends the miss of a read, unless the command is quiet.
+    /// Appends a miss response, unless the command is quiet.
     public func appendMiss(key: RawSpan, to writer: inout ByteWriter) {
         if isQuiet { return }
         guard repeatsKey else { return appendError(.notFound, to: &writer) }
@@ -83,7 +85,7 @@ public struct BinaryHead: Equatable, Sendable {
         writer.append(key)
     }
 
-    /// Appends a success without a body, unless the command is quiet.
+    /// Appends a success response without a body, unless the command is quiet.
     @inlinable
     public func appendSuccess(cas: UInt64 = 0, to writer: inout ByteWriter) {
         if !isQuiet { header(bodyCount: 0, cas: cas).append(to: &writer) }
@@ -97,13 +99,13 @@ public struct BinaryHead: Equatable, Sendable {
         writer.appendReserved(word: number.byteSwapped, length: 8)
     }
 
-    /// Appends a success with a text as its body.
+    /// Appends a success response with `text` as its body.
     public func append(text: StaticString, to writer: inout ByteWriter) {
         header(bodyCount: text.utf8CodeUnitCount).append(to: &writer)
         writer.append(text)
     }
 
-    /// Appends one statistic; with both texts empty, the end of the list.
+    /// Appends one statistic; an empty name and value mark the end of the list.
     public func appendStatistic(
         _ name: RawSpan, _ value: RawSpan, to writer: inout ByteWriter
     ) {
@@ -114,12 +116,12 @@ public struct BinaryHead: Equatable, Sendable {
         writer.append(value)
     }
 
-    /// Appends an error with the usual text of its status, even if the command is quiet.
+    /// Appends an error response with the status's standard text, even if the command is quiet.
     public func appendError(_ status: BinaryStatus, to writer: inout ByteWriter) {
         appendError(status, text: status.text, to: &writer)
     }
 
-    /// Appends an error with a text of its own.
+    /// Appends an error response with a custom text.
     public func appendError(
         _ status: BinaryStatus, text: StaticString, to writer: inout ByteWriter
     ) {
@@ -127,9 +129,9 @@ public struct BinaryHead: Equatable, Sendable {
         writer.append(text)
     }
 
-    /// Appends the error that corresponds to a line of the text protocol.
+    /// Appends the error response that corresponds to an error line of the text protocol.
     ///
-    /// If memcached has no status for it, the response has the line's own text.
+    /// If memcached has no matching status, the response carries the line's own text.
     public func appendError(line: UnsafeRawBufferPointer, to writer: inout ByteWriter) {
         let (status, text) = BinaryStatus.status(ofErrorLine: line)
         guard status == .busy || status == .temporaryFailure else {

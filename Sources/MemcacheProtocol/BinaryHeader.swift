@@ -1,9 +1,9 @@
 // The 24 bytes that begin each request and each response of the binary protocol.
 public import Primitives
 
-/// A header.
+/// The header of a binary request or response.
 ///
-/// Its numbers are in network byte order on the wire, and in the machine's here.
+/// Its numbers are in network byte order on the wire, and in host byte order in this struct.
 public struct BinaryHeader: Equatable, Sendable {
     /// The size of a header.
     public static let byteCount = 24
@@ -12,13 +12,13 @@ public struct BinaryHeader: Equatable, Sendable {
     /// The first byte of a response.
     public static let responseMagic: UInt8 = 0x81
 
-    /// The first byte.
+    /// The magic byte, which distinguishes requests from responses.
     public var magic: UInt8
-    /// The command's number.
+    /// The opcode.
     public var code: UInt8
     /// The length of the key.
     public var keyCount: UInt16 = 0
-    /// The length of the extras, which are the numbers between header and key.
+    /// The length of the extras, the command-specific numbers between the header and the key.
     public var extrasCount: UInt8 = 0
     /// Reserved; 0 for plain bytes.
     public var dataType: UInt8 = 0
@@ -26,7 +26,7 @@ public struct BinaryHeader: Equatable, Sendable {
     public var status: UInt16 = 0
     /// The length of everything after the header.
     public var bodyCount: UInt32 = 0
-    /// Four bytes that a response repeats unchanged.
+    /// Four bytes that the response echoes unchanged.
     public var opaque: UInt32 = 0
     /// The CAS unique of an item; 0 for none.
     public var cas: UInt64 = 0
@@ -40,7 +40,7 @@ public struct BinaryHeader: Equatable, Sendable {
 
     /// Reads the header at `start`.
     ///
-    /// - Precondition: ``byteCount`` bytes can be read there.
+    /// - Precondition: At least ``byteCount`` bytes are readable at `start`.
     @inlinable
     public init(at start: UnsafeRawPointer) {
         let first = UInt64(littleEndian: start.loadUnaligned(as: UInt64.self))

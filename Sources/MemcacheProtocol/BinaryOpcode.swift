@@ -1,9 +1,8 @@
-// The commands of memcached's binary protocol, by their numbers.
+// The opcodes of memcached's binary protocol.
 
 /// A command of the binary protocol.
 ///
-/// Quiet commands suppress the reply that their client expects: reads their misses, changes their
-/// successes.
+/// Quiet commands suppress the uninteresting response: a miss for reads, and a success for writes.
 public enum BinaryOpcode: UInt8, Equatable, Sendable, CaseIterable {
     case get = 0x00
     case set = 0x01
@@ -63,7 +62,8 @@ public enum BinaryOpcode: UInt8, Equatable, Sendable, CaseIterable {
         }
     }
 
-    /// The classic command with the same effect, under which it is counted; nil if there is none.
+    /// The equivalent classic command, which this command is counted as in the statistics, or nil
+    /// if there is none.
     public var verb: Verb? {
         switch loud {
         case .get, .getWithKey: .gets

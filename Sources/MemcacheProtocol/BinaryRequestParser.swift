@@ -1,41 +1,41 @@
-// Parses binary requests into the same flat commands as lines of text.
+// Parses binary requests into the same `Command` values as the text parser produces.
 
-/// The parser's verdict on the bytes at the start of a binary request.
+/// The result of parsing the bytes at the start of a binary request.
 public enum BinaryParseStatus: Equatable, Sendable {
-    /// The request is incomplete: this many bytes are needed before it can be judged.
+    /// The request is incomplete; parsing needs this many bytes in total.
     case needMore(Int)
-    /// The request is a command. ``Command/lineCount`` bytes of header, extras and key have been
-    /// read, and ``Command/valueCount`` bytes of value follow.
+    /// The request is valid. ``Command/lineCount`` bytes of header, extras and key have been read,
+    /// and ``Command/valueCount`` bytes of value follow.
     case complete
-    /// The request is refused for ``BinaryHead/refusal``. The next one follows
-    /// ``Command/valueCount`` bytes after ``Command/lineCount``.
+    /// The request is rejected with ``BinaryHead/refusal``. The next request starts after
+    /// ``Command/lineCount`` plus ``Command/valueCount`` bytes.
     case refused
-    /// The request is refused, and the start of the next one is unknown: close the connection once
-    /// the refusal is sent.
+    /// The request is rejected and the start of the next one is unknown, so the connection must be
+    /// closed after the error is sent.
     case broken
-    /// The bytes are no request: close the connection.
+    /// The bytes are not a binary request, so the connection must be closed.
     case foreign
 }
 
 /// Parses memcached's binary protocol.
 ///
-/// Magic byte, lengths and numbers are checked as soon as the header is complete, so that nothing
-/// is stored for an invalid request. Neither parsing nor refusing allocates.
+/// The magic byte, opcode and lengths are checked as soon as the header is complete, so nothing is
+/// buffered for an invalid request. The parser never allocates.
 public struct BinaryRequestParser: Sendable {
     /// The size of the largest body that memcached accepts.
     static let bodyBytes = 1 << 30
-    /// The maximum length of a mechanism's name.
+    /// The maximum length of a SASL mechanism name.
     static let mechanismBytes = 32
-    /// The time to live by which `incr` and `decr` ask not to create an item.
+    /// The expiry time with which `incr` and `decr` request that a missing item not be created.
     static let createsNothing = UInt32.max
 
-    /// The letter of ``MetaArguments/ignoresStubs``.
+    /// The meta flag for ``MetaArguments/ignoresStubs``.
     private static let ignoresStubs = UInt8(ascii: "B")
 
-    /// Limits that clients must keep to; may be changed between calls.
+    /// The limits enforced on clients, which may be changed between calls.
     public var limits: ProtocolLimits
 
-    /// Creates a parser; it is a value without state.
+    /// Creates a parser, which keeps no state between calls.
     public init(limits: ProtocolLimits = ProtocolLimits()) {
         self.limits = limits
     }
@@ -85,8 +85,8 @@ public struct BinaryRequestParser: Sendable {
         }
     }
 
-    /// Parses a read of one key, as nearly all requests are; returns nil for any other request, and
-    /// for one with wrong lengths.
+    /// The fast path for single-key reads, which are nearly all requests; returns nil for any other
+    /// request or if the lengths are invalid.
     @inline(__always)
     private func parseRead(
         _ header: BinaryHeader, _ start: Int, _ count: Int, _ command: inout Command,
@@ -110,10 +110,10 @@ public struct BinaryRequestParser: Sendable {
         return .complete
     }
 
-    // MARK: Judging a header
+    // MARK: Validating a header
 
-    /// Returns the reason to refuse a request, and how the connection continues; nil if its lengths
-    /// are right.
+    /// Returns the error status for an invalid header and how the connection should proceed, or nil
+    /// if the header is valid.
     @inline(__always)
     private func judge(
         _ header: BinaryHeader, _ head: BinaryHead
@@ -155,7 +155,7 @@ public struct BinaryRequestParser: Sendable {
         return refusal.then
     }
 
-    // MARK: Numbers
+    // MARK: Extras
 
     /// Reads the extras and the CAS unique.
     @inline(__always)
@@ -191,7 +191,7 @@ public struct BinaryRequestParser: Sendable {
         command.verb = .metaSet
         let mode: Unicode.Scalar
         switch opcode {
-        // With a CAS unique, all three commands store only over the item that has it.
+        // With a CAS unique, set, add and replace all behave as compare-and-swap.
         case .add where header.cas == 0: mode = "E"
         case .replace where header.cas == 0: mode = "R"
         case .append: mode = "A"
@@ -224,7 +224,7 @@ public struct BinaryRequestParser: Sendable {
             bigEndian: extras.loadUnaligned(fromByteOffset: 8, as: UInt64.self))
     }
 
-    /// Restricts the command to the item with this CAS unique, unless that is 0.
+    /// Makes the command conditional on this CAS unique, unless it is 0.
     @inline(__always)
     private func compare(_ cas: UInt64, _ command: inout Command) {
         guard cas != 0 else { return }
@@ -232,10 +232,10 @@ public struct BinaryRequestParser: Sendable {
         command.meta.compareCAS = cas
     }
 
-    /// Reads the time to live at `start`, which is unsigned.
+    /// Reads the unsigned 32-bit expiry time at `start`.
     ///
-    /// Times above 2^31 - 1, which would be negative in text, are after 2038, and are clamped to
-    /// that limit.
+    /// Values above 2^31 - 1 (dates after 2038) are clamped to that limit, because they would be
+    /// negative in the text protocol.
     @inline(__always)
     private static func exptime(_ start: UnsafeRawPointer) -> Int64 {
         Int64(min(UInt32(bigEndian: start.loadUnaligned(as: UInt32.self)), UInt32(Int32.max)))

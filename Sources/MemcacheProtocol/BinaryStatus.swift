@@ -16,7 +16,7 @@ public enum BinaryStatus: UInt16, Equatable, Sendable, CaseIterable {
     case busy = 0x85
     case temporaryFailure = 0x86
 
-    /// The body of a response with this status, unless the response has its own text.
+    /// The default response body for this status.
     public var text: StaticString {
         switch self {
         case .success, .authenticationContinues: ""
@@ -34,10 +34,10 @@ public enum BinaryStatus: UInt16, Equatable, Sendable, CaseIterable {
         }
     }
 
-    /// Returns the status for an error line of the text protocol, and the line without its first
-    /// word.
+    /// Returns the status that corresponds to a text protocol error line, and the line without its
+    /// first word.
     ///
-    /// Unknown errors become a temporary failure, because a retry may succeed.
+    /// Unknown errors map to a temporary failure, because a retry may succeed.
     public static func status(
         ofErrorLine line: UnsafeRawBufferPointer
     ) -> (status: BinaryStatus, text: UnsafeRawBufferPointer) {

@@ -1,8 +1,9 @@
 // Finds the starts and ends of words, eight bytes at a time.
 
-/// Searches in raw bytes.
+/// Search functions for raw bytes.
 ///
-/// Offsets count from `base`; the caller guarantees that all bytes before `limit` are readable.
+/// Offsets are relative to `base`. The caller guarantees that all bytes before `limit` are
+/// readable.
 @usableFromInline
 enum ByteScan {
     @usableFromInline static let space: UInt8 = 0x20
@@ -16,7 +17,8 @@ enum ByteScan {
         base.load(fromByteOffset: offset, as: UInt8.self)
     }
 
-    /// Returns the first offset from `start` on that is not a space; `limit` if there is none.
+    /// Returns the offset of the first non-space byte at or after `start`, or `limit` if there is
+    /// none.
     @inlinable
     @inline(__always)
     static func skipSpaces(_ base: UnsafeRawPointer, from start: Int, limit: Int) -> Int {
@@ -25,11 +27,11 @@ enum ByteScan {
         return offset
     }
 
-    /// Returns the first offset from `start` on with a space or a control byte; `limit` if there is
-    /// none.
+    /// Returns the offset of the first space or control byte at or after `start`, or `limit` if
+    /// there is none.
     ///
-    /// It tests eight bytes at once: subtracting 0x21 from a smaller byte borrows into its top bit.
-    /// Borrows only affect higher bytes, so the lowest bit found is exact.
+    /// It tests eight bytes at once: subtracting 0x21 from a smaller byte borrows, which sets that
+    /// byte's top bit. Borrows affect only higher bytes, so the lowest bit found is exact.
     @inlinable
     @inline(__always)
     static func stop(_ base: UnsafeRawPointer, from start: Int, limit: Int) -> Int {
@@ -45,9 +47,9 @@ enum ByteScan {
         return offset
     }
 
-    /// Returns the end of the word at `start`: the next space, or `limit`.
+    /// Returns the end of the word at `start`, which is the next space or `limit`.
     ///
-    /// Other control bytes belong to words.
+    /// Control bytes count as part of the word.
     @inlinable
     @inline(__always)
     static func wordEnd(_ base: UnsafeRawPointer, from start: Int, limit: Int) -> Int {

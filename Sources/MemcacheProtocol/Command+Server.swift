@@ -1,20 +1,20 @@
-// What a server asks of a command, beside executing it.
+// Helpers that the server uses to inspect and convert commands.
 internal import Primitives
 
 extension Command {
-    /// The line that deletes a key and wants no answer.
+    /// Returns a command line that deletes `key` without a reply.
     public static func quietDeletion(of key: UnsafeRawBufferPointer) -> [UInt8] {
         var line = ByteWriter(capacity: 512)
         line.append("md ")
-        // The longest keys would be too long in base64, which only some others need.
+        // Use base64 only when necessary, since it would make the longest keys too long.
         let isText = Self.isText(key.bytes)
         if isText { line.append(unsafe: key) } else { Base64.encode(key.bytes, to: &line) }
         line.append(isText ? " q\r\n" : " b q\r\n")
         return Array(line.unsafeBytes)
     }
 
-    /// True if its client is told why it is refused: the `q` of a meta command keeps back only
-    /// expected replies.
+    /// True if errors are reported to the client; unlike `noreply`, the meta flag `q` does not
+    /// suppress errors.
     public var tellsErrors: Bool {
         switch verb {
         case .metaGet, .metaSet, .metaDelete, .metaArithmetic: true
@@ -22,14 +22,15 @@ extension Command {
         }
     }
 
-    /// Returns true if it deletes a key that ends in `*`; one in base64 is meant as it is.
+    /// Returns true if the command deletes a key ending in `*`, which denotes a prefix; base64 keys
+    /// are always literal.
     @inline(never)
     public func deletesPrefix(in bytes: UnsafeRawBufferPointer) -> Bool {
         (verb == .delete || verb == .metaDelete) && !meta.keyIsBase64 && !key.isEmpty
             && bytes[key.upperBound - 1] == UInt8(ascii: "*")
     }
 
-    /// Returns the words of a server command's arguments, which lie in the buffer of its line.
+    /// Returns a server command's arguments as strings, given the buffer that it was parsed from.
     public func words(in bytes: UnsafeRawBufferPointer) -> [String] {
         var list = WordList(self)
         var words: [String] = []
@@ -39,7 +40,8 @@ extension Command {
         return words
     }
 
-    /// The line of text that means the same as this binary request, and its command.
+    /// Converts this binary request to a text command line, and returns the parsed command with
+    /// that line.
     public func lineOfText(_ key: [UInt8], _ parser: RequestParser) -> (Command, [UInt8]) {
         var line = ByteWriter(capacity: 1024)
         appendLine(key: key.span.bytes, to: &line)

@@ -1,4 +1,4 @@
-// A client's command as one flat value, without allocation or references to the bytes it was parsed
+// A client's command as a flat value that neither allocates nor references the bytes it was parsed
 // from.
 
 /// The first word of a command line.
@@ -14,17 +14,17 @@ public enum Verb: UInt8, Equatable, Sendable, CaseIterable {
     // Server commands: no key
     case flushAll, version, verbosity, stats, quit, shutdown, cacheMemlimit, misbehave
     case lru, lruCrawler, slabs, extstore, watch, refreshCerts, configGet
-    // Kiln's own: questions and commands to the node itself
+    // Kiln extension: admin queries and commands for the node
     case kiln
-    // Kiln's own: locks, on which the whole cluster agrees
+    // Kiln extension: cluster-wide locks
     case lock, unlock
 }
 
 /// A parsed command line.
 ///
-/// Ranges are offsets into the bytes that were parsed, so that a command has a fixed size; they are
-/// invalid once those bytes have moved. The data block of a storage command is not part of it: it
-/// is the ``valueCount`` bytes after the line, followed by a line end.
+/// Ranges are offsets into the parsed bytes, which gives a command a fixed size; they become
+/// invalid if those bytes move. A storage command's data block is not included. It is the
+/// ``valueCount`` bytes after the line, followed by a line ending.
 public struct Command: Equatable, Sendable {
     /// The first word.
     public var verb: Verb
@@ -39,14 +39,14 @@ public struct Command: Equatable, Sendable {
     /// ``MetaFlagList``), or the words after the verb of a server command.
     public var arguments: Range<Int> = 0..<0
 
-    /// True if the client wants no answer on success: `noreply`, or the meta flag `q`.
+    /// True if the client wants no reply on success, indicated by `noreply` or the meta flag `q`.
     public var noreply = false
 
     /// The client's 32-bit flags of a storage command (text field or meta flag `F`).
     public var clientFlags: UInt32 = 0
 
-    /// The expiry time as sent: 0 for never, negative for at once, up to 30 days relative, above
-    /// that absolute.
+    /// The expiry time as sent: 0 means never, a negative value means immediately, up to 30 days is
+    /// relative seconds, and anything larger is a Unix time.
     public var exptime: Int64 = 0
 
     /// The length of the data block, without its line end.
@@ -58,9 +58,9 @@ public struct Command: Equatable, Sendable {
     /// The flags of a meta command.
     public var meta = MetaArguments()
 
-    /// True if this is only a part of a `get` line that is longer than the buffer.
+    /// True if this is a partial `get` line, because the whole line is longer than the buffer.
     ///
-    /// The keys so far are in ``arguments``; more follow, and `END` must not be sent yet.
+    /// The keys so far are in ``arguments``. More keys follow, so `END` must not be sent yet.
     public var continues = false
 
     /// Creates a command without arguments.
@@ -69,10 +69,10 @@ public struct Command: Equatable, Sendable {
         self.lineCount = lineCount
     }
 
-    /// Turns this command into another one without arguments.
+    /// Resets this value to a new command without arguments.
     ///
-    /// It sets each field: a new value would be composed elsewhere and copied here, which costs
-    /// more than reading a short line.
+    /// It assigns each field in place, because building a new value and copying it here costs more
+    /// than parsing a short line.
     @inline(__always)
     mutating func begin(_ verb: Verb, lineCount: Int) {
         self.verb = verb
@@ -88,7 +88,8 @@ public struct Command: Equatable, Sendable {
         continues = false
     }
 
-    /// Returns the same command for bytes that have moved by `distance`.
+    /// Returns the command with its ranges shifted by `distance`, for use after the bytes have
+    /// moved.
     public func moved(by distance: Int) -> Command {
         var moved = self
         moved.key = key.lowerBound + distance..<key.upperBound + distance
@@ -99,7 +100,7 @@ public struct Command: Equatable, Sendable {
 
 /// The flags of a meta command, already validated.
 public struct MetaArguments: Equatable, Sendable {
-    /// The letters given: bit `letter - 65` (`A` is bit 0, `a` bit 32).
+    /// The flags that were given, as bit `letter - 65` (`A` is bit 0 and `a` is bit 32).
     public var letters: UInt64 = 0
     /// `T`: the time to live to set, as sent.
     public var exptime: Int64 = 0
@@ -119,10 +120,10 @@ public struct MetaArguments: Equatable, Sendable {
     public var delta: UInt64 = 1
     /// `M`: the mode byte as sent; 0 if there was none.
     public var mode: UInt8 = 0
-    /// `L` of `mg`: the time that the client wants for filling the key, in milliseconds; 0 if not
+    /// `L`, with `mg` only: the requested duration of the fill lease, in milliseconds; 0 if not
     /// given.
     public var leaseMilliseconds: UInt32 = 0
-    /// `P` of `mg`: the time for which the client would wait for another client's value, in
+    /// `P`, with `mg` only: how long the client will wait for another client to fill the key, in
     /// milliseconds.
     public var waitMilliseconds: UInt32 = 0
 
@@ -141,7 +142,7 @@ public struct MetaArguments: Equatable, Sendable {
         letters |= Self.bit(letter)
     }
 
-    /// Returns the bit of a letter; 0 for a byte that is no ASCII letter.
+    /// Returns the bit for a flag letter, or 0 for a byte outside `A` through `z`.
     @inlinable
     public static func bit(_ letter: UInt8) -> UInt64 {
         letter >= 65 && letter < 123 ? 1 &<< UInt64(letter &- 65) : 0
@@ -151,14 +152,14 @@ public struct MetaArguments: Equatable, Sendable {
     @inlinable
     public var keyIsBase64: Bool { has("b") }
 
-    /// True if the command treats an item that no client has filled yet as missing, and does not
-    /// take the right to refresh a stale one, like classic commands (`B`).
+    /// True if the command treats a stub as a missing item and never takes the right to refresh a
+    /// stale item, as classic commands do (`B`).
     ///
-    /// It stands for a command of the binary protocol.
+    /// This flag marks meta commands that were converted from the binary protocol.
     @inlinable
     public var ignoresStubs: Bool { has("B") }
 
-    /// True if the client wants no answer in the common case (`q`).
+    /// True if the reply for the common case is suppressed (`q`).
     @inlinable
     public var isQuiet: Bool { has("q") }
 }

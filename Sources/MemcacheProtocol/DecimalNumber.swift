@@ -1,13 +1,13 @@
-// Numbers as memcached reads them: mostly plain digits, but the first two numbers of a storage line
-// may be anything that C's `strtol` accepts.
+// Parses numbers as memcached does. Most must be plain digits, but the first two numbers of a
+// storage line may be anything that C's `strtol` accepts.
 
 /// Reads decimal numbers from words of a line.
 enum DecimalNumber {
     /// The maximum lengths of words read as 32-bit and as 64-bit numbers.
     private static let longest = (narrow: 11, wide: 22)
 
-    /// Reads a word of 1 to 18 digits and nothing else, as nearly every number is; returns nil for
-    /// any other.
+    /// The fast path for a word of 1 to 18 digits, which covers nearly every number; returns nil
+    /// for any other word.
     @inline(__always)
     private static func plain(_ base: UnsafeRawPointer, _ word: Range<Int>) -> UInt64? {
         let count = word.upperBound &- word.lowerBound
@@ -59,9 +59,9 @@ enum DecimalNumber {
         return end == word.upperBound ? value : nil
     }
 
-    /// Reads the amount of `incr` or `decr`.
+    /// Reads the delta of `incr` or `decr`.
     ///
-    /// It accepts `+5`, which memcached refuses.
+    /// Unlike memcached, this accepts a leading plus sign, as in `+5`.
     @inline(__always)
     static func amount(_ base: UnsafeRawPointer, _ word: Range<Int>) -> UInt64? {
         if let value = plain(base, word) { return value }
@@ -98,9 +98,9 @@ enum DecimalNumber {
         return Int(value)
     }
 
-    // MARK: Numbers as for strtol
+    // MARK: Numbers in strtol syntax
 
-    /// Reads the flags of a storage line, which are the low half of a 64-bit number.
+    /// Reads the flags of a storage line, keeping the low 32 bits of a 64-bit number.
     @inline(__always)
     static func looseFlags(_ base: UnsafeRawPointer, _ word: Range<Int>) -> UInt32? {
         if let value = plain(base, word) { return UInt32(truncatingIfNeeded: value) }
@@ -118,11 +118,12 @@ enum DecimalNumber {
         return magnitude <= 1 << 63 ? Int64(truncatingIfNeeded: 0 &- magnitude) : nil
     }
 
-    /// Reads a number's sign and magnitude; returns nil if `word` contains none or one above 64
+    /// Reads a number's sign and magnitude, or returns nil if `word` has no number or it exceeds 64
     /// bits.
     ///
-    /// White space and one sign may precede the digits, and anything may follow them after another
-    /// white space byte or a NUL. As words end at spaces, this only concerns tabs and the like.
+    /// Whitespace and one sign may precede the digits. Anything may follow the digits after a
+    /// whitespace or NUL byte. Since words end at spaces, whitespace here means tabs and similar
+    /// bytes.
     @inline(never)
     private static func loose(
         _ base: UnsafeRawPointer, _ word: Range<Int>
@@ -143,7 +144,7 @@ enum DecimalNumber {
         return next == 0 || isWhitespace(next) ? (isNegative, magnitude) : nil
     }
 
-    /// Returns true if C's `isspace` does.
+    /// Returns true for the bytes that C's `isspace` accepts.
     private static func isWhitespace(_ byte: UInt8) -> Bool {
         byte == ByteScan.space || (byte >= 0x09 && byte <= 0x0D)
     }

@@ -10,9 +10,9 @@ struct LineReader {
     /// The end of the text.
     let end: Int
 
-    /// Starts with the text from `start` to the line feed at `newline`.
+    /// Creates a reader for the text from `start` to the line feed at `newline`.
     ///
-    /// A carriage return before the line feed belongs to the line end.
+    /// A carriage return before the line feed is treated as part of the line ending.
     init(base: UnsafeRawPointer, start: Int, newline: Int) {
         self.base = base
         cursor = start
@@ -31,9 +31,8 @@ struct LineReader {
 
     /// Returns the last word of the line.
     ///
-    /// `word` is the last one read so far, and the line's word number `number`.
-    ///
-    /// Like memcached, it looks at no more than ``ProtocolLimits/lineWords`` words.
+    /// `word` is the word that was read most recently, and `number` is its position in the line.
+    /// Like memcached, this considers only the first ``ProtocolLimits/lineWords`` words.
     mutating func last(from word: Range<Int>, number: Int) -> Range<Int> {
         var last = word
         for _ in number..<ProtocolLimits.lineWords {

@@ -4,10 +4,10 @@
 public enum ParseStatus: Equatable, Sendable {
     /// One command line was read.
     case complete
-    /// The line end has not arrived; parse again from the same offset when there are more bytes.
+    /// The line is incomplete; parse again from the same offset once more bytes have arrived.
     case needMore
-    /// The line is invalid. ``Command/lineCount`` has its length unless the error closes the
-    /// connection; ``Command/verb``, ``Command/key``, ``Command/valueCount`` and
-    /// ``Command/noreply`` have what was read.
+    /// The line is invalid. ``Command/lineCount`` holds its length unless the error closes the
+    /// connection. ``Command/verb``, ``Command/key``, ``Command/valueCount`` and
+    /// ``Command/noreply`` hold whatever was parsed before the error.
     case failed(ProtocolError)
 }

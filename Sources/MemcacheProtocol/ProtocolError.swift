@@ -1,10 +1,10 @@
-// Errors of clients, with the reply, and the start of the next command.
+// Client protocol errors, each with its reply and a way to find the next command.
 
-/// A client broke the protocol.
+/// A protocol violation by a client.
 ///
-/// ``reply`` goes to the client, ``description`` goes to the log.
+/// ``reply`` is sent to the client, and ``description`` is written to the log.
 public struct ProtocolError: Error, Equatable, Sendable {
-    /// The fault in the line.
+    /// What is wrong with the line.
     public enum Reason: UInt8, Equatable, Sendable, CaseIterable {
         case unknownCommand, emptyLine, wrongWordCount, badFormat, keyTooLong, badNumber, badLength
         case invalidExptime, invalidDelta, valueTooLarge, badDataBlock
@@ -16,7 +16,7 @@ public struct ProtocolError: Error, Equatable, Sendable {
         case forbidden
     }
 
-    /// The way in which the connection finds the next command.
+    /// How the connection finds the next command after an error.
     public enum Recovery: UInt8, Equatable, Sendable {
         /// The next command starts after ``Command/lineCount`` bytes.
         case skipLine
@@ -26,13 +26,13 @@ public struct ProtocolError: Error, Equatable, Sendable {
         case close
     }
 
-    /// The fault in the line.
+    /// What is wrong with the line.
     public let reason: Reason
 
-    /// The way in which the connection finds the next command.
+    /// How the connection finds the next command.
     public let recovery: Recovery
 
-    /// Creates an error; by default the next line is a command again.
+    /// Creates an error; by default, parsing resumes at the next line.
     @inlinable
     public init(_ reason: Reason, _ recovery: Recovery = .skipLine) {
         self.reason = reason
@@ -45,10 +45,10 @@ public struct ProtocolError: Error, Equatable, Sendable {
     /// True if the connection has to be closed once the reply is sent.
     public var closes: Bool { recovery == .close }
 
-    /// The reply, in the words of memcached 1.6 and without the line end; empty for no reply.
+    /// The reply as memcached 1.6 words it, without the line ending; empty if no reply is sent.
     ///
-    /// It is not sent if ``Command/noreply`` is set: `noreply` in a bad classic line silences the
-    /// error, too.
+    /// It is not sent if ``Command/noreply`` is set, because `noreply` in a classic command also
+    /// suppresses errors.
     public var reply: StaticString {
         switch reason {
         case .unknownCommand, .wrongWordCount: "ERROR"
@@ -81,7 +81,7 @@ public struct ProtocolError: Error, Equatable, Sendable {
 }
 
 extension ProtocolError: CustomStringConvertible {
-    /// The client's error, for the log.
+    /// A description of the client's error, for the log.
     public var description: String {
         switch reason {
         case .unknownCommand: "unknown command; the first word is not one this server implements"

@@ -1,13 +1,14 @@
-// Refusals in binary where text alone is spoken (`-B ascii`): many clients take a bare close for a
-// lost connection, and wait for ever or try again.
+// Sends a binary error response when only the text protocol is enabled (`-B ascii`). If the node
+// simply closed the connection, many clients would treat that as a network failure and retry or
+// hang.
 public import Primitives
 
-/// A request of the binary protocol that is refused, as far as it has come.
+/// A rejected binary request, which may be only partly received.
 public struct RefusedRequest {
     private let header: BinaryHeader
     private let isWhole: Bool
 
-    /// Reads what has come of a request.
+    /// Reads as much of the request's header as has arrived.
     public init(_ bytes: UnsafeRawBufferPointer) {
         isWhole = bytes.count >= BinaryHeader.byteCount
         // Missing bytes read as zeros.
@@ -18,24 +19,24 @@ public struct RefusedRequest {
             ?? BinaryHeader(magic: BinaryHeader.requestMagic, code: 0)
     }
 
-    /// True if a client asks how to log in.
+    /// True if the request asks for the list of SASL mechanisms.
     ///
-    /// Clients go on to log in whatever they are told, and take only the answer to that for an
-    /// error.
+    /// Clients try to log in whatever the response is, and report an error only when the login
+    /// fails.
     public var asksForMechanisms: Bool {
         isWhole && header.code == BinaryOpcode.listMechanisms.rawValue && header.bodyCount == 0
     }
 
-    /// The response: an error that carries the request's opcode and opaque, by which clients find
-    /// it again.
+    /// Appends an error response with the request's opcode and opaque value, so that the client can
+    /// match it to the request.
     ///
-    /// It is empty for reads with their key, by which libmemcached reads: it takes every error for
-    /// a miss there, and only a close for an error.
+    /// Nothing is appended for GetK, which libmemcached uses for reads. It treats any error
+    /// response to GetK as a miss, and reports an error only if the connection closes.
     public func appendRefusal(to output: inout ByteWriter) {
         let head = BinaryHead(code: header.code, opaque: header.opaque)
         switch head.opcode {
         case .getWithKey: break
-        // Clients go on after a login that is unknown.
+        // Clients ignore an unknown-command error for a login, so report an authentication error.
         case .logIn, .continueLogin:
             head.appendError(.authenticationError, text: Self.advice, to: &output)
         default: head.appendError(.unknownCommand, text: Self.advice, to: &output)

@@ -1,6 +1,6 @@
 // All fixed reply lines in one place; clients compare them byte for byte.
 
-/// Reply lines in the words of memcached 1.6, including line ends.
+/// Reply lines as memcached 1.6 words them, including line endings.
 public enum ReplyText {
     // Classic replies.
     /// A storage command succeeded.
@@ -24,7 +24,7 @@ public enum ReplyText {
     /// The end of every line and data block.
     public static let lineEnd: StaticString = "\r\n"
 
-    // Meta return codes, without line ends: flags follow.
+    // Meta return codes. They have no line ending because flags may follow.
     /// Success, no value follows.
     public static let metaHeader: StaticString = "HD"
     /// Success, a value follows; its length comes next.
@@ -33,7 +33,7 @@ public enum ReplyText {
     public static let metaMiss: StaticString = "EN"
     /// `ms`: the condition of the mode was not met.
     public static let metaNotStored: StaticString = "NS"
-    /// The item has another CAS unique than the one given.
+    /// The item's CAS unique differs from the one given.
     public static let metaExists: StaticString = "EX"
     /// The item does not exist; for all meta commands but `mg`.
     public static let metaNotFound: StaticString = "NF"
@@ -42,14 +42,14 @@ public enum ReplyText {
     /// The start of an answer to `me`; the key comes next.
     public static let metaDebug: StaticString = "ME "
 
-    // Errors that depend on more than the line; those of the line are in ``ProtocolError``.
-    /// The line is no command, or its words are wrong.
+    // Errors that depend on the server's state; errors in the line itself are in ``ProtocolError``.
+    /// The command is unknown, or has the wrong number of words.
     public static let error: StaticString = "ERROR\r\n"
-    /// A number of the line is wrong.
+    /// A number in the line is invalid.
     public static let badFormat: StaticString = "CLIENT_ERROR bad command line format\r\n"
-    /// A statistics request lacks words.
+    /// A `stats` command is missing arguments.
     public static let badLine: StaticString = "CLIENT_ERROR bad command line\r\n"
-    /// `incr`, `decr` or `ma` on a value that is no number.
+    /// `incr`, `decr` or `ma` on a non-numeric value.
     public static let nonNumeric: StaticString =
         "CLIENT_ERROR cannot increment or decrement non-numeric value\r\n"
     /// A value above the item size limit.
@@ -68,9 +68,9 @@ public enum ReplyText {
         "WATCHER_TOO_MANY log watcher limit reached\r\n"
     /// `shutdown` is switched off (no `-A`).
     public static let shutdownNotEnabled: StaticString = "SERVER_ERROR: shutdown not enabled\r\n"
-    /// `shutdown` with a word other than `graceful`.
+    /// `shutdown` with an argument other than `graceful`.
     public static let invalidShutdownMode: StaticString = "CLIENT_ERROR invalid shutdown mode\r\n"
-    /// `stats detail` with another word.
+    /// `stats detail` with an argument other than `on`, `off` or `dump`.
     public static let statsDetailUsage: StaticString =
         "CLIENT_ERROR usage: stats detail on|off|dump\r\n"
     /// `stats cachedump` is switched off (`-X`).
@@ -78,7 +78,7 @@ public enum ReplyText {
         "CLIENT_ERROR stats cachedump not allowed\r\n"
     /// `stats cachedump` with a class above 63.
     public static let illegalSlab: StaticString = "CLIENT_ERROR Illegal slab id\r\n"
-    /// `stats detail` where `-X` has turned it off.
+    /// `stats detail` is switched off (`-X`).
     public static let detailNotAllowed: StaticString =
         "CLIENT_ERROR stats detail not allowed\r\n"
     /// `lru_crawler metadump` is switched off (`-X`).

@@ -29,8 +29,8 @@ extension RequestParser {
         return nil
     }
 
-    /// Reads a key and one argument, which is empty if it is missing; further words before
-    /// `noreply` are ignored.
+    /// Reads a key and one argument, returning an empty range if the argument is missing; extra
+    /// words before `noreply` are ignored.
     @inline(__always)
     private func keyAndArgument(
         _ line: inout LineReader, _ command: inout Command
@@ -43,11 +43,11 @@ extension RequestParser {
         return argument
     }
 
-    /// `delete <key> [<time>] [noreply]`; the time has had no effect for a long time.
+    /// `delete <key> [<time>] [noreply]`; the time is obsolete and is ignored.
     ///
-    /// A line with more words looks like several keys, of which memcached deletes only the first,
-    /// so it is refused. A key named `noreply` does not suppress the reply; memcached takes it for
-    /// the option, and leaves its client waiting.
+    /// A line with more words is rejected, because it looks like a list of keys, of which memcached
+    /// would delete only the first. A key named `noreply` does not suppress the reply. (memcached
+    /// mistakes that key for the option and leaves the client waiting.)
     func delete(_ line: inout LineReader, _ command: inout Command) -> ProtocolError? {
         command.verb = .delete
         command.key = line.next()

@@ -22,7 +22,7 @@ extension RequestParser {
 
     /// `ms <key> <datalen> <flags>*`.
     ///
-    /// As in ``storage(_:_:_:)``, the data block after a bad line is never parsed as commands.
+    /// As in ``storage(_:_:_:)``, the data block after an invalid line is never parsed as commands.
     func metaSet(_ line: inout LineReader, _ command: inout Command) -> ProtocolError? {
         command.verb = .metaSet
         command.key = line.next()
@@ -56,8 +56,9 @@ extension RequestParser {
         return nil
     }
 
-    /// Returns true if a number among the flags is larger than `length`: if the key contained a
-    /// space, that number would be the length.
+    /// Returns true if a bare number among the flags is larger than `length`.
+    ///
+    /// If the client put a space in the key, that number is the real length of the data block.
     private func hasNumber(above length: Int, _ line: LineReader) -> Bool {
         var rest = line
         while true {
@@ -67,7 +68,7 @@ extension RequestParser {
         }
     }
 
-    /// `ma <key> <flags>*`; memcached has the same reply for nearly all of its errors.
+    /// `ma <key> <flags>*`; as in memcached, nearly all errors get the same reply.
     func metaArithmetic(_ line: inout LineReader, _ command: inout Command) -> ProtocolError? {
         command.verb = .metaArithmetic
         command.key = line.next()
@@ -92,9 +93,9 @@ extension RequestParser {
         return nil
     }
 
-    /// Returns true if a key of more than ``ProtocolLimits/keyBytes`` is refused.
+    /// Returns true if a key longer than ``ProtocolLimits/keyBytes`` must be rejected.
     ///
-    /// Other nodes may send such keys in base64, with the flag `b`.
+    /// Only other nodes may send such keys, in base64 with the flag `b`.
     @inline(never)
     private func isRefused(_ key: Range<Int>, _ line: LineReader) -> Bool {
         guard limits.areOfNodes && key.count <= ProtocolLimits.longKeyBytes else { return true }
@@ -106,7 +107,7 @@ extension RequestParser {
         }
     }
 
-    /// `me <key> [b]`; further words are ignored, and so is `b` after a key that is no base64.
+    /// `me <key> [b]`; extra words are ignored, and so is `b` if the key is not valid base64.
     func metaDebug(_ line: inout LineReader, _ command: inout Command) -> ProtocolError? {
         command.verb = .metaDebug
         command.key = line.next()
@@ -136,26 +137,26 @@ struct MetaFlagReader {
     /// nothing else is wrong.
     private(set) var opaqueIsTooLong = false
 
-    /// An invalid value, reported unless a worse error follows.
+    /// The error for an invalid flag value, which is reported unless a more serious error follows.
     ///
-    /// Like in memcached, the last one counts.
+    /// As in memcached, the last such error wins.
     private var pending: ProtocolError.Reason?
 
-    /// True if `G`, a flag of Kiln's own for `ms`, is allowed.
+    /// True if `G`, Kiln's fencing token flag for `ms`, is allowed.
     private let takesFence: Bool
 
     /// True if `B`, the flag of ``MetaArguments/ignoresStubs``, is allowed.
     private let isOfNode: Bool
 
-    /// Creates a reader for a command on `key`, which the flag `b` declares as base64.
+    /// Creates a reader for a command on `key`; the key is needed to validate the flag `b`.
     init(key: Range<Int>, takesFence: Bool = false, isOfNode: Bool) {
         self.key = key
         self.takesFence = takesFence
         self.isOfNode = isOfNode
     }
 
-    /// Reads all flags from the cursor of `line` on, after `wordsBefore` words; returns the reason
-    /// if there is an error.
+    /// Reads all flags after the cursor of `line`, which is `wordsBefore` words into the line, and
+    /// returns the error if there is one.
     mutating func read(
         _ line: inout LineReader, wordsBefore: Int
     ) -> ProtocolError.Reason? {
@@ -182,8 +183,8 @@ struct MetaFlagReader {
         }
     }
 
-    /// Returns true if a word in place of a flag begins with neither a letter nor a digit:
-    /// memcached refuses such a line before it reads any flag.
+    /// Returns true if a flag starts with something other than a letter or a digit; memcached
+    /// rejects such a line before reading any flags.
     @inline(never)
     static func hasStrayWord(_ line: LineReader, wordsBefore: Int) -> Bool {
         var rest = line
@@ -198,8 +199,8 @@ struct MetaFlagReader {
         return false
     }
 
-    /// Returns true if `line` has more words than ``ProtocolLimits/metaWords``; `wordsBefore` of
-    /// them are before its cursor.
+    /// Returns true if `line` has more than ``ProtocolLimits/metaWords`` words, counting the
+    /// `wordsBefore` words before its cursor.
     @inline(__always)
     private static func hasTooManyWords(_ line: LineReader, wordsBefore: Int) -> Bool {
         // Each word takes at least two bytes, so a short line needs no counting.
@@ -228,7 +229,8 @@ struct MetaFlagReader {
             let count = Base64.decodedCount(base, key)
             if count.map({ $0 > ProtocolLimits.keyBytes }) ?? true { pending = .keyNotBase64 }
         case UInt8(ascii: "M"):
-            // Without an argument this reads the byte after the letter, which is no valid mode.
+            // Without an argument, this reads the separator after the flag, which is not a valid
+            // mode.
             meta.mode = ByteScan.byte(base, argument.lowerBound)
         case UInt8(ascii: "T"), UInt8(ascii: "N"), UInt8(ascii: "R"):
             takeTime(letter, argument, base)
@@ -240,7 +242,7 @@ struct MetaFlagReader {
             if let value = DecimalNumber.narrow(base, argument) {
                 clientFlags = value
             } else if pending == nil {
-                // memcached has no text of its own for this error.
+                // memcached has no specific message for this error.
                 pending = .badFormat
             }
         default: return false
@@ -250,7 +252,8 @@ struct MetaFlagReader {
 
     /// Reads `P` or `L`.
     ///
-    /// memcached leaves them to proxies, so an invalid number is no error.
+    /// memcached ignores these flags, which it reserves for proxies, so an invalid number is not an
+    /// error.
     private mutating func takeHint(
         _ letter: UInt8, _ argument: Range<Int>, _ base: UnsafeRawPointer
     ) {

@@ -1,16 +1,16 @@
-// The most common form of a meta get, read in one short pass: `mg <key>` and flags of one letter
-// each.
+// A single-pass fast path for the most common meta get: `mg <key>` followed by flags without
+// arguments.
 
 extension RequestParser {
-    /// Flags of `mg` without an argument that do not change how the line is read.
+    /// The `mg` flags that take no argument and do not affect parsing.
     private static let plainFlags =
         MetaArguments.bit(0x63) | MetaArguments.bit(0x66) | MetaArguments.bit(0x68)  // c f h
         | MetaArguments.bit(0x6B) | MetaArguments.bit(0x6C) | MetaArguments.bit(0x71)  // k l q
         | MetaArguments.bit(0x73) | MetaArguments.bit(0x74) | MetaArguments.bit(0x75)  // s t u
         | MetaArguments.bit(0x76)  // v
 
-    /// Reads a line of that form; returns false, with nothing changed, for any other, which the
-    /// general parser reads.
+    /// Parses `mg <key>` with only `plainFlags`; for any other line, returns false without changing
+    /// anything so that the general parser can handle it.
     @inline(__always)
     func plainMetaGet(
         _ base: UnsafeRawPointer, _ start: Int, _ count: Int, _ command: inout Command

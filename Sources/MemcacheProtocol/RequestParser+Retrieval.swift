@@ -1,12 +1,13 @@
-// get, gets, gat, gats: the hot path, which finds keys and line end in a single pass, and reads
-// lines of any length in bounded memory.
+// The hot path: get, gets, gat and gats. It finds the keys and the end of the line in a single
+// pass, and handles lines of any length in bounded memory.
 
 import CIntrinsics
 
 extension RequestParser {
-    /// Parses the line if a retrieval verb and a space are at `word`; returns nil otherwise.
+    /// Parses the line if it has a retrieval verb followed by a space at offset `word`, and
+    /// otherwise returns nil.
     ///
-    /// - Precondition: Five bytes from `word` on are readable.
+    /// - Precondition: Five bytes starting at `word` are readable.
     @inline(__always)
     func retrieval(
         _ base: UnsafeRawPointer, _ start: Int, _ word: Int, _ count: Int, _ command: inout Command
@@ -61,8 +62,8 @@ extension RequestParser {
         return keys.parse(verb, exptime: exptime, &command)
     }
 
-    /// Parses a retrieval line that the fast path did not recognise: `bget`, no word after the
-    /// verb, or too many spaces before it.
+    /// Parses a retrieval line that the fast path did not recognize: `bget`, a verb without
+    /// arguments, or a verb after too many spaces.
     func shortRetrieval(
         _ verb: Verb, _ line: inout LineReader, _ command: inout Command
     ) -> ProtocolError? {
@@ -87,11 +88,11 @@ extension RequestParser {
     }
 }
 
-/// The keys of a retrieval command, from the first to the line end or the end of the window.
+/// The keys of a retrieval command, up to the end of the line or of the parsing window.
 ///
-/// A line that does not end within ``ProtocolLimits/retrievalWindowBytes`` comes in parts. They are
-/// cut at the same places however the bytes arrive: never before the window is full, and after the
-/// last key in it that is followed by a space.
+/// A line longer than ``ProtocolLimits/retrievalWindowBytes`` is parsed in parts. The split points
+/// do not depend on how the bytes arrive: a line is split only once the window is full, after the
+/// last key in the window that is followed by a space.
 struct RetrievalLine {
     private let base: UnsafeRawPointer
     private let start: Int
@@ -100,9 +101,9 @@ struct RetrievalLine {
     private let windowIsFull: Bool
     private let isFirstPart: Bool
 
-    /// Creates the list of keys from `keys` on.
+    /// Creates a parser for the keys that start at offset `keys`.
     ///
-    /// The line or part starts at `start`, and `count` bytes from `base` are available.
+    /// The line, or this part of it, starts at `start`, and `count` bytes are available at `base`.
     @inline(__always)
     init(base: UnsafeRawPointer, start: Int, keys: Int, count: Int, isFirstPart: Bool) {
         self.base = base
@@ -164,8 +165,8 @@ struct RetrievalLine {
         offset &+ 1 == limit && ByteScan.byte(base, offset) == ByteScan.carriageReturn
     }
 
-    /// Handles bytes that end before the line does: asks for more, or returns the keys of a full
-    /// window.
+    /// Handles input that ends before the line does, by asking for more bytes or, if the window is
+    /// full, returning the keys so far.
     @inline(never)
     private func ranOut(
         _ verb: Verb, _ exptime: Int64, first: Range<Int>, keyStart: Int, keyEnd: Int,

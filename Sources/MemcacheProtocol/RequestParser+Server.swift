@@ -1,8 +1,8 @@
-// Commands to the server itself, which have no key. Their words are parsed by the code that
-// executes them, except for numbers that every caller would read in the same way.
+// Server commands, which have no key. Their arguments are parsed by the code that executes them,
+// except for numbers that every caller would parse the same way.
 
 extension RequestParser {
-    /// Parses commands with verbs of up to eight bytes that take no item's key.
+    /// Parses the commands whose verb has at most eight bytes and that do not operate on an item.
     @inline(never)
     func shortServerVerb(
         _ word: Range<Int>, _ line: inout LineReader, _ command: inout Command
@@ -86,7 +86,8 @@ extension RequestParser {
         return nil
     }
 
-    /// `config get cluster`, which clients of cloud caches send; any other `config` is unknown.
+    /// `config get cluster`, which clients of cloud caches send; any other `config` command is
+    /// unknown.
     private func config(_ line: inout LineReader, _ command: inout Command) -> ProtocolError? {
         if let error = words(of: .configGet, atLeast: 2, atMost: 2, &line, &command) {
             return error
@@ -130,15 +131,15 @@ extension RequestParser {
         return line.matches(copy.next(), text)
     }
 
-    /// The length below which memcached takes a line, including its end, for a part of one.
+    /// memcached treats a line shorter than this, including its line ending, as incomplete.
     private static let shortestLine = 4
 
-    /// Handles a first word that is no verb: a client's error, a browser that a malicious page sent
-    /// here, or the header of a proxy.
+    /// Handles an unknown first word, which may be a client's mistake, an HTTP request that a
+    /// malicious page made a browser send, or a PROXY protocol header.
     ///
-    /// Browser and proxy would take the reply to this line for that to their next one, and so on,
-    /// so the connection is closed. The older form of the proxy header begins with `PROXY`; the
-    /// newer one contains a line `QUIT`.
+    /// In the last two cases the connection is closed, because every later reply would be matched
+    /// to the wrong request. Version 1 of the PROXY header starts with `PROXY`, and version 2
+    /// contains the line `QUIT`.
     private func unknown(
         _ word: Range<Int>, _ line: LineReader, _ command: inout Command
     ) -> ProtocolError {

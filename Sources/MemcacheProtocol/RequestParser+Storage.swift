@@ -1,5 +1,5 @@
-// set and related commands, and the handling of data blocks after invalid lines: a value is never
-// parsed as commands.
+// Parses set and the related commands. Even after an invalid line, a data block is never parsed as
+// commands.
 
 extension RequestParser {
     /// `<verb> <key> <flags> <exptime> <bytes> [<cas>] [noreply]`.
@@ -49,12 +49,12 @@ extension RequestParser {
         return length > limits.valueBytes ? ProtocolError(.valueTooLarge, .skipValue) : nil
     }
 
-    /// Handles a storage line with too few or too many words, or with an invalid number; the cursor
-    /// of `line` is after its key.
+    /// Handles a storage line with the wrong number of words or an invalid number; the cursor of
+    /// `line` is just after the key.
     ///
-    /// The length of the block is trusted only if the line has a single interpretation. A space in
-    /// a key moves the numbers by a word: then the last one is the length, not the one in its
-    /// place. In any other case of doubt the connection is closed.
+    /// The data block's length is trusted only if the line is unambiguous. A space in the key
+    /// shifts the numbers by one word, in which case the last number is the length. If there is any
+    /// other doubt, the connection is closed.
     @inline(never)
     private func unsound(_ line: inout LineReader, _ command: inout Command) -> ProtocolError? {
         let words = StorageWords(&line, hasUnique: command.verb == .cas)
@@ -65,8 +65,8 @@ extension RequestParser {
         let lastLength = words.lastLength.flatMap { DecimalNumber.length(line.base, $0) }
         if let lastLength, lastLength > length {
             command.valueCount = lastLength
-            // memcached gives no reply to the line if its last word is `noreply`, and ERROR to the
-            // block, which it reads as a command.
+            // With `noreply`, memcached ignores the line and then replies ERROR to the data block,
+            // which it parses as a command.
             return ProtocolError(words.isQuiet ? .unknownCommand : .badFormat, .skipValue)
         }
         command.noreply = words.isQuiet
@@ -82,16 +82,17 @@ extension RequestParser {
         return accept(flags, exptime, length, &command)
     }
 
-    /// Returns how to skip the data block after a line with an unknown verb; nil if there is none.
+    /// Returns how to skip the data block after a line with an unknown verb, or nil if no block
+    /// follows.
     ///
-    /// For example, a client that sends `SET` gets ERROR, and sends the value all the same.
+    /// For example, a client that sends `SET` gets ERROR but still sends the value.
     func blockBehind(
         _ word: Range<Int>, _ line: LineReader, _ command: inout Command
     ) -> ProtocolError.Recovery? {
         var rest = line
         var block = command
         let error: ProtocolError?
-        // Lower-case letters have this bit, upper-case ones lack it.
+        // Setting this bit in each byte converts ASCII letters to lower case.
         let small: UInt64 = 0x2020_2020_2020_2020
         switch word.count <= 8 ? line.packed(word) | small : 0 {
         case VerbWord.set | small, VerbWord.add | small, VerbWord.replace | small,
@@ -100,7 +101,7 @@ extension RequestParser {
         case VerbWord.cas | small: error = storage(.cas, &rest, &block)
         case VerbWord.metaSet | small: error = metaSet(&rest, &block)
         default:
-            // Another server may have this command.
+            // The verb may be a storage command of some other server, so a data block may follow.
             error = storage(.set, &rest, &block)
             return error == nil || error?.swallowsValue == true ? .close : nil
         }
@@ -109,13 +110,13 @@ extension RequestParser {
     }
 }
 
-/// The words after the key of a storage line, whatever their number.
+/// The words after the key of a storage line, which may be too few or too many.
 private struct StorageWords {
-    /// The words in the places where they belong; empty if they are missing.
+    /// The words at the expected positions; empty if they are missing.
     private(set) var flags = 0..<0
     private(set) var exptime = 0..<0
     private(set) var length = 0..<0
-    /// The CAS unique, if there should be one.
+    /// The CAS unique, if the command takes one.
     private(set) var unique: Range<Int>?
     /// True if the last word is `noreply`.
     let isQuiet: Bool
@@ -126,7 +127,7 @@ private struct StorageWords {
     private(set) var lastLength: Range<Int>?
 
     init(_ line: inout LineReader, hasUnique: Bool) {
-        // The last three words, the last one first.
+        // The last three words, in reverse order.
         var ends = (0..<0, 0..<0, 0..<0)
         var count = 0
         while true {

@@ -6,19 +6,19 @@ import CIntrinsics
 
 /// Parses memcached's text protocol: classic and meta commands.
 ///
-/// A line is judged only once its line end has arrived, so the meaning of a stream does not depend
-/// on how it was cut into packets. Time is linear in the length of the line, nothing is allocated,
-/// and no call reads more than ``ProtocolLimits/retrievalWindowBytes`` bytes.
+/// A line is validated only once it is complete, so the meaning of a stream does not depend on how
+/// it was split into packets. Parsing takes time linear in the length of the line and does not
+/// allocate. No call reads more than ``ProtocolLimits/retrievalWindowBytes`` bytes.
 public struct RequestParser: Sendable {
-    /// The limits for clients; may be changed between calls.
+    /// The limits enforced on clients, which may be changed between calls.
     public var limits: ProtocolLimits
 
-    /// Creates a parser; it is a value without state.
+    /// Creates a parser, which keeps no state between calls.
     public init(limits: ProtocolLimits = ProtocolLimits()) {
         self.limits = limits
     }
 
-    /// The same parser for lines from other nodes.
+    /// A copy of this parser that accepts commands from other nodes.
     public var forNodes: RequestParser {
         var parser = self
         parser.limits.areOfNodes = true
@@ -47,12 +47,12 @@ public struct RequestParser: Sendable {
         }
     }
 
-    /// Continues a retrieval line that comes in parts; `start` is the end of the last part.
+    /// Parses the next part of a long retrieval line; `start` is the end of the previous part.
     ///
     /// - Parameters:
     ///   - bytes: The bytes received.
     ///   - start: The offset of the next keys; not beyond the end of `bytes`.
-    ///   - previous: The verb of the line. The caller has to keep the expiry time of `gat`.
+    ///   - previous: The verb of the line. For `gat`, the caller must remember the expiry time.
     ///   - command: Receives the next keys, and whether the line ends with them.
     /// - Returns: The result of parsing. An error ends the line as in ``parse(_:from:into:)``.
     public func parseContinuation(
@@ -99,7 +99,7 @@ public struct RequestParser: Sendable {
         return .complete
     }
 
-    /// Recognises the first word and parses the rest for that command.
+    /// Identifies the verb and parses the rest of the line accordingly.
     private func dispatch(
         _ line: inout LineReader, _ count: Int, _ command: inout Command
     ) -> ProtocolError? {
@@ -124,7 +124,7 @@ public struct RequestParser: Sendable {
             command.verb = .metaNoop
             return nil
         case VerbWord.metaDebug: return metaDebug(&line, &command)
-        // memcached still accepts `bget` for `get`, though no document mentions it.
+        // memcached still accepts the undocumented `bget` as an alias of `get`.
         case VerbWord.get, VerbWord.bget: return shortRetrieval(.get, &line, &command)
         case VerbWord.gets: return shortRetrieval(.gets, &line, &command)
         case VerbWord.gat: return shortRetrieval(.gat, &line, &command)

@@ -1,26 +1,27 @@
-// The way in which a client of the text protocol says who it is: memcached's `set KEY 0 0 N` with
+// Text protocol authentication as in memcached: the client sends `set KEY 0 0 N` with the value
 // `user password`.
-/// The meaning of the next line of a client that has not logged in yet.
+/// The result of parsing the next line from a client that has not logged in yet.
 ///
-/// Nothing is served before, nor kept but the bytes that have come.
+/// Until the client logs in, no command is served and only the received bytes are kept.
 public enum TextLogin {
-    /// More has to come: so many bytes in all, or the end of the line where that is 0.
+    /// More input is needed: `neededBytes` in total, or the rest of the line if that is 0.
     case incomplete(neededBytes: Int)
-    /// Somebody who can't end a line; the connection ends without an answer.
+    /// The line is too long, so the connection is closed without a reply.
     case noLine
-    /// A refusal of so many bytes; the connection ends if the rest can't be told from a command.
+    /// The next `byteCount` bytes are rejected with this reply; `closes` is true if what follows
+    /// could be mistaken for a command.
     case refused(StaticString, byteCount: Int, closes: Bool = false, stranger: ProtocolError? = nil)
-    /// A name and a password.
+    /// A user name and a password.
     case credentials([UInt8], [UInt8], byteCount: Int)
 
-    /// The longest line, as for all other clients.
+    /// The maximum line length, which is the same as for other clients.
     private static let lineBytes = 2_048
-    /// The longest `user password`.
+    /// The maximum length of the `user password` value.
     public static let credentialBytes = 1_024
-    /// Refusals until the connection is closed.
+    /// The number of rejected lines after which the connection is closed.
     public static let refusalLimit = 16
 
-    /// Reads one line and its block.
+    /// Parses one line and its data block.
     public init(_ bytes: UnsafeRawBufferPointer) {
         guard let end = bytes.prefix(Self.lineBytes + 1).firstIndex(of: 10) else {
             self = bytes.count > Self.lineBytes ? .noLine : .incomplete(neededBytes: 0)
@@ -49,11 +50,11 @@ public enum TextLogin {
         self = Self.read(Array(bytes[(end + 1)..<needed]), byteCount: needed)
     }
 
-    /// Reads `user password` and the line end behind it.
+    /// Parses `user password` and the line ending after it.
     private static func read(_ block: [UInt8], byteCount: Int) -> TextLogin {
         let text = block.dropLast(2)
         guard block.suffix(2) == [13, 10] else {
-            // Its value is longer than it says: the rest of it is no line.
+            // The value is longer than declared, and its remainder must not be parsed as a command.
             return .refused(
                 "CLIENT_ERROR bad command line termination\r\n", byteCount: byteCount, closes: true)
         }
@@ -65,8 +66,10 @@ public enum TextLogin {
             Array(text[..<space]), Array(text[(space + 1)...]), byteCount: byteCount)
     }
 
-    /// The fault of a line that precedes a value, the rest of an HTTP request or a proxy's client:
-    /// somebody else may have put a login into it, or would get the answer to this line.
+    /// Returns an error if the line starts a storage command, an HTTP request or a PROXY header.
+    ///
+    /// Such a connection must be closed. A third party may have embedded a login in the data that
+    /// follows, or may receive the reply to this line.
     private static func beginning(of words: [Slice<UnsafeRawBufferPointer>]) -> ProtocolError? {
         guard let first = words.first, let last = words.last else { return nil }
         if last.starts(with: "HTTP/".utf8) { return ProtocolError(.httpRequest, .close) }

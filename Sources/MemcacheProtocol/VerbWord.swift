@@ -1,6 +1,6 @@
 // Short verbs as numbers, so that a first word is recognised by comparing registers.
 
-/// First words of up to eight bytes, in the form of ``LineReader/packed(_:)``.
+/// Verbs of up to eight bytes, in the format that ``LineReader/packed(_:)`` returns.
 enum VerbWord {
     static let get: UInt64 = 0x74_6567
     static let gets: UInt64 = 0x7374_6567

@@ -2,7 +2,7 @@
 
 /// The keys of a retrieval command, in the order in which they were sent.
 ///
-/// A list has only offsets. Each call gets the bytes that were parsed, so that the list can outlive
+/// The list stores only offsets, and each call takes the parsed bytes, so that the list can outlive
 /// the span.
 public struct KeyList: Sendable {
     @usableFromInline var cursor: Int
@@ -34,11 +34,9 @@ public struct KeyList: Sendable {
 }
 
 extension KeyList {
-    /// Returns the next key in the bytes at `base`, for callers that have an address; empty at the
-    /// end.
+    /// Returns the next key, or an empty key at the end, for callers that have a raw pointer.
     ///
-    /// - Precondition: The bytes at `base` are those that the command was parsed from, a complete
-    ///   line.
+    /// - Precondition: `base` points to the complete line that the command was parsed from.
     @inlinable
     @inline(__always)
     public mutating func next(at base: UnsafeRawPointer) -> (start: Int, count: Int) {
@@ -48,7 +46,7 @@ extension KeyList {
         while end &- offset >= 8 {
             let word = UInt64(
                 littleEndian: base.loadUnaligned(fromByteOffset: offset, as: UInt64.self))
-            // Bytes that equal a space become zeros in this difference (Mycroft's test).
+            // The XOR turns spaces into zero bytes, which Mycroft's test then finds.
             let difference = word ^ 0x2020_2020_2020_2020
             let zeros = (difference &- 0x0101_0101_0101_0101) & ~difference & 0x8080_8080_8080_8080
             if zeros != 0 {
@@ -81,8 +79,8 @@ public struct WordList: Sendable {
     }
 }
 
-/// The flags of a meta command, in the order in which they were sent, which is also that of the
-/// reply.
+/// The flags of a meta command in the order in which they were sent, which is also their order in
+/// the reply.
 public struct MetaFlagList: Sendable {
     @usableFromInline var words: KeyList
 
