@@ -1,27 +1,28 @@
-// Changes that the heirs of a lost node remember for it: should it come back, it keeps its items
-// but for those whose keys were changed meanwhile.
+// Tracks the keys that change after this node takes over the arcs of a lost node. If the lost node
+// returns, it keeps all its items except those with changed keys.
 import Primitives
 import Storage
 
-/// The keys that were changed since some epoch.
+/// A Bloom filter of the keys that have changed since a given epoch.
 public struct ChangeMemory: Sendable {
-    /// True while changes are to be noted.
+    /// True while changes are being recorded.
     public private(set) var isActive = false
-    /// Bits of the filter; another number only in tests.
+    /// The size of the filter in bits; only tests change it.
     public var filterBits = KeyFilter.bitCount
 
     private var keys: KeyFilter?
-    /// The epoch since which they are noted, and the last epoch for which that was asked.
+    /// The epoch in which recording started (`since`), and the newest epoch for which recording was
+    /// requested (`newest`).
     private var since: UInt64 = 0
     private var newest: UInt64 = 0
 
-    /// No keys.
+    /// Creates an empty, inactive filter.
     public init() {}
 
-    /// Notes changes, beginning before the first command under the table of `epoch`; ends that
-    /// where it is nil.
+    /// Starts recording changes before the first command of `epoch`, or stops if `epoch` is nil.
     ///
-    /// Where they are being noted already, they go on to be: earlier ones do no harm.
+    /// If recording is already active, the filter is kept: extra keys from earlier epochs are
+    /// harmless.
     public mutating func begin(since epoch: UInt64?) {
         guard let epoch else {
             (keys, isActive) = (nil, false)
@@ -33,15 +34,14 @@ public struct ChangeMemory: Sendable {
         (keys, since, isActive) = (KeyFilter(bitCount: filterBits), epoch, true)
     }
 
-    /// A key may have changed.
+    /// Records that a key may have changed.
     mutating func note(_ hash: KeyHash) {
         guard isActive else { return }
         keys?.insert(hash)
-        // It would take nearly half of all keys for changed ones, and soon every one.
+        // Drop a full filter: it would report nearly half of all keys as changed, and soon all.
         if keys?.isFull == true { (keys, isActive) = (nil, false) }
     }
 
-    /// All keys that were changed since that epoch, and perhaps others; nil where that is not
-    /// known.
+    /// Returns a superset of the keys changed since `epoch`, or nil if the changes are unknown.
     func keys(since epoch: UInt64) -> KeyFilter? { since <= epoch ? keys : nil }
 }

@@ -1,13 +1,13 @@
-// Keys that were changed since they were sent, each once.
+// A queue of the keys that changed after a hand-off sent them, without duplicates.
 
-/// The keys of a stream that have to be sent again, in the order in which they were changed first.
+/// The keys that a hand-off stream must send again, ordered by their first change.
 struct ChangedKeys {
-    /// Taken keys are cut off when there are so many.
+    /// The queue is compacted once at least this many keys have been removed from its front.
     private static let cutting = 1_024
 
     private var queue: [[UInt8]] = []
     private var first = 0
-    /// The same keys, to be asked.
+    /// The queued keys as a set, for fast membership tests.
     private var known: Set<[UInt8]> = []
 
     var count: Int { known.count }
@@ -15,15 +15,15 @@ struct ChangedKeys {
 
     func contains(_ key: [UInt8]) -> Bool { known.contains(key) }
 
-    /// Notes that a key has changed.
+    /// Adds a changed key unless it is already queued.
     mutating func insert(_ key: [UInt8]) {
         if known.insert(key).inserted { queue.append(key) }
     }
 
-    /// The key that was changed first.
+    /// The oldest key in the queue.
     var next: [UInt8]? { first < queue.count ? queue[first] : nil }
 
-    /// Takes ``next``.
+    /// Removes ``next`` from the queue.
     mutating func removeNext() {
         known.remove(queue[first])
         queue[first] = []

@@ -1,15 +1,15 @@
-// The deletion of many keys at once is answered like that of one.
+// Lets a deletion of many keys at once be answered like the deletion of a single key.
 public import MemcacheProtocol
 public import Primitives
 
 extension Command {
-    /// True where a `delete` or `md` removes its item whatever it is like.
+    /// True if this `delete` or `md` removes its item unconditionally.
     public var deletesAtOnce: Bool {
         let others: [Unicode.Scalar] = ["C", "E", "I", "T", "x"]
         return verb == .delete || !others.contains { meta.has($0) }
     }
 
-    /// Appends the reply of a `delete` or `md` that has found something: nothing where it is quiet.
+    /// Appends the reply to a successful `delete` or `md`, or nothing if the command is quiet.
     public func appendDeleted(line: RawSpan, key: RawSpan, to output: inout ByteWriter) {
         guard verb == .metaDelete else {
             return noreply ? () : output.append(ReplyText.deleted)

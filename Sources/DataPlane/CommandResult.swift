@@ -1,42 +1,42 @@
-// Results of commands, for the node itself: replies are for clients.
+// Command results for the node's own use, so that it never has to parse the replies it sends.
 
 /// The result of a command on one key.
 public struct CommandResult: Equatable, Sendable {
     /// The effect of the command.
     public enum Outcome: UInt8, Sendable {
-        /// The item is there, or was: it was read, changed or removed. To `mg` a stub is an item,
-        /// also one that the command has made.
+        /// The item existed and was read, changed or removed. For `mg`, a stub counts as an item,
+        /// even if the command just created it.
         case hit
-        /// No item was there, and none is stored now.
+        /// The item did not exist, and nothing was stored.
         case miss
         /// A value was stored.
         case stored
         /// The condition of the command was not met.
         case notStored
-        /// The item is not the one that the client has read.
+        /// The item has changed since the client read it.
         case exists
         /// The value is too large, not a number, or there is no memory for it.
         case refused
     }
 
-    /// The right to fill a missing key, as the command's client sees it.
+    /// The state of the key's fill lease, as seen by the command's client.
     public enum Fill: UInt8, Sendable {
-        /// Nobody spoke of it.
+        /// The command did not involve a fill lease.
         case none
-        /// The client is to fill the key.
+        /// The client won the lease and should fill the key.
         case won
-        /// Another client does, and there is no value yet.
+        /// Another client holds the lease, and there is no value yet.
         case lost
     }
 
     /// The effect of the command.
     public let outcome: Outcome
-    /// The right to fill the key.
+    /// The state of the key's fill lease.
     public let fill: Fill
-    /// Bytes of the value that was read, or sent to be stored; 0 where neither was asked for.
+    /// The size in bytes of the value that was read or sent for storing, otherwise 0.
     public let valueCount: UInt32
 
-    /// Nothing was found.
+    /// The result of a command that found no item.
     public static var miss: CommandResult {
         @inline(__always) get { CommandResult(.miss) }
     }
@@ -49,6 +49,6 @@ public struct CommandResult: Equatable, Sendable {
         self.valueCount = UInt32(truncatingIfNeeded: valueCount)
     }
 
-    /// A hit or a miss.
+    /// Creates a hit or a miss.
     init(isHit: Bool) { self.init(isHit ? .hit : .miss) }
 }

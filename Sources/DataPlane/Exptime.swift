@@ -3,19 +3,19 @@ public import Primitives
 public import Storage
 
 extension Expiry {
-    /// Up to here a client's number is a distance from now, above it a date (memcached's
-    /// `REALTIME_MAXDELTA`).
+    /// The largest `exptime` that means seconds from now (memcached's `REALTIME_MAXDELTA`); larger
+    /// values are Unix timestamps.
     static let longestRelativeSeconds: Int64 = 60 * 60 * 24 * 30
 
-    /// A deadline that has passed whatever the clock shows.
+    /// A deadline that is always in the past.
     static let past = Expiry(tick: 1)
 
-    /// The deadline a client asks for: 0 never, negative at once, up to 30 days a distance, above a
-    /// date.
+    /// Converts a client's `exptime` to a deadline.
     ///
-    /// A date becomes a distance here, once: later steps of the wall clock change nothing.
-    /// As in memcached the number is taken modulo 2^32, with a sign: a date after 2038 is one in
-    /// the past.
+    /// Zero means never, a negative value means now, up to 30 days is relative, and anything larger
+    /// is a Unix timestamp. A timestamp is converted to a duration once, here, so later wall clock
+    /// adjustments have no effect. As in memcached, the number is truncated to a signed 32-bit
+    /// integer, so a date after 2038 is in the past.
     @inlinable
     public init(exptime sent: Int64, at now: ClockReading) {
         let exptime = Int64(Int32(truncatingIfNeeded: sent))

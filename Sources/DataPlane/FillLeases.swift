@@ -1,48 +1,49 @@
-// The right to fill missing keys: of all that miss a key one client gets the right to fetch its
-// value from the origin, for a while. memcached remembers the winner in the item; what it leaves
-// out is here: an end, so that a winner that dies or hangs keeps nobody from filling the key.
+// Fill leases: when many clients miss the same key, one of them (the winner) gets a time-limited
+// right to fetch the value from the origin. memcached only marks the item as won. This file adds
+// expiry, so that a winner that crashes or hangs cannot block others from filling the key.
 public import Primitives
 import Storage
 
 /// The fill leases of one shard.
 ///
-/// A lease belongs to the CAS of its stub (or of the stale item, or the one to be recached): that
-/// is its fencing token. It is over when the item is written, deleted or marked stale, when its
-/// time is up, or when its winner's connection closes; the next reader then gets another one, with
-/// another token, so a late fill is refused (the leases of Nishtala et al., "Scaling Memcache at
-/// Facebook", NSDI 2013, section 3.2.1, with an end).
+/// A lease is tied to the CAS of its stub (or of the stale or recached item), which serves as its
+/// fencing token. The lease ends when the item is written, deleted or marked stale, when it times
+/// out, or when the winner's connection closes. The next reader then gets a new lease with a new
+/// token, so a late fill is rejected. These are the leases of Nishtala et al., "Scaling Memcache at
+/// Facebook", NSDI 2013, section 3.2.1, with expiry added.
 ///
-/// Keys are told apart by their 64-bit hash alone: of two keys with one hash the later lease
-/// counts, and the other is over.
+/// Keys are identified only by their 64-bit hash. If two keys collide, the later lease replaces the
+/// earlier one.
 public struct FillLeases: Sendable {
-    /// Leases remembered; of more the first to end count as over.
+    /// The maximum number of leases tracked; when full, the lease that expires first is dropped.
     public static let limit = 4_096
-    /// The length of a key's first lease.
+    /// The default duration of a key's first lease.
     public static let firstNanoseconds: Int64 = 2_000_000_000
-    /// Lengths that a client may ask for, in milliseconds: below, a fill could not even begin.
+    /// The lease durations that a client may request, in milliseconds; a shorter lease would expire
+    /// before a fill could start.
     public static let lengthRange: ClosedRange<UInt32> = 10...3_600_000
-    /// The longest time that a fetch counts as load on the origin, though its lease is over.
+    /// The longest time a fetch counts as load on the origin, even after its lease has expired.
     static let fetchNanoseconds: Int64 = 10_000_000_000
-    /// The time for which an arc counts as just taken over: everybody misses its keys at once.
+    /// How long fills are limited in a newly acquired arc, where all keys miss at once.
     static let shieldNanoseconds: Int64 = 30_000_000_000
-    /// Epochs remembered for that.
+    /// The maximum number of entries in `epochs`.
     private static let epochLimit = 64
 
-    /// The winner, who may fill: a connection and, behind another node, that node's request.
+    /// Identifies a lease's winner by connection and, for a forwarded command, by request.
     public struct Holder: Equatable, Sendable {
-        /// The connection's number; 0 for none that can close.
+        /// The connection number, or 0 if the lease is not tied to a connection.
         public var connection: UInt64
-        /// The request's, where the connection is another node's.
+        /// The request number, if the connection is a link from another node.
         public var request: UInt64
 
-        /// Names a holder.
+        /// Creates a holder.
         public init(connection: UInt64, request: UInt64 = 0) {
             self.connection = connection
             self.request = request
         }
     }
 
-    /// A lease that was just given.
+    /// A lease that was just granted.
     public struct Grant: Equatable, Sendable {
         /// The key's hash.
         public var hash: KeyHash
@@ -50,11 +51,11 @@ public struct FillLeases: Sendable {
         public var token: UInt64
     }
 
-    /// The end of a lease that somebody waits for.
+    /// A notification that a lease with waiters has ended.
     public struct Ending: Equatable, Sendable {
         /// The key's hash.
         public var hash: KeyHash
-        /// The loops that wait: a bit for each.
+        /// A bit mask of the event loops that are waiting.
         public var loops: UInt64
     }
 
@@ -63,52 +64,52 @@ public struct FillLeases: Sendable {
         var end: Instant
         var holder = Holder(connection: 0)
         var loops: UInt64 = 0
-        /// Time-outs of this key's winners so far.
+        /// How many of this key's winners have timed out so far.
         var timeouts = 0
     }
 
-    /// Fills that may be under way at once in arcs that were just taken over; nil for any number.
+    /// The maximum number of concurrent fills in newly acquired arcs, or nil for no limit.
     public var shieldLimit: Int?
 
     private var leases: [UInt64: Lease] = [:]
-    /// Fetches under way for keys of arcs that were just taken over, and until when they count.
+    /// The fetches in flight for keys of newly acquired arcs, each with the time it stops counting.
     private var shielded: [(hash: UInt64, until: Instant)] = []
-    /// The key of such an arc that may be filled, until somebody wins it.
+    /// The key of a newly acquired arc that `mayBegin` admitted, until its lease is granted.
     private var beginning: KeyHash?
-    /// Epochs in which this node got arcs, and when.
+    /// The recent epochs in which this node acquired arcs, each with its start time.
     private var epochs: [(epoch: UInt64, since: Instant)] = []
-    /// Arcs of this epoch, and earlier ones, have been here for long.
+    /// Arcs acquired in this epoch or earlier no longer count as newly acquired.
     private var settledEpoch: UInt64 = 0
     private var granted: KeyHash?
     private var endings: [Ending] = []
 
-    /// Leases that are remembered.
+    /// The number of leases tracked.
     var count: Int { leases.count }
 
-    /// True if there is any lease: otherwise writes skip the look-up.
+    /// True if any lease exists; writes skip the lease lookup otherwise.
     public private(set) var isActive = false
-    /// True if there is a grant or an ending to be taken.
+    /// True if ``takeGrant()`` or ``takeEndings()`` has something to return.
     public private(set) var hasNews = false
 
-    /// Grants so far, and how often one ended with its time, or with its connection; fills put off
-    /// for the shield's sake.
+    /// Counts of granted, timed-out and released leases, and of fills deferred to protect the
+    /// origin.
     public private(set) var statistics = Statistics()
 
     /// Counters of fill leases.
     public struct Statistics: Equatable, Sendable {
-        /// Leases given.
+        /// Leases granted.
         public var granted: UInt64 = 0
-        /// Of these, how many after the time of another was up.
+        /// Leases granted after the key's previous lease had timed out.
         public var timedOut: UInt64 = 0
-        /// Of these, how many ended since their connection closed.
+        /// Leases that ended because the winner's connection closed.
         public var released: UInt64 = 0
-        /// Misses that got none, since too many fills were under way.
+        /// Misses that got no lease because too many fills were in flight.
         public var shielded: UInt64 = 0
 
-        /// All zero.
+        /// Creates zeroed counters.
         public init() {}
 
-        /// Adds what `other` counted.
+        /// Adds the counters of `other`.
         public mutating func add(_ other: Statistics) {
             granted &+= other.granted
             timedOut &+= other.timedOut
@@ -117,28 +118,28 @@ public struct FillLeases: Sendable {
         }
     }
 
-    /// No lease.
+    /// Creates an empty lease table.
     public init() {}
 
-    // MARK: Giving leases
+    // MARK: Granting leases
 
-    /// Returns true if the winner of an item may be forgotten: its time is up, or its connection is
-    /// gone.
+    /// Returns true if the item's lease has timed out or its winner has disconnected.
     ///
-    /// Also true for an item whose lease is not remembered: nobody would ever fill it otherwise.
+    /// Also returns true if the lease is not tracked, because the item could otherwise never be
+    /// filled.
     func isOver(_ hash: KeyHash, token: UInt64, at now: Instant) -> Bool {
         guard let lease = leases[hash.value], lease.token == token else { return true }
         return now >= lease.end
     }
 
-    /// Notes a new winner.
+    /// Grants a lease to a new winner.
     ///
     /// - Parameters:
     ///   - hash: The key's hash.
-    ///   - token: The CAS that the item has from now on.
-    ///   - milliseconds: The length that it asks for; 0 for the usual time.
-    ///   - expiry: The end of the item itself.
-    ///   - now: The time.
+    ///   - token: The item's CAS from now on.
+    ///   - milliseconds: The requested duration, or 0 for the default.
+    ///   - expiry: The item's expiry, which caps the lease.
+    ///   - now: The current time.
     mutating func grant(
         _ hash: KeyHash, token: UInt64, milliseconds: UInt32, until expiry: Expiry,
         at now: Instant
@@ -161,8 +162,8 @@ public struct FillLeases: Sendable {
                 min(
                     max(milliseconds, Self.lengthRange.lowerBound),
                     Self.lengthRange.upperBound)) * 1_000_000
-        // An origin slower than the lease is filled from all the same: each next one lasts twice as
-        // long as the one before.
+        // Double the duration after each timeout, so that a key is eventually filled even if the
+        // origin takes longer than one lease.
         var length = first << Int64(min(timeouts, 10))
         if let left = expiry.nanosecondsLeft(at: now) { length = min(length, max(0, left)) }
         var lease = Lease(token: token, end: now.advanced(by: .nanoseconds(length)))
@@ -179,10 +180,12 @@ public struct FillLeases: Sendable {
         (isActive, hasNews) = (true, true)
     }
 
-    /// The winner that is not there any more.
+    /// A placeholder for a winner that has disconnected.
     private static let gone = Holder(connection: .max)
 
-    /// Forgets the leases that are over, or the first to end: all at once, as it looks at them all.
+    /// Removes all expired leases or, if there are none, the lease that expires first.
+    ///
+    /// This scans the whole table, so it frees as many entries as it can in one call.
     private mutating func makeRoom(at now: Instant) {
         let over = leases.filter { $0.value.end <= now }.keys.sorted()
         guard over.isEmpty else {
@@ -194,7 +197,7 @@ public struct FillLeases: Sendable {
         end(KeyHash(value: oldest.key))
     }
 
-    /// The lease that was given last; told once.
+    /// Returns the most recently granted lease, at most once.
     public mutating func takeGrant() -> Grant? {
         defer { granted = nil }
         hasNews = !endings.isEmpty
@@ -203,7 +206,7 @@ public struct FillLeases: Sendable {
         }
     }
 
-    /// Names the winner of a lease; false where the lease is over.
+    /// Sets the winner of a lease, and returns false if the lease has already ended.
     @discardableResult
     public mutating func assign(_ grant: Grant, to holder: Holder) -> Bool {
         guard leases[grant.hash.value]?.token == grant.token else { return false }
@@ -211,9 +214,9 @@ public struct FillLeases: Sendable {
         return true
     }
 
-    // MARK: Ending them
+    // MARK: Ending leases
 
-    /// The lease of a key is over for good: its item has changed.
+    /// Removes a key's lease because its item has changed.
     mutating func end(_ hash: KeyHash) {
         if !shielded.isEmpty { shielded.removeAll { $0.hash == hash.value } }
         guard let lease = leases.removeValue(forKey: hash.value) else { return }
@@ -221,13 +224,13 @@ public struct FillLeases: Sendable {
         tell(hash, lease.loops)
     }
 
-    /// The token of a key's lease; nil without one.
+    /// Returns the token of a key's lease, or nil if the key has no lease.
     func token(of hash: KeyHash) -> UInt64? { leases[hash.value]?.token }
 
-    /// The item has another CAS and the same winner: an older value was accepted meanwhile.
+    /// Updates a lease's token after a stale write changed the item's CAS but not its winner.
     mutating func follow(_ hash: KeyHash, token: UInt64) { leases[hash.value]?.token = token }
 
-    /// The connection of a winner has closed: the next reader may fill.
+    /// Ends a lease because the winner's connection closed, so that the next reader can win.
     public mutating func release(_ hash: KeyHash, by holder: Holder, at now: Instant) {
         guard var lease = leases[hash.value], lease.holder == holder, lease.end > now else {
             return
@@ -244,7 +247,7 @@ public struct FillLeases: Sendable {
         tell(hash, loops)
     }
 
-    /// Another node's connection has closed: its clients' leases are over.
+    /// Ends the leases of another node's clients because the link from that node closed.
     public mutating func releaseAll(of connection: UInt64, at now: Instant) {
         let held = leases.filter { $0.value.holder.connection == connection }
         for (value, lease) in held.sorted(by: { $0.key < $1.key }) {
@@ -258,24 +261,24 @@ public struct FillLeases: Sendable {
         hasNews = true
     }
 
-    /// Takes the endings that loops wait for; each is returned once.
+    /// Returns the pending notifications for waiting event loops, each at most once.
     public mutating func takeEndings() -> [Ending] {
         defer { endings = [] }
         hasNews = granted != nil
         return endings
     }
 
-    // MARK: Waiting for them
+    // MARK: Waiting for a lease to end
 
-    /// A loop waits for the end of a key's lease; false where there is none.
+    /// Registers an event loop to be notified when a key's lease ends, and returns false if the key
+    /// has no active lease.
     public mutating func listen(_ hash: KeyHash, loop: Int, at now: Instant) -> Bool {
         guard let lease = leases[hash.value], lease.end > now else { return false }
         leases[hash.value]?.loops |= 1 &<< UInt64(loop)
         return true
     }
 
-    /// Lets time pass: tells who waits for leases whose time is up, and forgets what nobody will
-    /// ask about.
+    /// Notifies the waiters of expired leases and removes leases that expired long ago.
     public mutating func step(at now: Instant) {
         guard isActive else { return }
         let longAgo = Instant(nanoseconds: now.nanoseconds - Self.shieldNanoseconds)
@@ -290,9 +293,10 @@ public struct FillLeases: Sendable {
         }
     }
 
-    // MARK: From one owner to the next
+    // MARK: Hand-offs
 
-    /// The rest of a lease, for the key's next owner; nil if none is remembered.
+    /// Returns the remainder of a lease for the key's next owner, or nil if the lease is not
+    /// tracked.
     func handOff(_ hash: KeyHash, token: UInt64, at now: Instant) -> HandOffElement.Lease? {
         guard let lease = leases[hash.value], lease.token == token else { return nil }
         let left = max(0, lease.end.nanoseconds - now.nanoseconds) / 1_000_000
@@ -300,7 +304,9 @@ public struct FillLeases: Sendable {
             millisecondsLeft: UInt32(clamping: left), timeouts: lease.timeouts)
     }
 
-    /// Takes over a lease; its winner's connection is another node's, so it ends with its time.
+    /// Adopts a lease from the key's previous owner.
+    ///
+    /// The winner is connected to another node, so a disconnect cannot end the lease early.
     mutating func receive(
         _ hash: KeyHash, _ token: UInt64, _ left: HandOffElement.Lease, at now: Instant
     ) {
@@ -312,9 +318,9 @@ public struct FillLeases: Sendable {
         isActive = true
     }
 
-    // MARK: The origin's shield
+    // MARK: Protecting the origin
 
-    /// This node has got arcs in `epoch`.
+    /// Records that this node acquired arcs in `epoch`.
     public mutating func noteEpoch(_ epoch: UInt64, at now: Instant) {
         forgetEpochs(at: now)
         if epochs.count >= Self.epochLimit { settledEpoch = epochs.removeFirst().epoch }
@@ -330,17 +336,18 @@ public struct FillLeases: Sendable {
         }
     }
 
-    /// Returns true if the origin can take a fetch of this missing key now.
+    /// Returns true if a fetch of this missing key from the origin may start now.
     ///
-    /// A fetch counts until the key is written, its winner's connection closes, or ten seconds have
-    /// passed: after a winner's time-out its fetch may still keep the origin busy.
+    /// A fetch counts against the limit until the key is written, the winner's connection closes,
+    /// or ten seconds pass. It still counts after its lease times out, because the origin may still
+    /// be working on it.
     ///
     /// - Parameters:
     ///   - hash: The key's hash.
-    ///   - notBefore: The version from which on items of its arc count: its epoch is the one in
-    ///     which this node got the arc.
-    ///   - now: The time.
-    /// - Returns: True if it may; it is counted when it is granted.
+    ///   - notBefore: The lowest valid version in the key's arc. Its epoch is the epoch in which
+    ///     this node acquired the arc.
+    ///   - now: The current time.
+    /// - Returns: True if the fetch may start. It is counted once its lease is granted.
     mutating func mayBegin(_ hash: KeyHash, notBefore: Version, at now: Instant) -> Bool {
         beginning = nil
         guard let shieldLimit else { return true }

@@ -1,44 +1,46 @@
-// The items that a hand-off has to send beside those that its scan meets next, and whether clients
-// add to them faster than they are sent.
+// Tracks the items that a hand-off must send outside its scan, and detects when clients change keys
+// faster than they can be sent.
 import Primitives
 
-/// Items that wait to be sent in one shard's stream of a hand-off.
+/// The items waiting to be sent in one shard's hand-off stream.
 struct HandOffBacklog {
-    /// With fewer keys and bytes left, the rest of a shard takes the target a millisecond or two.
+    /// The target can apply a backlog within these limits in a millisecond or two.
     static let (keyLimit, byteLimit) = (512, 512 << 10)
-    /// With more keys left, whoever changes them has to slow down, until a part of them is left:
-    /// when the scan is over, and while it runs.
+    /// The number of queued keys above which writers are throttled until the backlog shrinks: the
+    /// first limit applies after the scan, the second during it.
     static let (outrunLimit, scanOutrunLimit) = (1 << 11, 1 << 14)
-    /// With more keys left, some are sent though the scan still runs.
+    /// The number of queued keys above which changes are sent even while the scan is running.
     static let patientLimit = 1 << 13
-    /// Clients that change a few keys all the time are slowed down, too, once nothing else has been
-    /// left for so long.
+    /// Writers are also throttled if only changes have remained for this long, which happens when
+    /// clients keep rewriting a few keys.
     private static let patienceNanoseconds: Int64 = 1_000_000_000
 
     /// Keys that clients have changed.
     var changed = ChangedKeys()
-    /// Large items that the scan has met.
+    /// Large items that the scan found and deferred.
     var large = ChangedKeys()
-    /// The mean size of a changed key, by those that were sent of late.
+    /// A moving average of the bytes sent per changed key.
     private var changeBytes = 0
-    /// The time since which there has been nothing left but changes.
+    /// The time since which only changes have remained to be sent.
     private var changesSince: Instant?
-    /// True while keys are changed faster than they are sent: from too many left until few are
-    /// left, as it would otherwise stay at the limit for ever.
+    /// True while keys change faster than they are sent.
+    ///
+    /// The flag is set when the backlog is too long and cleared only when it is short again.
+    /// Without this hysteresis the backlog would stay at the limit forever.
     private(set) var isFallingBehind = false
 
-    /// True if the rest of the changes can be sent at once.
+    /// True if the remaining changes are few enough to send at once.
     var isShort: Bool {
         changed.count <= Self.keyLimit && changed.count * changeBytes <= Self.byteLimit
     }
 
-    /// Notes that changed keys were sent.
+    /// Updates the average size of a change after changed keys were sent.
     mutating func noteSent(keys: Int, bytes: Int) {
         guard keys > 0 else { return }
         changeBytes = (changeBytes * 3 + bytes / keys) / 4
     }
 
-    /// Compares what is left with the limits.
+    /// Updates ``isFallingBehind`` from the length of the backlog.
     mutating func judge(isScanning: Bool) {
         let (most, few) =
             isScanning
@@ -47,8 +49,9 @@ struct HandOffBacklog {
         if changed.count <= few && (isScanning || isShort) { isFallingBehind = false }
     }
 
-    /// As ``judge(isScanning:)`` after the scan: keys that are changed all the time, few as they
-    /// are, would keep the arcs where they are for ever.
+    /// Updates ``isFallingBehind`` after the scan, also taking elapsed time into account.
+    ///
+    /// Otherwise a few constantly rewritten keys could keep the hand-off from ever finishing.
     mutating func judge(at now: Instant) {
         judge(isScanning: false)
         guard large.isEmpty else { return }
@@ -59,6 +62,6 @@ struct HandOffBacklog {
         }
     }
 
-    /// The stream begins anew.
+    /// Resets the timer when the stream restarts.
     mutating func restart() { changesSince = nil }
 }

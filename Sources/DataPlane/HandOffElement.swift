@@ -1,42 +1,42 @@
-// One key on its way to its next owner, as bytes: what it is, the fields it needs, key and value.
+// The wire format of one key in a hand-off. The short form is:
 //
-//   UInt8   kind less 1, and above its 2 bits which fields follow
-//   UInt8   bytes of the key
-//   varint  bytes of the value, and below them 3 bits of lease state
-//   varint  version, as its distance from the element before; of a fence its token
-//   varints [flags, and 2^32 where the key came in base64] [milliseconds left] [client CAS] [fence]
+//   UInt8   kind minus 1 in the low 2 bits, and a mask of the optional fields above them
+//   UInt8   key length
+//   varint  value length, shifted left past 3 bits of lease state
+//   varint  version (for a fence, its token), as a delta from the previous element
+//   varints [flags, plus 2^32 for a base64 key] [milliseconds left] [client CAS] [fence]
 //           [fill lease]
 //   key, value
 //
-// That is some 7 bytes beside key and value. Nodes before protocol 5 read only the wide form:
+// That is about 7 bytes of overhead. Nodes older than peer protocol 5 read only the wide form:
 //
-//   UInt8   kind               UInt8   which fields follow
-//   UInt8   lease state        UInt8   bytes of the key
-//   UInt32  bytes of the value
-//   UInt64  version; of a fence its token
+//   UInt8   kind               UInt8   mask of the optional fields
+//   UInt8   lease state        UInt8   key length
+//   UInt32  value length
+//   UInt64  version (for a fence, its token)
 //   [flags 4] [nanoseconds left 8] [client CAS 8] [fence 8] [fill lease 8], key, value
 //
-// All of it is little-endian. Protocol Buffers would cost both sides more than the copying does.
+// All integers are little-endian. Protocol Buffers would take more CPU time than copying the data.
 import Primitives
 import Storage
 
-/// One key as the source describes it.
+/// One key in a hand-off message.
 struct HandOffElement {
     enum Kind: UInt8 {
-        /// The key has this item.
+        /// The key holds this item.
         case item = 1
-        /// The key has none.
+        /// The key has no item.
         case removed
-        /// The highest fencing token that a key without an item has seen; its hash is the key.
+        /// The highest fencing token of a key without an item; the key field holds the key's hash.
         case fence
-        /// The highest fencing token that the source has forgotten.
+        /// The highest fencing token that the source has evicted from its ``FenceMemory``.
         case fenceFloor
     }
 
-    /// The right to fill a key, as far as it matters to its next owner.
+    /// The part of a fill lease that the key's next owner needs.
     struct Lease: Equatable {
         var millisecondsLeft: UInt32
-        /// Time-outs of the key's winners so far.
+        /// How many of the key's winners have timed out so far.
         var timeouts: Int
     }
 
@@ -47,7 +47,8 @@ struct HandOffElement {
         static let clientCAS = Fields(rawValue: 4)
         static let fence = Fields(rawValue: 8)
         static let lease = Fields(rawValue: 16)
-        /// No field: the item has been read, which keeps it from being evicted first.
+        /// A flag without a field: the item has been read, so it is not among the first to be
+        /// evicted.
         static let wasRead = Fields(rawValue: 32)
         static let all: Fields = [.flags, .expiry, .clientCAS, .fence, .lease, .wasRead]
     }
@@ -58,20 +59,20 @@ struct HandOffElement {
     var attributes = ItemAttributes(version: Version(value: 0))
     var lease: Lease?
     var wasRead: Bool
-    /// The key's place in the bytes that were read; the value follows it.
+    /// The range of the key in the received bytes; the value follows it.
     var key: Range<Int>
     var value: Range<Int>
 }
 
 extension HandOffElement {
-    /// Reads the element at `position` and moves that behind it; nil where there is no whole one,
-    /// or none that a node would have written.
+    /// Decodes the element at `position` and advances `position` past it, or returns nil if the
+    /// element is truncated or invalid.
     ///
     /// - Parameters:
-    ///   - bytes: The message that was received.
-    ///   - position: The beginning of the element.
-    ///   - moment: The reader's clock when it was written.
-    ///   - previous: The version of the element before it, in the short form; nil for the wide one.
+    ///   - bytes: The received message.
+    ///   - position: The offset of the element.
+    ///   - moment: The time at which the message was written, on the reader's clock.
+    ///   - previous: The previous element's version in the short form, or nil for the wide form.
     init?(
         _ bytes: RawSpan, at position: inout Int, written moment: Instant, after previous: UInt64?
     ) {
@@ -114,18 +115,19 @@ extension HandOffElement {
         position = value.upperBound
     }
 
-    /// Above the client's 32 bits: the key came in base64.
+    /// The bit above the client's 32 flag bits that marks a key sent in base64.
     ///
-    /// The wide form has no room for it; older readers of the short one pass it over.
+    /// The wide form has no space for this bit, and older readers of the short form ignore it.
     private static let binaryKeyMark: UInt64 = 1 << 32
 
-    /// The flags of an item, as they are written.
+    /// Returns an item's flags as they are encoded in a message.
     static func flags(of attributes: ItemAttributes, isShort: Bool) -> UInt64 {
         let isMarked = isShort && attributes.state.contains(.binaryKey)
         return UInt64(attributes.flags) | (isMarked ? binaryKeyMark : 0)
     }
 
-    /// The time that an item has `left`: milliseconds in the short form, nanoseconds in the wide.
+    /// Converts a remaining time to live (milliseconds in the short form, nanoseconds in the wide
+    /// form) to an expiry.
     private static func expiry(_ left: UInt64, isShort: Bool, since moment: Instant) -> Expiry {
         let unit: Int64 = isShort ? 1_000_000 : 1
         let (time, isTooLong) = Int64(bitPattern: left).multipliedReportingOverflow(by: unit)
@@ -134,7 +136,7 @@ extension HandOffElement {
     }
 }
 
-/// The numbers in front of an element's key.
+/// A decoder for the numeric fields that precede an element's key.
 private struct HandOffNumbers: ~Escapable {
     struct Head {
         var kind: HandOffElement.Kind
@@ -156,17 +158,17 @@ private struct HandOffNumbers: ~Escapable {
         self.isShort = isShort
     }
 
-    /// Bytes behind the numbers read so far.
+    /// The number of bytes not yet read.
     var left: Int { bytes.byteCount - position }
 
-    /// The number of a field; 0 where the element has none.
+    /// Reads an optional field, or returns 0 if the element does not have it.
     mutating func next(
         _ field: HandOffElement.Fields, of head: Head, bytes count: Int = 8
     ) -> UInt64? {
         head.fields.contains(field) ? next(bytes: count) : 0
     }
 
-    /// The next number: of so many bytes in the wide form, as long as it is in the short one.
+    /// Reads a number: `count` bytes in the wide form, a varint in the short form.
     private mutating func next(bytes count: Int) -> UInt64? {
         guard !isShort else { return varint() }
         guard left >= count else { return nil }

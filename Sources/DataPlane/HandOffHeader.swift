@@ -1,73 +1,74 @@
-// The header of the messages between the two sides of a hand-off, in front of the elements.
+// The header that precedes the elements in messages between a hand-off's source and target.
 public import Primitives
 
-/// The beginning of every message of a hand-off: 24 bytes, or 32 where it tells of flushes;
-/// little-endian.
+/// The header of a hand-off message: 24 little-endian bytes, or 32 with a flush number.
 public struct HandOffHeader: Equatable, Sendable {
     /// The kind of a message.
     public enum Kind: UInt8, Sendable {
-        /// The source would begin to send, or begin again: may it?
+        /// The source asks for permission to start or restart sending.
         case open = 1
-        /// Elements follow.
+        /// The source sends elements.
         case elements
-        /// That was all, and nothing will follow: the source has stopped serving.
+        /// The source has stopped serving the arcs and has sent everything.
         case final
-        /// The target: go on.
+        /// The target is ready to receive.
         case ready
-        /// The target: not yet. Ask again.
+        /// The target is not ready yet, and the source should ask again.
         case notReady
-        /// The target has applied everything up to this number.
+        /// The target has applied all messages up to this number.
         case applied
-        /// The target takes nothing of this any more.
+        /// The target accepts no more messages for this hand-off.
         case refused
-        /// The target had the arcs before: which keys were changed since?
+        /// The target owned the arcs before and asks which keys have changed since.
         case askChanges
-        /// These were, as a ``KeyFilter``; nothing follows where the source does not know.
+        /// The source sends the changed keys as a ``KeyFilter``, or no payload if they are unknown.
         case changes
     }
 
-    /// Bytes of a header that does not tell of flushes.
+    /// The size of a header without a flush number.
     public static let byteCount = 24
-    /// Bytes of one that does.
+    /// The size of a header with a flush number.
     public static let longByteCount = byteCount + 8
-    /// Most streams of a hand-off: one for each shard of the source.
+    /// The maximum number of streams in a hand-off, which has one per shard of the source.
     public static let streamLimit = 1 << 12
 
-    /// Its kind.
+    /// The kind of message.
     public var kind: Kind
-    /// The hand-off's number.
+    /// The hand-off ID.
     public var id: UInt64
-    /// The index of the source's shard, and the number of its shards.
+    /// The index of the source's shard.
     public var stream: Int
-    /// See ``stream``.
+    /// The number of shards on the source.
     public var streamCount: Int
-    /// The number of times the stream was begun: messages of an earlier attempt are void.
+    /// How many times the stream has been started; messages from earlier attempts are ignored.
     public var attempt: UInt32
-    /// The message's number within the attempt.
+    /// The message's sequence number within the attempt.
     public var number: UInt64
-    /// True if its elements have the short form, which nodes read from protocol 5 on.
+    /// True if the elements use the short form, which requires peer protocol 5 or later.
     public var isShort = false
-    /// True if the source knows which keys were changed since it took the arcs over.
+    /// True if the source knows which keys have changed since it took over the arcs.
     ///
-    /// An ``Kind/open`` has no elements, so the bit of ``isShort`` says it there.
+    /// An ``Kind/open`` message has no elements, so it reuses the ``isShort`` bit for this.
     public var knowsChanges: Bool {
         get { kind == .open && isShort }
         set { isShort = newValue }
     }
 
-    /// The newest flush of a prefix that the source's shard knew of when it wrote the elements, and
-    /// in the answer the newest that all shards of the target know; nil in other messages, and from
-    /// nodes of a former release, beside which none is flushed.
+    /// The number of the newest prefix flush that the sender knows of.
+    ///
+    /// From the source, this is what its shard knew when it wrote the elements. In a reply, it is
+    /// the newest flush known to all shards of the target. It is nil in other messages and in
+    /// messages from older releases; no prefix is flushed while such a node is in the cluster.
     public var knownFlush: UInt64?
-    /// Bytes of this header.
+    /// The encoded size of this header.
     public var count: Int { knownFlush == nil ? Self.byteCount : Self.longByteCount }
 
-    /// The bit beside the kind that marks the short form.
+    /// The bit next to the kind that marks the short form.
     private static let shortMark: UInt64 = 0x80
-    /// The bit above the number of streams that marks the longer header.
+    /// The bit above the stream count that marks the 32-byte header.
     private static let flushMark: UInt64 = 1 << 31
 
-    /// Puts a header together.
+    /// Creates a header.
     public init(
         _ kind: Kind, id: UInt64, stream: Int, of streamCount: Int, attempt: UInt32, number: UInt64
     ) {
@@ -79,7 +80,8 @@ public struct HandOffHeader: Equatable, Sendable {
         self.number = number
     }
 
-    /// The answer to a message of the source; `knownFlush` is for one that tells of flushes, too.
+    /// Returns the header of a reply to this message, with `knownFlush` only if this message has a
+    /// flush number too.
     public func answer(_ kind: Kind, knownFlush: UInt64 = 0) -> HandOffHeader {
         var answer = self
         answer.kind = kind
@@ -91,7 +93,7 @@ public struct HandOffHeader: Equatable, Sendable {
     /// Appends the header.
     public func encode(into writer: inout ByteWriter) {
         writer.reserve(count)
-        // Epochs have 26 bits, and so does the number of a hand-off.
+        // A hand-off ID is an epoch, so it has at most 26 bits.
         let mark = isShort ? Self.shortMark : 0
         writer.appendReserved(word: UInt64(kind.rawValue) | mark | id << 8, length: 8)
         let streams = UInt64(stream) | UInt64(streamCount) << 16
@@ -102,7 +104,7 @@ public struct HandOffHeader: Equatable, Sendable {
         if let knownFlush { writer.appendReserved(word: knownFlush, length: 8) }
     }
 
-    /// Reads the header at the beginning of a message; nil where there is none.
+    /// Decodes the header at the start of a message, or returns nil if it is truncated or invalid.
     public init?(_ bytes: RawSpan) {
         guard bytes.byteCount >= Self.byteCount else { return nil }
         func word(_ offset: Int) -> UInt64 {

@@ -1,21 +1,21 @@
-// Reading what the source of a hand-off says.
+// Decodes the messages that the source of a hand-off sends.
 public import Primitives
 import Storage
 
-/// Goes through the elements of one message.
+/// Iterates over the elements of one hand-off message.
 ///
-/// The elements of one of the source's shards may belong to any shard here: whoever reads them
-/// takes each to its own (``ShardInstance/apply(_:in:at:)``).
+/// Elements from one source shard may belong to any local shard. The caller passes each element to
+/// the right shard with ``ShardInstance/apply(_:in:at:)``.
 public struct HandOffReader {
-    /// The part of the store that an element belongs to.
+    /// The destination of the next element.
     public enum Place: Equatable, Sendable {
-        /// To the shard of this hash.
+        /// The element belongs to the shard of this hash.
         case key(KeyHash)
-        /// To all shards.
+        /// The element belongs to all shards.
         case all
-        /// There is none left.
+        /// There are no more elements.
         case end
-        /// No element follows: the sender is no node of this release.
+        /// The next bytes are not a valid element, so the sender runs an incompatible release.
         case unreadable
     }
 
@@ -23,16 +23,16 @@ public struct HandOffReader {
     public let header: HandOffHeader
     private let moment: Instant
     private var position: Int
-    /// The version of the last element; nil where elements have the wide form.
+    /// The previous element's version, or nil if elements use the wide form.
     private var version: UInt64?
     private(set) var element: HandOffElement?
     private(set) var hash = KeyHash(value: 0)
 
-    /// Begins with the first element.
+    /// Creates a reader positioned before the first element.
     ///
     /// - Parameters:
     ///   - header: The message's header.
-    ///   - moment: The reader's clock when the message was written.
+    ///   - moment: The time at which the message was written, on the reader's clock.
     public init(_ header: HandOffHeader, written moment: Instant) {
         self.header = header
         self.moment = moment
@@ -40,7 +40,7 @@ public struct HandOffReader {
         version = header.isShort ? 0 : nil
     }
 
-    /// Goes to the next element.
+    /// Advances to the next element and returns its destination.
     public mutating func next(in bytes: RawSpan) -> Place {
         guard position < bytes.byteCount else { return .end }
         element = HandOffElement(bytes, at: &position, written: moment, after: version)

@@ -1,22 +1,23 @@
-// The taking side of a hand-off, for one shard.
+// The target side of a hand-off, for one shard.
 import Placement
 import Primitives
 import Storage
 
-/// One shard's side of taking arcs over.
+/// The state of one shard while it receives arcs.
 ///
-/// First it forgets what it holds of them, from when they were its own, or as copies: the source
-/// would not mention an item that it has deleted since. It may keep what nobody has changed
-/// (``WarmReturn``). Until the end only the source may store anything of the arcs here.
+/// The shard first purges any items it has in these arcs, whether left from earlier ownership or
+/// held as copies, because the source would not mention an item that it has since deleted.
+/// Unchanged items may be kept (``WarmReturn``). Until the hand-off ends, only the source may store
+/// items of these arcs here.
 struct HandOffSink {
-    /// The hand-off's number.
+    /// The hand-off ID.
     let id: UInt64
     let arcs: ArcSet
-    /// The lowest version of a key that counts at the source.
+    /// Returns the lowest valid version of a key at the source.
     let minVersion: @Sendable (RawSpan, KeyHash) -> Version
-    /// The purge that comes first; nil until it is known which items may be kept.
+    /// The purge that precedes receiving, or nil until it is known which items may be kept.
     var purge: Purge?
-    /// For each of the source's shards the newest attempt; 0 before the first.
+    /// The newest attempt of each source shard's stream, or 0 before the first attempt.
     private var attempts: [UInt32] = []
 
     init(
@@ -27,10 +28,10 @@ struct HandOffSink {
         self.minVersion = minVersion
     }
 
-    /// True once the shard holds nothing of the arcs but what it may keep.
+    /// True once the shard has removed all items of the arcs except those it may keep.
     var isPurged: Bool { purge?.isDone ?? false }
 
-    /// A stream begins, or begins again: what is still to come of its earlier attempts is void.
+    /// Starts or restarts a stream, so that late messages from its earlier attempts are ignored.
     mutating func open(_ header: HandOffHeader) {
         if attempts.count < header.streamCount {
             attempts += Array(repeating: 0, count: header.streamCount - attempts.count)
@@ -46,19 +47,19 @@ struct HandOffSink {
     }
 }
 
-/// Going through a shard to forget what it holds of some arcs.
+/// An incremental scan that removes a shard's items in a set of arcs.
 struct Purge {
-    /// Buckets in one step.
+    /// The number of buckets scanned per step.
     private static let bucketsPerStep = 96
 
     let arcs: ArcSet
-    /// Only items below it go.
+    /// If set, only items with a lower version are removed.
     private let bound: Version?
-    /// These stay, with the version that they have from then on.
+    /// The items to keep, and the version that each gets.
     private let kept: KeptItems?
     private var bucket = 0
     private(set) var isDone = false
-    /// Items that went, and items that stayed.
+    /// The number of items removed and the number kept.
     private(set) var (count, keptCount) = (0, 0)
 
     init(_ arcs: ArcSet, below bound: Version? = nil, keeping kept: KeptItems? = nil) {
@@ -67,10 +68,10 @@ struct Purge {
         self.kept = kept
     }
 
-    /// The epoch of the latest version that an item is kept with.
+    /// The highest epoch among the versions that kept items get.
     var keptEpoch: UInt64 { kept?.latestEpoch ?? 0 }
 
-    /// Takes one step.
+    /// Scans the next batch of buckets.
     mutating func step(_ store: inout Store, at now: Instant) {
         guard !isDone else { return }
         let last = min(store.scanEnd, bucket + Self.bucketsPerStep)
@@ -102,7 +103,7 @@ struct Purge {
         isDone = bucket >= store.scanEnd
     }
 
-    /// Lets an item count again.
+    /// Gives a kept item a new version, which makes it valid again.
     private mutating func keep(
         _ key: [UInt8], _ version: Version, _ store: inout Store, at now: Instant
     ) {

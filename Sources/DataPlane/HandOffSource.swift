@@ -1,66 +1,69 @@
-// The giving side of a hand-off, for one shard: a scan of the arcs' items, those first that are
-// read most, and after it whatever was changed since.
+// The source side of a hand-off, for one shard. It sends the most frequently read items first, then
+// scans the remaining items of the arcs, and finally sends the keys that changed in the meantime.
 //
-// Each element says what its key has at the moment of writing, and what changes later is written
-// again. So the order of elements does not matter as long as the target applies them in the order
-// of writing: they go over one link, and after a broken one the stream begins a new attempt, with
-// everything in it that the target may not have got.
+// Each element holds the state of its key at the time of writing, and a key that changes later is
+// sent again. Elements can therefore be written in any order, as long as the target applies them in
+// that same order. All elements travel over one link. If the link breaks, the stream starts a new
+// attempt and resends everything that the target has not acknowledged.
 import Placement
 import Primitives
 import Storage
 
-/// One shard's side of giving arcs away.
+/// The state of one shard while it sends arcs to another node.
 public struct HandOffSource: Sendable {
-    /// Bytes that are under way without an answer.
+    /// The maximum number of unacknowledged bytes in flight.
     public static let windowBytes = 256 << 10
-    /// Most bytes of a message beside those of one item.
+    /// The maximum size of a message, not counting one item.
     public static let messageLimit = 1 << 20
-    /// A message is closed when it has so many; a single larger item is one of its own.
+    /// The size at which a message is full; a larger item gets a message of its own.
     static let messageBytes = 48 << 10
-    /// And each element counts as so many bytes more: the target's clients wait while it takes a
-    /// message, some 0.2 ms for a hundred small items.
+    /// The extra bytes charged per element, to limit the number of elements in a message.
+    ///
+    /// The target's clients wait while it applies a message: about 0.2 ms for 100 small items.
     private static let elementBytes = 400
-    /// Buckets looked through in one call: some 500 items, for as long as the shard is locked.
+    /// The number of buckets scanned per call while the shard is locked, about 500 items.
     private static let bucketsPerStep = 96
-    /// Items read so often are sent first, so many at most: should time run out, they are there.
+    /// Up to `hotLimit` items with at least this read frequency are sent first, so that they have
+    /// arrived if the hand-off runs out of time.
     private static let (hotFrequency, hotLimit) = (6, 1 << 16)
-    /// Buckets looked through for them in one call: of most only the index is read.
+    /// The number of buckets scanned per call for hot items; for most, only the index is read.
     private static let hotBucketsPerStep = 512
-    /// A larger item met on the scan is sent by itself later.
+    /// The scan defers items larger than this, which are later sent individually.
     private static let largeBytes = 8 << 10
-    /// Between questions whether the target is ready, which also show that this side is alive.
+    /// The interval for asking whether the target is ready, and the interval for keepalive
+    /// messages.
     static let (questionNanoseconds, silenceNanoseconds): (Int64, Int64) = (5_000_000, 100_000_000)
 
     private enum Phase {
-        /// The target is asked whether it is ready.
+        /// The source is asking whether the target is ready.
         case opening
         case sending
-        /// The last message is under way.
+        /// The final message is in flight.
         case closing
-        /// The target has everything, or takes nothing more.
+        /// The target has received everything or has refused the rest.
         case ended
     }
 
-    /// A message without an answer: what has to be sent again when the link breaks.
+    /// An unacknowledged message, with the information needed to resend it if the link breaks.
     private struct Sent {
         var number: UInt64
         var bytes: Int
-        /// The bucket at which the scan stood before it; nil after its end.
+        /// The scan position before this message, or nil if the scan had finished.
         var bucket: Int?
-        /// True if that was the scan for hot items.
+        /// True if the position belongs to the scan for hot items.
         var isHot: Bool
         var keys: [[UInt8]] = []
     }
 
-    /// The hand-off's number.
+    /// The hand-off ID.
     public let id: UInt64
     let arcs: ArcSet
     private let stream: Int
     private let streamCount: Int
     private var phase = Phase.opening
-    /// The next bucket to scan; nil when the scan is over.
+    /// The next bucket to scan, or nil if the scan has finished.
     private var bucket: Int? = 0
-    /// True during the scan for hot items; `hot` has the hashes of those it has sent.
+    /// True during the scan for hot items; `hot` holds the hashes of the hot items sent so far.
     private var isHotScan = true
     private var hot: Set<UInt64> = []
     private var backlog = HandOffBacklog()
@@ -69,24 +72,24 @@ public struct HandOffSource: Sendable {
     private var attempt: UInt32 = 1
     private var number: UInt64 = 0
     private var lastMessage = Instant(nanoseconds: .min / 2)
-    /// Fencing tokens of absent keys, once nothing is served any more, and how many of them are
-    /// sent.
+    /// The fencing tokens of keys without items, set once this node stops serving the arcs.
     private var fences: [(hash: UInt64, token: UInt64)]?
     private var fenceFloor: UInt64 = 0
     private var sentFences = 0
-    /// The epoch since which this node has had arcs that the target owned before, whatever it owned
-    /// later.
+    /// The epoch since which this node has held the arcs that the target owned before, regardless
+    /// of what the target owned later.
     private let inheritedSince: UInt64?
-    /// True once the target has asked which keys were changed since then.
+    /// True if the target has asked which keys have changed since `inheritedSince`.
     private var isAsked = false
-    /// The target knows the flushes of prefixes up to this number; true while it has to learn more.
+    /// The newest prefix flush that the target knows of, and whether sending is paused until the
+    /// target learns of a newer one.
     private var (targetFlush, isAhead): (UInt64, Bool) = (0, false)
-    /// Writes the message that is being composed.
+    /// The writer for the message being built.
     private var elements = HandOffWriter(isShort: false)
 
-    /// Items that were sent, and bytes of all messages, repetitions included.
+    /// The number of items sent, including resends.
     public private(set) var itemCount: UInt64 = 0
-    /// See ``itemCount``.
+    /// The total size of the messages sent, including resends.
     public private(set) var byteCount: UInt64 = 0
 
     init(
@@ -99,7 +102,7 @@ public struct HandOffSource: Sendable {
         self.streamCount = streamCount
     }
 
-    /// True if so little is left that the arcs may be given another owner.
+    /// True if so little remains to be sent that ownership of the arcs can be switched.
     public var isCaughtUp: Bool {
         phase == .sending && !isAhead && isScanned && sentBytes <= Self.windowBytes / 8
             && backlog.isShort
@@ -107,35 +110,35 @@ public struct HandOffSource: Sendable {
                 <= HandOffBacklog.keyLimit
     }
 
-    /// True if only changes made meanwhile are left.
+    /// True if only the keys that changed during the hand-off remain to be sent.
     private var isScanned: Bool { bucket == nil && backlog.large.isEmpty }
 
-    /// True while keys are changed faster than they are sent.
+    /// True while keys change faster than they are sent.
     public var isFallingBehind: Bool { backlog.isFallingBehind }
 
-    /// True once the target has everything, or takes nothing more.
+    /// True once the target has received everything or has refused the rest.
     public var isOver: Bool { phase == .ended }
 
-    /// True once nothing of the arcs is served here any more.
+    /// True once this node has stopped serving the arcs.
     var isFinishing: Bool { fences != nil }
 
-    // MARK: What happens
+    // MARK: Events
 
-    /// A key of the arcs may have changed.
+    /// Queues a key of the arcs that may have changed.
     mutating func note(_ key: RawSpan) {
         assert(!isFinishing, "a key changed after this node had stopped serving it")
         backlog.changed.insert(key.withUnsafeBytes { Array($0) })
         backlog.judge(isScanning: bucket != nil)
     }
 
-    /// Nothing of the arcs is served here any more: what is left is the last.
+    /// Records that this node has stopped serving the arcs, so the backlog can no longer grow.
     mutating func finish(fences: [(hash: UInt64, token: UInt64)], floor: UInt64) {
         guard self.fences == nil else { return }
         self.fences = fences
         fenceFloor = floor
     }
 
-    /// The link has broken: what has no answer is sent again, in another attempt.
+    /// Starts a new attempt after the link broke, resending all unacknowledged data.
     mutating func restart() {
         guard phase != .ended, phase != .opening || number > 0 else { return }
         phase = .opening
@@ -154,7 +157,7 @@ public struct HandOffSource: Sendable {
         lastMessage = Instant(nanoseconds: .min / 2)
     }
 
-    /// The target has answered.
+    /// Handles a reply from the target.
     mutating func take(_ answer: HandOffHeader) {
         guard answer.id == id, answer.attempt == attempt else { return }
         targetFlush = max(targetFlush, answer.knownFlush ?? 0)
@@ -172,9 +175,9 @@ public struct HandOffSource: Sendable {
         }
     }
 
-    // MARK: Composing
+    // MARK: Building messages
 
-    /// Appends the next message, if there is something to say.
+    /// Appends the next message, if there is anything to send.
     mutating func compose(
         _ store: inout Store, _ fills: inout FillLeases, _ changes: ChangeMemory, isShort: Bool,
         knownFlush: UInt64?, awaitedFlush: UInt64, at now: Instant, into writer: inout ByteWriter
@@ -189,7 +192,8 @@ public struct HandOffSource: Sendable {
             return .composed
         case .sending, .closing: break
         }
-        // Learning of a flush, the target ends all that it has got: also what was stored after it.
+        // Wait until the target knows of every flush. When it learns of one, it invalidates all
+        // matching items received so far, including those stored after the flush.
         isAhead = phase == .sending && awaitedFlush > targetFlush
         guard sentBytes < Self.windowBytes, phase == .sending, !isAhead else {
             let patience = isAhead ? Self.questionNanoseconds : Self.silenceNanoseconds
@@ -203,8 +207,8 @@ public struct HandOffSource: Sendable {
         header.encode(into: &writer)
         elements = HandOffWriter(isShort: isShort)
         let end = start + Self.messageBytes
-        // While the scan runs changes wait: a key that is changed often is sent once.
-        // Large items take turns with them: each needs a message of its own.
+        // Changes wait until the scan finishes, so that a frequently changed key is sent once.
+        // Large items each need their own message, so they alternate with changes.
         let isLargeFirst = number & 1 == 0
         if bucket == nil && isLargeFirst {
             writeLarge(&store, &fills, at: now, until: end, &writer, &message)
@@ -225,14 +229,14 @@ public struct HandOffSource: Sendable {
         return close(message, from: start, at: now, &writer)
     }
 
-    /// Asks whether the target is ready, or tells it what it wants to know before.
+    /// Asks whether the target is ready, or sends the changed keys if the target asked for them.
     private mutating func open(
         _ changes: ChangeMemory, isShort: Bool, _ writer: inout ByteWriter
     ) {
         let known = inheritedSince.flatMap { changes.keys(since: $0) }
         guard isAsked else {
             var question = header(.open)
-            // Nodes without the short form would not know the mark.
+            // Nodes that do not support the short form would not understand this bit.
             question.knowsChanges = isShort && known != nil
             return question.encode(into: &writer)
         }
@@ -241,7 +245,7 @@ public struct HandOffSource: Sendable {
         known?.encode(into: &writer)
     }
 
-    /// Ends a message, or takes it back where it says nothing.
+    /// Finishes a message, or discards it if it has no elements.
     private mutating func close(
         _ message: Sent, from start: Int, at now: Instant, _ writer: inout ByteWriter
     ) -> Step {
@@ -266,7 +270,10 @@ public struct HandOffSource: Sendable {
         return .composed
     }
 
-    /// An empty message: the target gives up who is silent for long, and tells what it knows.
+    /// Appends an empty keepalive message.
+    ///
+    /// The target abandons a source that stays silent, and its reply reports the flushes it knows
+    /// of.
     private mutating func beHeard(
         _ knownFlush: UInt64? = nil, at now: Instant, _ writer: inout ByteWriter
     ) -> Step {
@@ -309,7 +316,7 @@ public struct HandOffSource: Sendable {
         swap(&keys, &backlog.large)
     }
 
-    /// Sends what keys have now, as many of them as the message has room for.
+    /// Writes the current state of as many of `keys` as fit in the message.
     private mutating func write(
         _ keys: inout ChangedKeys, _ store: inout Store, _ fills: inout FillLeases,
         at now: Instant, until end: Int, _ writer: inout ByteWriter, _ message: inout Sent
@@ -317,7 +324,7 @@ public struct HandOffSource: Sendable {
         while let key = keys.next, hasRoom(after: writer.count, until: end) {
             let hash = KeyHash(of: key.span.bytes)
             if let item = store.find(key.span.bytes, hash: hash, at: now, notBefore: .lowest) {
-                // A large one is a message of its own.
+                // A large item gets a message of its own.
                 if elements.count > 0, writer.count + item.valueBytes.count > end { return }
                 write(item, hash, &fills, at: now, &writer)
             } else {
@@ -328,7 +335,7 @@ public struct HandOffSource: Sendable {
         }
     }
 
-    /// Sends what is read most, wherever it lies.
+    /// Scans the next batch of buckets and writes only the frequently read items.
     private mutating func scanHot(
         _ store: inout Store, _ fills: inout FillLeases, at now: Instant, until end: Int,
         _ writer: inout ByteWriter

@@ -1,24 +1,24 @@
-// Writing what the target of a hand-off is told: the layout is at HandOffElement.
+// Encodes the elements sent to a hand-off's target. HandOffElement.swift describes the format.
 import Primitives
 import Storage
 
 /// Writes the elements of one message.
 struct HandOffWriter {
-    /// Most bytes in front of an element's key, and those that a word is written beyond its end.
+    /// The maximum number of bytes before an element's key, plus slack for whole-word writes.
     private static let headLimit = 80
 
-    /// True if numbers take as few bytes as they can; see ``HandOffHeader/isShort``.
+    /// True if numbers are encoded as varints; see ``HandOffHeader/isShort``.
     private let isShort: Bool
-    /// The version of the element before.
+    /// The previous element's version.
     private var version: UInt64 = 0
-    /// Elements written so far.
+    /// The number of elements written so far.
     private(set) var count = 0
 
     init(isShort: Bool) {
         self.isShort = isShort
     }
 
-    /// Appends an item as it is now.
+    /// Appends the current state of an item.
     mutating func append(
         _ item: Item, _ attributes: ItemAttributes, lease: HandOffElement.Lease?, at now: Instant,
         to writer: inout ByteWriter
@@ -39,7 +39,7 @@ struct HandOffWriter {
             to: &writer)
         if flags != 0 { put(flags, bytes: 4, &writer) }
         if let left {
-            // Never longer than it was.
+            // Round down, so that the time to live is never extended.
             put(UInt64(bitPattern: isShort ? max(0, left) / 1_000_000 : left), bytes: 8, &writer)
         }
         if attributes.clientCAS != 0 { put(attributes.clientCAS, bytes: 8, &writer) }
@@ -52,21 +52,21 @@ struct HandOffWriter {
         writer.appendReserved(value.bytes)
     }
 
-    /// Appends that a key has no item.
+    /// Appends an element saying that a key has no item.
     mutating func append(removed key: [UInt8], to writer: inout ByteWriter) {
         writer.reserve(Self.headLimit + key.count)
         appendHead(.removed, [], [], key.count, 0, isShort ? version : 0, to: &writer)
         writer.appendReserved(key.span.bytes)
     }
 
-    /// Appends the highest fencing token of a key that is known by its hash.
+    /// Appends the highest fencing token of the key with this hash.
     mutating func append(fence token: UInt64, of hash: UInt64, to writer: inout ByteWriter) {
         writer.reserve(Self.headLimit)
         appendHead(.fence, [], [], 8, 0, token, to: &writer)
         writer.appendReserved(word: hash, length: 8)
     }
 
-    /// Appends the highest fencing token that was forgotten.
+    /// Appends the highest fencing token that the source no longer tracks by key.
     mutating func append(fenceFloor token: UInt64, to writer: inout ByteWriter) {
         writer.reserve(Self.headLimit)
         appendHead(.fenceFloor, [], [], 0, 0, token, to: &writer)
@@ -91,7 +91,7 @@ struct HandOffWriter {
         self.version = version
     }
 
-    /// Appends a number: of so many bytes in the wide form, as long as it is in the short one.
+    /// Appends a number: `count` bytes in the wide form, a varint in the short form.
     private func put(_ number: UInt64, bytes count: Int, _ writer: inout ByteWriter) {
         guard isShort else { return writer.appendReserved(word: number, length: count) }
         var rest = number

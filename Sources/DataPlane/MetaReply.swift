@@ -3,7 +3,7 @@ import MemcacheProtocol
 import Primitives
 import Storage
 
-/// Composes the flags of meta replies.
+/// Encodes the flags of meta replies.
 enum MetaReply {
     /// Appends a space, `letter` and `number`.
     @inline(__always)
@@ -14,7 +14,7 @@ enum MetaReply {
         output.appendReserved(decimal: number)
     }
 
-    /// Appends what is sent back whatever the outcome: the opaque token and the key.
+    /// Appends the opaque token or the key, which are echoed regardless of the outcome.
     @inline(__always)
     static func appendEcho(
         _ letter: UInt8, _ argument: Range<Int>, _ line: RawSpan, _ key: RawSpan,
@@ -28,17 +28,17 @@ enum MetaReply {
         }
     }
 
-    /// Appends the opaque token as it came.
+    /// Appends the opaque token unchanged.
     static func appendOpaque(_ argument: Range<Int>, _ line: RawSpan, to output: inout ByteWriter) {
         output.append(UInt8(ascii: " "))
         output.append(UInt8(ascii: "O"))
         output.append(line.extracting(argument))
     }
 
-    /// Returns true if `mg` and `me` send the key of an item in base64.
+    /// Returns true if `mg` and `me` return the item's key in base64.
     ///
-    /// As in memcached that depends on how the key was sent with the value, and not with this
-    /// request, except that a key which would break the reply's line is never sent as it is.
+    /// As in memcached, this depends on how the key was sent when the value was stored, not on this
+    /// request. The exception is a key with a space or a line break, which would corrupt the reply.
     static func sendsBase64(_ key: RawSpan, _ state: ItemState, _ command: Command) -> Bool {
         if state.contains(.binaryKey) { return true }
         guard command.meta.keyIsBase64 else { return false }
@@ -51,7 +51,7 @@ enum MetaReply {
         return false
     }
 
-    /// Appends the key, and a `b` after it where it is sent in base64.
+    /// Appends the key, followed by the `b` flag if it is encoded in base64.
     static func appendKey(_ key: RawSpan, inBase64: Bool, to output: inout ByteWriter) {
         output.append(UInt8(ascii: " "))
         output.append(UInt8(ascii: "k"))
@@ -63,7 +63,7 @@ enum MetaReply {
         }
     }
 
-    /// Appends the time to live, -1 for never.
+    /// Appends the time to live, or -1 if the item never expires.
     static func appendSecondsLeft(_ seconds: Int64, to output: inout ByteWriter) {
         if seconds < 0 {
             output.append(" t-1")
@@ -72,7 +72,7 @@ enum MetaReply {
         }
     }
 
-    /// Appends all echoed flags of a command and the line end: the rest of a reply without an item.
+    /// Completes a reply without an item by appending the echoed flags and the line ending.
     static func finish(
         _ command: Command, _ line: RawSpan, _ key: RawSpan, to output: inout ByteWriter
     ) {

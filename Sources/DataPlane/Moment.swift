@@ -1,21 +1,21 @@
-// The time at which a command runs, and the items that it finds then.
+// The time at which a command runs, and the lowest item version that is valid for it.
 public import Primitives
 
-/// A moment at which a command runs on a key: the clocks, and the lowest version that counts.
+/// The clock reading and the lowest valid version for one command on one key.
 ///
-/// Each arc of a cluster has a bound of its own: what its owner held before a table that took the
-/// arc from it is a miss.
+/// Each arc has its own lowest valid version. Items that a node stored before it lost the arc have
+/// lower versions and are treated as misses.
 public struct Moment: Sendable {
-    /// The clocks.
+    /// The clock reading.
     public let clocks: ClockReading
-    /// The lowest version that counts for the command's key.
+    /// The lowest valid version for the command's key.
     public let notBefore: Version
 
-    /// The monotonic clock.
+    /// The monotonic time.
     @inlinable
     public var instant: Instant { clocks.instant }
 
-    /// Combines the clocks with what counts for a key.
+    /// Combines a clock reading with a key's lowest valid version.
     @inlinable
     public init(_ clocks: ClockReading, notBefore: Version) {
         self.clocks = clocks

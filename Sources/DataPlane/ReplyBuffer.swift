@@ -1,41 +1,41 @@
-// Collects replies: bytes, and values that are sent from where they lie.
+// Collects replies as copied bytes plus large values that are sent directly from storage.
 public import Primitives
 public import Storage
 
-/// A value that belongs between two bytes of a reply.
+/// A value that is sent from storage at a given position in a reply.
 public struct Splice {
     /// The value is sent after this many of the buffer's bytes.
     public let offset: Int
 
-    /// The bytes to send, and the pin to give back once they are sent.
+    /// The bytes to send, and the pin to release after sending them.
     public let value: PinnedValue
 
-    /// The shard whose ``ShardInstance/unpin(_:)`` takes the pin back.
+    /// The shard on which to call ``ShardInstance/unpin(_:)``.
     public let shard: Int
 
-    /// The same splice in a buffer with `distance` more bytes in front.
+    /// Returns this splice moved `distance` bytes further into the buffer.
     public func shifted(by distance: Int) -> Splice {
         Splice(offset: offset + distance, value: value, shard: shard)
     }
 }
 
-/// The replies of one connection's turn, in order.
+/// The replies to one connection in one turn of the event loop, in order.
 ///
-/// Small values are copied into ``bytes``. From ``spliceBytes`` on a value is pinned in storage and
-/// noted as a ``Splice`` instead; whoever sends the buffer sends both in order and gives every pin
-/// back.
+/// Small values are copied into ``bytes``. Values of ``spliceBytes`` or more are pinned in storage
+/// and recorded as a ``Splice`` instead. The sender must interleave bytes and splices in order, and
+/// release every pin.
 public struct ReplyBuffer: ~Copyable {
-    /// Values of this size and more are not copied: above it a copy costs more than a further
-    /// `sendmsg` part.
+    /// Values of at least this size are spliced, because copying them costs more than an extra
+    /// `sendmsg` iovec.
     public static let spliceBytes = 16 * 1024
 
-    /// Everything but the spliced values.
+    /// The reply bytes, excluding spliced values.
     public var bytes: ByteWriter
 
     /// The spliced values, in the order of their offsets.
     public private(set) var splices: [Splice] = []
 
-    /// Bytes of all spliced values together.
+    /// The total size of the spliced values.
     public private(set) var splicedCount = 0
 
     /// Creates an empty buffer with room for `capacity` bytes.
@@ -43,18 +43,18 @@ public struct ReplyBuffer: ~Copyable {
         bytes = ByteWriter(capacity: capacity)
     }
 
-    /// Bytes that are still to be sent, spliced values included.
+    /// The number of bytes to send, including spliced values.
     public var count: Int { bytes.count + splicedCount }
 
-    /// Notes that `value`, pinned by `shard`, follows the bytes appended so far.
+    /// Records that `value`, pinned by `shard`, follows the bytes appended so far.
     mutating func splice(_ value: PinnedValue, shard: Int) {
         splices.append(Splice(offset: bytes.count, value: value, shard: shard))
         splicedCount += value.bytes.count
     }
 
-    /// Takes back what was appended behind the first `count` bytes.
+    /// Removes everything appended after the first `count` bytes.
     ///
-    /// - Returns: The values spliced there; whoever asked for this gives their pins back.
+    /// - Returns: The removed splices, whose pins the caller must release.
     public mutating func truncate(to count: Int) -> [Splice] {
         bytes.truncate(to: count)
         let kept = splices.prefix { $0.offset <= count }.count
@@ -65,7 +65,7 @@ public struct ReplyBuffer: ~Copyable {
         return gone
     }
 
-    /// Forgets all bytes and splices and keeps the memory; the pins must have been given back.
+    /// Empties the buffer but keeps its capacity; all pins must have been released.
     public mutating func removeAll() {
         bytes.removeAll()
         splices.removeAll(keepingCapacity: true)

@@ -1,57 +1,57 @@
 // Counters of one shard, in memcached's terms; `stats` adds the shards up.
 
-/// Counters of one shard since start or the last reset.
+/// The counters of one shard since startup or the last reset.
 ///
-/// Names and meanings are those of memcached's `stats`. What concerns items as such is in
+/// Names and meanings match memcached's `stats`. Counters for stored items are in
 /// `StoreStatistics`.
 public struct ShardCounters: Equatable, Sendable {
-    /// Keys asked for by `get`, `gets` and `mg`.
+    /// Keys requested by `get`, `gets` and `mg`.
     public var cmdGet: UInt64 = 0
     /// Storage commands whose data block arrived, successful or not.
     public var cmdSet: UInt64 = 0
     /// Keys touched by `touch`, `gat`, `gats` and a hit of `mg` with `T`, found or not.
     public var cmdTouch: UInt64 = 0
-    /// `me` commands: all that memcached counts here.
+    /// `me` commands, the only meta commands that memcached counts in this statistic.
     public var cmdMeta: UInt64 = 0
     /// Keys of `cmdGet` that were found.
     public var getHits: UInt64 = 0
     /// Keys of `cmdGet` that were not found.
     public var getMisses: UInt64 = 0
-    /// Look-ups that found an item whose time was up.
+    /// Lookups that found an expired item.
     public var getExpired: UInt64 = 0
-    /// Look-ups that found an item that `flush_all` had ended.
+    /// Lookups that found an item invalidated by `flush_all`.
     public var getFlushed: UInt64 = 0
     /// Items deleted by `delete` and `md`.
     public var deleteHits: UInt64 = 0
-    /// Deletions that found nothing, or another CAS.
+    /// Deletions that found no item or a different CAS.
     public var deleteMisses: UInt64 = 0
-    /// Increments of an item that was there.
+    /// Increments of an existing item.
     public var incrHits: UInt64 = 0
     /// Increments that found nothing.
     public var incrMisses: UInt64 = 0
-    /// Decrements of an item that was there.
+    /// Decrements of an existing item.
     public var decrHits: UInt64 = 0
     /// Decrements that found nothing.
     public var decrMisses: UInt64 = 0
-    /// Compare-and-swaps that stored.
+    /// Compare-and-swaps that succeeded.
     public var casHits: UInt64 = 0
     /// Compare-and-swaps that found nothing.
     public var casMisses: UInt64 = 0
-    /// Compare-and-swaps that found another CAS.
+    /// Compare-and-swaps that found a different CAS.
     public var casBadval: UInt64 = 0
     /// Keys of `cmdTouch` that were found.
     public var touchHits: UInt64 = 0
     /// Keys of `cmdTouch` that were not found.
     public var touchMisses: UInt64 = 0
-    /// Values refused because of their size.
+    /// Values rejected because they were too large.
     public var storeTooLarge: UInt64 = 0
-    /// Values refused for want of memory.
+    /// Values rejected for lack of memory.
     public var storeNoMemory: UInt64 = 0
 
-    /// All zero.
+    /// Creates zeroed counters.
     public init() {}
 
-    /// Adds what `other` counted.
+    /// Adds the counters of `other`.
     public mutating func add(_ other: ShardCounters) {
         cmdGet &+= other.cmdGet
         cmdSet &+= other.cmdSet
@@ -76,7 +76,7 @@ public struct ShardCounters: Equatable, Sendable {
         storeNoMemory &+= other.storeNoMemory
     }
 
-    /// Takes off what `base` had counted already: what is left has been counted since.
+    /// Subtracts an earlier snapshot, leaving the counts since that snapshot.
     public mutating func subtract(_ base: ShardCounters) {
         cmdGet &-= base.cmdGet
         cmdSet &-= base.cmdSet

@@ -1,4 +1,4 @@
-// incr, decr and ma.
+// The arithmetic commands: incr, decr and ma.
 import MemcacheProtocol
 import Primitives
 import Storage
@@ -12,9 +12,9 @@ enum DeltaOutcome {
 /// A number that is to be written back.
 struct NumberWrite {
     var number: UInt64
-    /// Bytes of the value to write: a number that gets shorter keeps its width.
+    /// The size of the value to write; a number that loses digits is padded to its old width.
     var width: Int
-    /// True if the item has been read since it was stored, and stays the same item.
+    /// True if the item has been read since it was stored and keeps that status after the write.
     var staysFetched = false
     var attributes: ItemAttributes
 }
@@ -54,7 +54,7 @@ extension ShardInstance {
         _ reply: inout ReplyBuffer
     ) -> CommandResult {
         let meta = command.meta
-        // The parser lets no other modes through than I, + (or none), D and -.
+        // The parser only accepts the modes I, + (the default), D and -.
         let increments = meta.mode != UInt8(ascii: "D") && meta.mode != UInt8(ascii: "-")
         switch add(
             meta.delta, increments, compareCAS: meta.compareCAS, isMeta: !meta.ignoresStubs, key,
@@ -81,7 +81,7 @@ extension ShardInstance {
         }
     }
 
-    /// The number to create on a miss (`N`), as `J` says.
+    /// Returns the number to create on a miss (`N`), with the initial value given by `J`.
     mutating func newNumber(_ command: Command) -> NumberWrite {
         var attributes = ItemAttributes(version: mint())
         attributes.clientCAS = command.meta.newCAS
@@ -123,7 +123,7 @@ extension ShardInstance {
         attributes.version = mint()
         attributes.clientCAS = 0
         let digits = StoredNumber.digits(of: sum)
-        // A number that outgrows its value becomes a new item, which owes nobody a refresh.
+        // A number that outgrows its value becomes a new item, without stale or won state.
         let stays = digits <= width
         if !stays { attributes.state = [] }
         return .sum(
@@ -133,19 +133,19 @@ extension ShardInstance {
                 attributes: attributes))
     }
 
-    /// Returns true if memcached would keep the item in several chunks: it looks at nothing else
-    /// then.
+    /// Returns true if memcached would split the item into chunks, in which case it reports the
+    /// value as non-numeric without reading it.
     private static func isChunked(_ keyCount: Int, _ width: Int, _ attributes: ItemAttributes)
         -> Bool
     {
-        // Its header, CAS and the ends of key and value; its largest chunk is half a page.
+        // 59 bytes cover memcached's header, CAS and terminators. Its largest chunk is half a page.
         width + keyCount + 59 + (attributes.flags == 0 ? 0 : 4) > 512 << 10
     }
 
-    /// Numbers at the head of longer values are rare: the room for one is given back.
+    /// The scratch buffer is freed after writing a longer value, because such values are rare.
     private static let keptScratchBytes = 4 << 10
 
-    /// Stores a number; false where there is no memory for it, and then the old one stays.
+    /// Stores a number, or returns false and keeps the old value if there is no memory.
     mutating func write(
         _ sum: NumberWrite, _ key: RawSpan, _ hash: KeyHash, _ now: Moment
     ) -> Bool {
@@ -168,8 +168,7 @@ extension ShardInstance {
         }
     }
 
-    /// Composes the reply to a successful `ma`, applies its time to live on the way, and stores the
-    /// number.
+    /// Builds the reply to a successful `ma`, applies its time to live, and stores the number.
     private mutating func answer(
         _ sum: inout NumberWrite, created: Bool, _ command: Command, _ line: RawSpan,
         _ key: RawSpan, _ hash: KeyHash, _ now: Moment, _ reply: inout ReplyBuffer

@@ -1,18 +1,19 @@
-// Commands of the binary protocol: judged like those of text, answered without any.
+// Binary protocol commands. They follow the same rules as text commands, but their responses are
+// encoded directly, without going through text.
 public import MemcacheProtocol
 public import Primitives
 import Storage
 
 extension ShardInstance {
-    /// Runs a binary request on one key and appends its response, if it has one.
+    /// Executes a binary request on one key and appends its response, if any.
     ///
     /// - Parameters:
-    ///   - head: The fields of the request that the response repeats.
-    ///   - command: The request as ``BinaryRequestParser`` has it.
+    ///   - head: The request fields that the response echoes.
+    ///   - command: The request as parsed by ``BinaryRequestParser``.
     ///   - key: The key.
     ///   - hash: The hash of `key`.
-    ///   - value: The value; empty where the request has none.
-    ///   - now: The clocks at the beginning of the turn, and the lowest version that counts.
+    ///   - value: The value, or an empty span if the request has none.
+    ///   - now: The time at the start of the turn, and the key's lowest valid version.
     ///   - reply: Receives the response.
     /// - Returns: The outcome of the command.
     public mutating func execute(
@@ -42,7 +43,7 @@ extension ShardInstance {
         return result
     }
 
-    /// Answers a read that changes nothing: the item, or a miss.
+    /// Answers a plain read with the item or a miss.
     public mutating func retrieve(
         _ head: BinaryHead, key: RawSpan, hash: KeyHash, at now: Moment,
         reply: inout ReplyBuffer
@@ -58,7 +59,7 @@ extension ShardInstance {
         return CommandResult(.hit, valueCount: found.value.count)
     }
 
-    /// The item of a key as classic commands see it: a stub is a miss.
+    /// Looks up an item the way classic commands do, treating a stub as a miss.
     @inline(__always)
     private mutating func find(
         forBinary key: RawSpan, _ hash: KeyHash, _ now: Moment
@@ -87,7 +88,7 @@ extension ShardInstance {
         }
     }
 
-    /// Gives an item another time to live, and answers with it or with its flags alone.
+    /// Sets an item's time to live, and answers with the item or with only its flags.
     private mutating func touch(
         _ head: BinaryHead, _ command: Command, _ key: RawSpan, _ hash: KeyHash, _ now: Moment,
         _ reply: inout ReplyBuffer

@@ -1,4 +1,5 @@
-// A shard's part in copies of hot keys: as the owner of keys that others hold, and as a holder.
+// A shard's two roles in hot-key replication: owner of keys that other nodes copy, and holder of
+// copies.
 public import Coherence
 public import MemcacheProtocol
 public import Primitives
@@ -7,10 +8,10 @@ import Storage
 extension ShardInstance {
     // MARK: The owner
 
-    /// Answers a holder's fetch: the item, and the holder noted; nil where nothing may be kept.
+    /// Returns the item that a holder asked for and registers the holder, or returns nil if the
+    /// holder may not keep a copy.
     ///
-    /// - Precondition: the caller may serve the key; `now` was read after the question was
-    ///   received.
+    /// - Precondition: The caller may serve the key, and `now` was read after the request arrived.
     public mutating func answerFetch(
         _ fetch: CoherenceMessage.Fetch, _ hash: KeyHash, by holder: NodeID,
         _ sessions: borrowing ReadSessions, at now: Instant, notBefore: Version
@@ -21,14 +22,14 @@ extension ShardInstance {
         else { return nil }
         let attributes = store.attributes(of: item)
         rounds.prune(hash, sessions, at: now)
-        // Stale, won and stub items concern only the owner and each client.
+        // Stale, won and stub items are never copied: only the owner can handle their lease state.
         guard !attributes.state.isLeased else { return nil }
         let loan = rounds.lend(hash, at: now)
         guard loan != nil || rounds.keep(hash, by: holder, session: fetch.session) else {
             return nil
         }
-        // Copies that others serve are in use here, too: the item must not be evicted for want of
-        // readers.
+        // Count the fetch as a read. Holders serve most reads of this item, so it could otherwise
+        // look unused and be evicted.
         store.noteRead(item, at: now)
         return CoherenceMessage.Item(
             version: attributes.version, flags: attributes.flags, clientCAS: attributes.clientCAS,
@@ -38,18 +39,18 @@ extension ShardInstance {
             hasBinaryKey: attributes.state.contains(.binaryKey))
     }
 
-    /// Returns true if a command has to wait until all copies of its key are invalidated.
+    /// Returns true if a command must wait until all copies of its key are invalidated.
     ///
-    /// A command whose condition isn't met changes nothing and is answered at once. So is one that
-    /// gives the item a longer life, as copies that end early do no harm. A deletion always waits:
-    /// copies outlive an item that storage has evicted, and a client that was told NOT_FOUND must
-    /// not read one.
+    /// A command whose condition fails changes nothing and is answered immediately. So is a command
+    /// that only extends the time to live, because a copy that expires early is harmless. A
+    /// deletion always waits: copies can outlive an evicted item, and a client that got NOT_FOUND
+    /// must not read such a copy afterwards.
     public mutating func mustWait(
         _ command: borrowing Command, key: RawSpan, hash: KeyHash,
         _ sessions: borrowing ReadSessions, at now: Moment
     ) -> Bool {
         guard rounds.mustWait(hash, sessions, at: now.instant) else { return false }
-        // Behind what waits already its condition may be another one.
+        // Commands already queued for the key may change the outcome of this command's condition.
         return rounds.isQueued(hash)
             ? command.mayChangeItem : mayChange(command, key, hash, now)
     }
@@ -67,7 +68,7 @@ extension ShardInstance {
             guard let attributes else { return false }
             return Expiry(exptime: command.exptime, at: now.clocks) < attributes.expiry
         case .metaGet:
-            // The item that `N` would create is there already.
+            // `N` changes something only if the item is missing.
             guard let attributes else { return command.meta.has("N") }
             if attributes.state.isLeased { return true }
             if command.meta.changesValue { return true }
@@ -78,9 +79,10 @@ extension ShardInstance {
         }
     }
 
-    /// Executes a command that has waited, and appends its reply.
+    /// Executes a deferred command and appends its reply.
     ///
-    /// - Returns: The outcome, and whether it is a retrieval, whose reply wants its `END`.
+    /// - Returns: The outcome, and whether the command is a retrieval, whose reply still needs
+    ///   `END`.
     @discardableResult
     public mutating func run(
         _ queued: QueuedCommand, parser: RequestParser, at now: Moment,
@@ -111,17 +113,17 @@ extension ShardInstance {
 
     // MARK: The holder
 
-    /// Begins to fetch a copy.
+    /// Starts fetching a copy.
     ///
     /// - Parameters:
     ///   - key: The key.
-    ///   - hash: Its hash.
-    ///   - lease: The number of the owner's read lease.
+    ///   - hash: The key's hash.
+    ///   - lease: The number of the read lease from the key's owner.
     ///   - session: The session of that lease.
-    ///   - isOfArc: True if the key is copied for its arc's sake.
-    ///   - now: The turn's clock.
-    /// - Returns: The question for the key's owner; nil if it was asked a moment ago, or there is
-    ///   no room.
+    ///   - isOfArc: True if the key is copied because its arc is replicated.
+    ///   - now: The time of the current turn.
+    /// - Returns: The request to send to the owner, or nil if the key was requested recently or
+    ///   there is no space for another copy.
     public mutating func beginFetch(
         _ key: RawSpan, _ hash: KeyHash, lease: Int32, session: UInt64, isOfArc: Bool,
         at now: Instant
@@ -134,14 +136,15 @@ extension ShardInstance {
         }
     }
 
-    /// Invalidates a copy, and any fetch of it.
+    /// Invalidates a copy and cancels any fetch of it.
     ///
     /// - Parameters:
     ///   - request: The owner's request.
-    ///   - wasGiven: True if this process may have copies of that session
-    ///     (``ReadLeaseTable/wereGiven(_:by:)``): for a former process nothing can be said.
-    ///   - now: The turn's clock.
-    /// - Returns: The acknowledgement; nil if the owner has to wait for the end of the session.
+    ///   - wasGiven: True if the session belongs to this process
+    ///     (``ReadLeaseTable/wereGiven(_:by:)``). A node cannot acknowledge on behalf of its
+    ///     previous process.
+    ///   - now: The time of the current turn.
+    /// - Returns: The acknowledgement, or nil if the owner must wait for the session to expire.
     public mutating func invalidateCopy(
         _ request: CoherenceMessage.Invalidation, wasGiven: Bool, at now: Instant
     ) -> CoherenceMessage.Body? {
@@ -150,12 +153,12 @@ extension ShardInstance {
         return .acknowledged(request)
     }
 
-    /// Takes the answer to a fetch of this node's.
+    /// Handles the owner's reply to a fetch by storing the copy.
     ///
     /// - Parameters:
-    ///   - copy: The answer.
+    ///   - copy: The reply.
     ///   - hash: The key's hash.
-    ///   - now: The turn's clocks.
+    ///   - now: The time of the current turn.
     public mutating func storeCopy(
         _ copy: CoherenceMessage.Copy, _ hash: KeyHash, at now: ClockReading
     ) {
@@ -172,20 +175,21 @@ extension ShardInstance {
         attributes.flags = item.flags
         if item.hasBinaryKey { attributes.state = .binaryKey }
         if let left = item.nanosecondsLeft {
-            // Counted from the question, and shorter by what clocks may drift while it is kept,
-            // which is a little longer than it should be.
+            // Count the time to live from when the fetch was sent. Subtract the possible clock
+            // drift over the copy's lifetime, which can slightly exceed its age limit.
             let margin = min(left, RemoteCopies.ageNanoseconds * 11 / 10) / 100
             let (end, isBeyond) = asked.nanoseconds.addingReportingOverflow(left - margin)
             attributes.expiry = Expiry(notAfter: Instant(nanoseconds: isBeyond ? .max : end))
         }
-        // The copy may be evicted before an older item of a former process is found.
+        // Record the change: the copy may be evicted before recovery finds an older item that the
+        // previous process left for this key.
         store.noteChange(hash)
         do {
             try store.put(
                 copy.key.span.bytes, hash: hash, value: item.value.span.bytes,
                 attributes: attributes, at: now.instant)
         } catch {
-            // The item that was there before is older.
+            // Any item already stored for this key is stale.
             if let item = store.find(
                 copy.key.span.bytes, hash: hash, at: now.instant, notBefore: .lowest)
             {
@@ -195,12 +199,13 @@ extension ShardInstance {
         }
     }
 
-    /// Version and CAS with which a copy is stored; nil where it is of an earlier epoch than a
-    /// flush that has ended it.
+    /// Returns the version and CAS to store a copy with, or nil if a flush in a later epoch has
+    /// invalidated the copy.
     ///
-    /// Within an epoch owner and holder count for themselves, so their versions tell nothing of
-    /// each other: the copy gets the last one of its epoch, which no flush here reaches. The owner
-    /// knows what it has flushed, and recalls copies before it says so.
+    /// Within an epoch, owner and holder use independent counters, so their versions are not
+    /// comparable. If a local flush would cover the copy, it gets the highest version of its epoch,
+    /// which no local flush in that epoch reaches. This is safe because the owner applies its own
+    /// flushes and recalls copies before it acknowledges a flush.
     private mutating func attributes(
         ofCopy item: CoherenceMessage.Item, _ key: RawSpan
     ) -> ItemAttributes? {
@@ -220,8 +225,7 @@ extension ShardInstance {
         return leases.covers(copy.owner, copy.session, at: now)
     }
 
-    /// Answers a read from a copy that may be served; false, and nothing appended, if there is
-    /// none.
+    /// Answers a read from a copy with a valid lease, or returns false and appends nothing.
     public mutating func readCopy(
         _ verb: Verb, key: RawSpan, hash: KeyHash, under leases: LeaseCells, at now: ClockReading,
         reply: inout ReplyBuffer
@@ -237,7 +241,7 @@ extension ShardInstance {
         mayServeCopy(key, hash, under: leases, at: now) && hasCopyItem(key, hash, at: now)
     }
 
-    /// Answers a read from a copy; false, and nothing appended, where there is none.
+    /// Answers a read from a copy, or returns false and appends nothing if there is no copy.
     @inline(__always)
     public mutating func readCopy(
         _ verb: Verb, key: RawSpan, hash: KeyHash, at now: ClockReading, reply: inout ReplyBuffer
@@ -246,29 +250,29 @@ extension ShardInstance {
             verb, key: key, hash: hash, exptime: 0, at: Moment(now, notBefore: .lowest),
             reply: &reply)
         if result.outcome == .hit { return true }
-        // Storage has let it go, or it has ended.
+        // The copy was evicted or has expired.
         remoteCopies.forget(hash)
         return false
     }
 
-    /// Returns true if there is a copy of the key for a meta get.
+    /// Returns true if storage still has the copy of a key, for a meta get.
     public mutating func hasCopyItem(_ key: RawSpan, _ hash: KeyHash, at now: Instant) -> Bool {
         if store.find(key, hash: hash, at: now, notBefore: .lowest) != nil { return true }
         remoteCopies.forget(hash)
         return false
     }
 
-    /// Forgets a copy, and any fetch of it.
+    /// Removes a copy and cancels any fetch of it.
     public mutating func forgetCopy(_ hash: KeyHash, at now: Instant) {
         if let copy = remoteCopies.forget(hash) { drop(copy, at: now) }
     }
 
-    /// Forgets the copies of sessions that are over.
+    /// Removes the copies whose sessions have ended.
     public mutating func sweepCopies(at now: Instant, isOver: (Int32, UInt64) -> Bool) {
         for copy in remoteCopies.sweep(at: now, isOver) { drop(copy, at: now) }
     }
 
-    /// Removes a copy from storage; not what has been stored there since, by this node's clients.
+    /// Removes a copy from storage, unless a client's write has replaced it in the meantime.
     private mutating func drop(_ copy: RemoteCopies.Stored, at now: Instant) {
         guard
             let item = store.find(
@@ -280,15 +284,15 @@ extension ShardInstance {
 }
 
 extension MetaArguments {
-    /// True if a meta get may change an item that is there.
+    /// True if a meta get may change an existing item.
     fileprivate var changesItem: Bool { changesValue || has("T") }
 
-    /// True if it may change more than the item's time to live.
+    /// True if a meta get may change more than the item's time to live.
     fileprivate var changesValue: Bool { has("R") || has("E") }
 }
 
 extension Command {
-    /// Returns true if an `ms` or `ma` may change anything, given the item that it finds, or none.
+    /// Returns true if this `ms` or `ma` may change anything, given the existing item, if any.
     fileprivate func mayChange(_ found: ItemAttributes?) -> Bool {
         let mode = verb == .metaSet ? meta.mode : 0
         guard let found, !(meta.ignoresStubs && found.state.contains(.stub)) else {
@@ -300,12 +304,12 @@ extension Command {
             }
         }
         if mode == UInt8(ascii: "E") { return false }
-        // 0 is no condition for some, and with `I` an older one will do.
+        // Some commands treat a CAS of 0 as unconditional, and `I` also accepts an older CAS.
         return !meta.has("C") || meta.compareCAS == 0 || meta.compareCAS == found.cas
             || meta.has("I") && meta.compareCAS < found.cas
     }
 
-    /// True if the command may change its item: a copy elsewhere would not do for it.
+    /// True if the command may change its item, so it cannot be served from a copy.
     public var mayChangeItem: Bool {
         switch verb {
         case .get, .gets, .metaDebug: false
@@ -314,13 +318,13 @@ extension Command {
         }
     }
 
-    /// True if it may be sent to a holder instead of the owner.
+    /// True if the command may be sent to a holder instead of the owner.
     public var isCopyRead: Bool { !mayChangeItem && isAnsweredByCopy }
 
-    /// True if a copy that is there answers it.
+    /// True if an existing copy can answer the command.
     ///
-    /// A copy doesn't know when the item was read last, nor whether its life was made longer. What
-    /// `N` would do to a missing item does not matter then.
+    /// A copy does not know when the item was last read or whether its time to live was extended.
+    /// `N` is irrelevant here because it only affects missing items.
     public var isAnsweredByCopy: Bool {
         switch verb {
         case .get, .gets: true

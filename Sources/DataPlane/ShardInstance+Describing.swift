@@ -1,26 +1,26 @@
-// Items as dumps list them.
+// Formats items for the dump commands.
 import MemcacheProtocol
 public import Primitives
 public import Storage
 
-/// The form in which a dump shows an item; each is a line of memcached's.
+/// The format of an item's line in a dump, matching memcached's output.
 public enum ItemListing: Sendable {
-    /// `lru_crawler metadump`: everything known of an item but its value.
+    /// `lru_crawler metadump`: all of an item's metadata, without its value.
     case metadump
-    /// `lru_crawler mgdump`: a command that fetches it.
+    /// `lru_crawler mgdump`: a command that fetches the item.
     case mgdump
-    /// `stats cachedump`: its key, size and end.
+    /// `stats cachedump`: the item's key, size and expiry.
     case cachedump
 }
 
 extension ShardInstance {
-    /// Appends one line about `item`.
+    /// Appends one line that describes `item`.
     ///
     /// - Parameters:
     ///   - item: A live item of this shard.
-    ///   - listing: The form of the line.
-    ///   - now: The moment of the dump.
-    ///   - origin: The date at which the node's clock showed 0, in seconds since 1970.
+    ///   - listing: The format of the line.
+    ///   - now: The time of the dump.
+    ///   - origin: The Unix time, in seconds, at which the node's clock read 0.
     ///   - output: Receives the line.
     public mutating func describe(
         _ item: Item, as listing: ItemListing, at now: Instant, origin: Int64,
@@ -33,8 +33,8 @@ extension ShardInstance {
         }
     }
 
-    /// `key=%s exp=%ld la=%llu cas=%llu fetch=%s cls=%u size=%lu flags=%u `, the space behind it
-    /// included.
+    /// Appends `key=%s exp=%ld la=%llu cas=%llu fetch=%s cls=%u size=%lu flags=%u `, including the
+    /// trailing space.
     private mutating func describeForMetadump(
         _ item: Item, _ now: Instant, _ origin: Int64, _ output: inout ByteWriter
     ) {
@@ -62,7 +62,7 @@ extension ShardInstance {
 
     private mutating func describeForFetching(_ item: Item, _ output: inout ByteWriter) {
         output.append("mg ")
-        // Binary clients store keys that would be other commands here.
+        // Binary clients can store keys with spaces or line breaks, which would change the command.
         if store.attributes(of: item).state.contains(.binaryKey)
             || !Command.isText(store.key(of: item))
         {
@@ -74,7 +74,7 @@ extension ShardInstance {
         }
     }
 
-    /// `ITEM %s [%d b; %llu s]`.
+    /// Appends `ITEM %s [%d b; %llu s]`.
     private mutating func describeForCachedump(
         _ item: Item, _ origin: Int64, _ output: inout ByteWriter
     ) {
@@ -98,8 +98,7 @@ extension ShardInstance {
         return UInt64(max(0, origin + left))
     }
 
-    /// The size that memcached would count for an item of this key, value and flags; `me` and dumps
-    /// show it.
+    /// Returns the size that memcached would report for this item in `me` and in dumps.
     mutating func memcachedSize(of item: Item) -> Int {
         let flags = store.attributes(of: item).flags == 0 ? 0 : 4
         let keyCount = store.key(of: item).byteCount
@@ -108,8 +107,9 @@ extension ShardInstance {
 }
 
 extension ByteWriter {
-    /// Appends a key as memcached shows it in logs and dumps: all but `A-Z a-z 0-9 - . _ ~` as
-    /// `%XX`.
+    /// Appends a key as memcached prints it in logs and dumps.
+    ///
+    /// Every byte except `A-Z a-z 0-9 - . _ ~` is escaped as `%XX`.
     public mutating func append(percentEncoded key: RawSpan) {
         for offset in 0..<key.byteCount {
             let byte = key.unsafeLoad(fromByteOffset: offset, as: UInt8.self)

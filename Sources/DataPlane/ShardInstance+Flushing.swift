@@ -1,29 +1,30 @@
-// Flushes of prefixes: of a node that is alone, and of a cluster, whose log orders them.
+// Prefix flushes, both on a standalone node and in a cluster, where the Raft log orders them.
 //
-// A shard ends what it holds when it learns of a flush, by the next version that it mints. Versions
-// of other nodes do not compare with that, so whatever comes from elsewhere says which flushes its
-// sender knew of; and no version in the store is ever above the shard's own.
+// When a shard learns of a flush, it mints a version and invalidates the matching items below it.
+// Versions from other nodes are not comparable with that bound, so data from another node carries
+// the newest flush its sender knew of. No stored version is ever above the shard's own counter.
 import Coherence
 public import Primitives
 import Storage
 
-/// A shard's notes on the flushes of a cluster.
+/// Tracks which of the cluster's prefix flushes a shard has applied and swept.
 struct LearntFlushes {
-    /// Sweeps that are waited for, at most; beyond it the last two become one.
+    /// The maximum number of pending sweeps tracked; beyond this, the last two are merged.
     private static let limit = 64
 
-    /// The number of the newest that it knows.
+    /// The number of the newest flush that the shard knows of.
     private(set) var newest: UInt64 = 0
-    /// That of the last one that was still remembered when it learnt of it: others may not know it.
+    /// The newest flush that the cluster still listed when the shard learned of it, which other
+    /// nodes may not know of yet.
     private(set) var latest: UInt64 = 0
     /// See ``ClusterFlushes/gaps``.
     var gaps: UInt64 = 0
-    /// All up to this number are swept.
+    /// All flushes up to this number have been swept.
     private var swept: UInt64 = 0
-    /// Later ones: what is below the version was there when those up to the number were learnt.
+    /// Pending sweeps: flushes up to `number` are swept once all items below `minVersion` are.
     private var unswept: [(minVersion: Version, number: UInt64)] = []
 
-    /// None but those up to a number, which a former process knew.
+    /// Starts with the flushes up to `known`, which the previous process had applied.
     init(upTo known: UInt64) { newest = known }
 
     mutating func add(_ news: ClusterFlushes, below minVersion: Version) {
@@ -32,8 +33,10 @@ struct LearntFlushes {
         unswept.append((minVersion, newest))
     }
 
-    /// The number up to which all are swept, in a store that has removed what is below `minVersion`
-    /// and was flushed; nil where nothing is left to sweep for.
+    /// Returns the number up to which all flushes have been swept.
+    ///
+    /// The store has removed all flushed items below `minVersion`; nil means that nothing is left
+    /// to sweep.
     mutating func sweptNumber(below minVersion: Version?) -> UInt64 {
         guard let minVersion else {
             unswept.removeAll(keepingCapacity: true)
@@ -48,69 +51,70 @@ struct LearntFlushes {
 }
 
 extension ShardInstance {
-    /// Tells whether one more prefix can be flushed.
+    /// Returns true if the store has capacity to record a flush of `prefix`.
     public mutating func hasRoom(forFlushOf prefix: [UInt8]) -> Bool {
         store.hasRoom(forFlushOf: prefix)
     }
 
-    /// Ends every item stored so far whose key begins with `prefix`.
+    /// Invalidates every item stored so far whose key starts with `prefix`.
     ///
-    /// - Precondition: There is room for it.
+    /// - Precondition: ``hasRoom(forFlushOf:)`` is true.
     public mutating func flush(_ prefix: [UInt8]) {
         store.flush(prefix, below: mint())
     }
 
-    /// Ends what the flushes of a cluster mean, whatever table a loop uses.
+    /// Applies the cluster's prefix flushes, regardless of which routing table each event loop
+    /// uses.
     ///
-    /// - Parameter news: All that are remembered; those that the shard knows say nothing new.
-    /// - Returns: True if other nodes may have copies of items that are ended now.
+    /// - Parameter news: All flushes that the cluster remembers; those already applied are skipped.
+    /// - Returns: True if other nodes may hold copies of the items just invalidated.
     public mutating func learn(_ news: ClusterFlushes) -> Bool {
         let isBehind = news.gaps > flushes.gaps
         guard isBehind || news.newest > flushes.newest || store.flushCount > 0,
             news.newest >= flushes.newest
         else { return false }
         let isNew = isBehind || news.newest > flushes.newest
-        // All that is stored is older, and all that will be is newer.
+        // Every stored item is below this bound, and every future item will be above it.
         let bound = isNew ? mint() : .lowest
         if isBehind {
             flushes.gaps = news.gaps
             store.flush([], below: bound)
         }
-        // What is on its way here may still need those that the cluster has forgotten.
+        // An incoming hand-off may still need the flushes that the cluster has forgotten.
         store.remember(
             news.flushes, after: flushes.newest, below: bound, keepsOthers: sink != nil)
         guard isNew else { return false }
-        // The next process goes on from here: what came before has to be remembered by now.
+        // The next process resumes from this number, so set it only after recording the flushes.
         store.lastingFlush = news.newest
         flushes.add(news, below: bound)
         guard rounds.isActive, store.hasUnsweptFlushes else { return false }
         return rounds.contains { store.mayHaveFlushed($0) }
     }
 
-    /// The number of the newest flush of a prefix that the shard knows.
+    /// The number of the newest prefix flush that the shard knows of.
     public var knownFlush: UInt64 {
         mutating get { flushes.newest }
     }
 
-    /// All that was flushed by prefixes up to this number is removed.
+    /// The number of the newest prefix flush up to which all flushed items have been removed.
     public var sweptFlush: UInt64 {
         mutating get {
             flushes.sweptNumber(below: store.hasUnsweptFlushes ? store.sweptVersion : nil)
         }
     }
 
-    /// Gives an item from another node a version that the shard's flushes can judge; nil where it
-    /// does not count.
+    /// Gives an item from another node a version that is consistent with this shard's flushes, or
+    /// returns nil if the item is invalid.
     ///
-    /// Versions of other shards may be below the bound of a flush that their item is newer than, or
-    /// above those that this one mints. Clients go on seeing the CAS unique that they know.
+    /// A version from another shard may be below the bound of a flush that preceded the item, or
+    /// above the versions that this shard mints. Clients still see the item's original CAS.
     ///
     /// - Parameters:
-    ///   - attributes: The item's, as its node had them.
-    ///   - key: Its key.
+    ///   - attributes: The item's attributes on the source.
+    ///   - key: The item's key.
     ///   - hash: The key's hash.
-    ///   - sink: The hand-off that it comes with.
-    /// - Returns: The attributes with which it is stored.
+    ///   - sink: The hand-off that delivers the item.
+    /// - Returns: The attributes to store the item with.
     mutating func adjusted(
         _ attributes: ItemAttributes, _ key: RawSpan, _ hash: KeyHash, _ sink: HandOffSink
     ) -> ItemAttributes? {
@@ -122,7 +126,7 @@ extension ShardInstance {
             }
             return attributes
         }
-        // What its source held and did not serve must not begin to count.
+        // An item that was already invalid at the source must not become valid with a new version.
         guard version >= max(sink.minVersion(key, hash), store.minVersion) else { return nil }
         var adjusted = attributes
         adjusted.clientCAS = attributes.cas
@@ -130,9 +134,9 @@ extension ShardInstance {
         return adjusted
     }
 
-    /// Does a bounded piece of housekeeping; see ``Storage/Store/maintain(at:)``.
+    /// Does a bounded amount of maintenance; see ``Storage/Store/maintain(at:)``.
     ///
-    /// - Returns: True if there may be more to do at once.
+    /// - Returns: True if more work may be ready now.
     public mutating func maintain(at now: Instant) -> Bool {
         store.latestVersion = Version(epoch: epoch, counter: counter)
         defer {

@@ -1,4 +1,4 @@
-// A shard's part when arcs go to another node, or come from one.
+// A shard's part in hand-offs, as the source and as the target.
 import Coherence
 import MemcacheProtocol
 public import Placement
@@ -8,16 +8,16 @@ import Storage
 extension ShardInstance {
     // MARK: The source
 
-    /// Begins to give arcs away; nothing where it has begun.
+    /// Starts sending arcs to another node, unless this hand-off has already started.
     ///
-    /// From now on the shard notes which keys of the arcs change.
+    /// From now on the shard records which keys of the arcs change.
     ///
     /// - Parameters:
-    ///   - id: The hand-off.
-    ///   - arcs: The arcs that move.
-    ///   - inheritedSince: Since which epoch this node has had what of them was the target's
-    ///     before; nil where nothing was.
-    ///   - streamCount: The number of shards of the node.
+    ///   - id: The hand-off ID.
+    ///   - arcs: The arcs to move.
+    ///   - inheritedSince: The epoch since which this node has held the arcs that the target owned
+    ///     before, or nil if the target owned none of them.
+    ///   - streamCount: The number of shards on this node.
     public mutating func beginHandOff(
         _ id: UInt64, _ arcs: ArcSet, inheritedSince: UInt64? = nil, of streamCount: Int
     ) {
@@ -28,16 +28,16 @@ extension ShardInstance {
         isHandingOff = true
     }
 
-    /// Nothing of the arcs is served here any more, by any loop: what is left is the last.
+    /// Records that no event loop serves the arcs any more, so the remaining changes are final.
     public mutating func finishHandOff(_ id: UInt64) {
         guard let place = place(of: id) else { return }
         let arcs = handOffs[place].arcs
         handOffs[place].finish(fences: fences.tokens(in: arcs), floor: fences.floor)
     }
 
-    /// The hand-off is over, one way or the other.
+    /// Ends an outgoing hand-off, whether it succeeded or was cancelled.
     ///
-    /// Where the arcs are another node's now, their items are let go.
+    /// If another node now owns the arcs, their items are purged.
     public mutating func endHandOff(_ id: UInt64) {
         guard let place = place(of: id) else { return }
         let ended = handOffs.remove(at: place)
@@ -45,31 +45,31 @@ extension ShardInstance {
         if ended.isFinishing { clean(ended.arcs) }
     }
 
-    /// The link to the target has broken.
+    /// Restarts the stream after the link to the target broke.
     public mutating func restartHandOff(_ id: UInt64) {
         if let place = place(of: id) { handOffs[place].restart() }
     }
 
-    /// The target has answered.
+    /// Handles a reply from the target.
     public mutating func takeHandOffAnswer(_ answer: HandOffHeader) {
         if let place = place(of: answer.id) { handOffs[place].take(answer) }
     }
 
-    /// Appends the next message for the target, if there is something to say.
+    /// Appends the next message for the target, if there is anything to send.
     ///
     /// - Parameters:
-    ///   - id: The hand-off's number.
-    ///   - isShort: True if the target reads elements in their short form.
-    ///   - tellsFlushes: True if it reads which flushes of prefixes this node knows of.
-    ///   - now: The time.
+    ///   - id: The hand-off ID.
+    ///   - isShort: True if the target supports the short form of elements.
+    ///   - tellsFlushes: True if the target supports flush numbers in headers.
+    ///   - now: The current time.
     ///   - writer: Receives the message.
-    /// - Returns: The result of the call.
+    /// - Returns: Whether a message was appended and, if not, when to call again.
     public mutating func composeHandOff(
         _ id: UInt64, isShort: Bool, tellsFlushes: Bool = true, at now: Instant,
         into writer: inout ByteWriter
     ) -> HandOffSource.Step {
         guard let place = place(of: id) else { return .idle }
-        // A target that knows of no flush could keep what was flushed while it was away.
+        // A target without flush support must keep nothing: its items may have been flushed since.
         let changes = tellsFlushes || flushes.newest == 0 ? changes : ChangeMemory()
         return handOffs[place].compose(
             &store, &fills, changes, isShort: isShort,
@@ -77,31 +77,29 @@ extension ShardInstance {
             awaitedFlush: tellsFlushes ? flushes.latest : 0, at: now, into: &writer)
     }
 
-    /// Returns the hand-off of that number as it stands; nil if none runs.
+    /// Returns the state of an outgoing hand-off, or nil if there is none with this ID.
     public mutating func handOff(_ id: UInt64) -> HandOffSource? {
         place(of: id).map { handOffs[$0] }
     }
 
-    /// Returns true once so little is left of a hand-off that the arcs may be given their new
-    /// owner.
+    /// Returns true once so little remains to be sent that ownership of the arcs can be switched.
     public mutating func isCaughtUp(_ id: UInt64) -> Bool {
         place(of: id).map { handOffs[$0].isCaughtUp } ?? false
     }
 
-    /// Returns true while keys of a hand-off are changed faster than they are sent.
+    /// Returns true while the keys of a hand-off change faster than they are sent.
     public mutating func isFallingBehind(_ id: UInt64) -> Bool {
         place(of: id).map { handOffs[$0].isFallingBehind } ?? false
     }
 
-    /// Returns true once the target has acknowledged everything of a hand-off, up to the last
-    /// change.
+    /// Returns true once the target has acknowledged the whole hand-off, including the last change.
     public mutating func isDelivered(_ id: UInt64) -> Bool {
         place(of: id).map { handOffs[$0].isFinishing && handOffs[$0].isOver } ?? false
     }
 
     private mutating func place(of id: UInt64) -> Int? { handOffs.firstIndex { $0.id == id } }
 
-    /// A command may have changed a key.
+    /// Records a change to a key if `command` may have modified it.
     @inline(never)
     mutating func noteChange(
         by command: Command, _ key: RawSpan, _ hash: KeyHash, _ now: Moment
@@ -110,14 +108,14 @@ extension ShardInstance {
             return command.mayChangeItem ? noteChange(key, hash) : ()
         }
         if command.meta.has("T") || command.meta.has("E") { return noteChange(key, hash) }
-        // Any other meta get may have been told to fill the item, or to refresh it.
+        // Any other meta get may have won the right to fill or refresh the item.
         guard let item = store.find(key, hash: hash, at: now.instant, notBefore: now.notBefore),
             item.attributes.state.isLeased
         else { return }
         noteChange(key, hash)
     }
 
-    /// A key may have changed.
+    /// Records that a key may have changed.
     @inline(never)
     mutating func noteChange(_ key: RawSpan, _ hash: KeyHash) {
         changes.note(hash)
@@ -127,87 +125,90 @@ extension ShardInstance {
         }
     }
 
-    /// Returns true if changes of a key should wait: they come faster than they can be sent.
+    /// Returns true if writes to a key should wait because its hand-off cannot keep up.
     public mutating func isFallingBehind(_ key: RawSpan, _ hash: KeyHash) -> Bool {
         handOffs.contains { $0.isFallingBehind && $0.arcs.contains(key, hash) }
     }
 
     // MARK: The target
 
-    /// Begins to take arcs; nothing where it has begun, or ended: the source may be some tables
-    /// ahead, and the next one here still say that they are on their way.
+    /// Starts receiving arcs, unless this hand-off has already started or ended.
     ///
-    /// What it holds of them stays until ``beginPurge(_:keeping:)``.
+    /// The source can be several routing tables ahead, so the next table installed here may still
+    /// list a hand-off that has ended. The shard keeps its existing items in the arcs until
+    /// ``beginPurge(_:keeping:)``.
     ///
     /// - Parameters:
-    ///   - id: The hand-off.
-    ///   - arcs: The arcs that come.
-    ///   - minVersion: The lowest version of a key that counts at the source.
+    ///   - id: The hand-off ID.
+    ///   - arcs: The incoming arcs.
+    ///   - minVersion: Returns the lowest valid version of a key at the source.
     public mutating func beginReceiving(
         _ id: UInt64, _ arcs: ArcSet,
         notBefore minVersion: @escaping @Sendable (RawSpan, KeyHash) -> Version = { _, _ in .lowest
         }
     ) {
         guard sink?.id != id, id > lastReceived else { return }
-        // Arcs that were to be purged may be the ones that come back.
+        // Cancel pending purges of the incoming arcs, which would remove the received items.
         cleanings.removeAll { $0.arcs.overlaps(arcs) }
         remoteCopies.forget { key, hash in arcs.contains(key, hash) }
         sink = HandOffSink(id, arcs, minVersion: minVersion)
     }
 
-    /// Begins to forget what the shard holds of arcs that come, but for what it may keep; nothing
-    /// where it has begun.
+    /// Starts purging the shard's items in the incoming arcs, except for `kept`, unless the purge
+    /// has already started.
     public mutating func beginPurge(_ id: UInt64, keeping kept: KeptItems?) {
         guard let arcs = sink?.arcs, sink?.id == id, sink?.purge == nil else { return }
         sink?.purge = Purge(arcs, keeping: kept)
     }
 
-    /// Returns true once the shard has purged its old items of the arcs, and the source may send.
+    /// Returns true once the shard has purged its old items in the arcs and the source may send.
     ///
-    /// Not before the shard mints versions in the hand-off's epoch: what gets a new one here would
-    /// else be below the lowest that counts, where that was raised a moment ago.
+    /// The shard must also mint versions in the hand-off's epoch. Otherwise a received item that
+    /// gets a new version could fall below a lowest valid version that was just raised.
     public mutating func isReadyToReceive(_ id: UInt64) -> Bool {
         epoch >= id && sink.map { $0.id == id && $0.isPurged } ?? false
     }
 
-    /// A stream of the source begins, or begins again.
+    /// Starts or restarts one of the source's streams.
     public mutating func openStream(_ header: HandOffHeader) {
         if sink?.id == header.id { sink?.open(header) }
     }
 
-    /// Returns true if a message of the source belongs to the current attempt of its stream.
+    /// Returns true if a message from the source belongs to the current attempt of its stream.
     ///
-    /// The last word of an earlier attempt must not count: messages before it were skipped.
+    /// The final message of an earlier attempt must be ignored, because messages before it were
+    /// skipped.
     public mutating func counts(_ header: HandOffHeader) -> Bool {
         sink?.accepts(header) ?? false
     }
 
-    /// Ends the taking of arcs: from now on nothing of the source's is taken.
+    /// Ends an incoming hand-off, after which the source's messages are ignored.
     ///
     /// - Parameters:
-    ///   - id: The hand-off.
-    ///   - isDelivered: True if the arcs are this node's now; else what was received is let go.
+    ///   - id: The hand-off ID.
+    ///   - isDelivered: True if this node now owns the arcs. If false, the received items are
+    ///     purged.
     public mutating func endReceiving(_ id: UInt64, isDelivered: Bool) {
         guard let ended = sink, ended.id == id else { return }
         sink = nil
         lastReceived = id
-        // A copy asked for as long as the arcs were another node's must not come now.
+        // Cancel fetches sent while another node owned the arcs, so that no late copy is stored.
         remoteCopies.forget { key, hash in ended.arcs.contains(key, hash) }
         if !isDelivered { clean(ended.arcs) }
     }
 
-    /// Returns true while a key is on its way to this node: no copy of it may be kept then.
+    /// Returns true while a key is being handed off to this node, when no copy of it may be stored.
     mutating func isBeingReceived(_ key: RawSpan, _ hash: KeyHash) -> Bool {
         sink?.arcs.contains(key, hash) ?? false
     }
 
-    /// Applies what the source says of one key; false where that does not count.
+    /// Applies one element of a hand-off message.
     ///
     /// - Parameters:
-    ///   - reader: Stands at the element.
-    ///   - bytes: The reader of the message.
-    ///   - now: The time.
-    /// - Returns: True if it counts.
+    ///   - reader: A reader positioned at the element.
+    ///   - bytes: The message.
+    ///   - now: The current time.
+    /// - Returns: False if the element is not part of the current hand-off and attempt.
     public mutating func apply(
         _ reader: HandOffReader, in bytes: RawSpan, at now: Instant
     ) -> Bool {
@@ -224,7 +225,7 @@ extension ShardInstance {
                 drop(key, hash, at: now)
                 return true
             }
-            // The source may have sent it before it knew of a flush.
+            // The source may have sent the item before it learned of a flush.
             let isFlushed =
                 reader.header.knownFlush.map { store.isFlushed(key, after: $0) } ?? false
             guard !isFlushed, !element.attributes.expiry.hasPassed(at: now),
@@ -248,7 +249,7 @@ extension ShardInstance {
             if element.wasRead { store.noteRead(item, at: now) }
             if let lease = element.lease { fills.receive(hash, attributes.cas, lease, at: now) }
         } catch {
-            // The item here is older.
+            // Any item already stored for this key is stale.
             drop(key, hash, at: now)
         }
     }
@@ -259,27 +260,26 @@ extension ShardInstance {
         }
     }
 
-    // MARK: Letting go
+    // MARK: Purging
 
-    /// Lets items of arcs go that are not this node's, a little at a time.
+    /// Schedules an incremental purge of the items in arcs that this node does not own.
     private mutating func clean(_ arcs: ArcSet) {
-        // Should it get them again without being sent them, what it stores then is newer.
+        // If the node regains the arcs without a hand-off, new items will be above this bound.
         cleanings.append(Purge(arcs, below: Version(epoch: epoch + 1, counter: 0)))
     }
 
-    /// True while the shard has not yet purged its old items of arcs that come, or waits to be told
-    /// which of them it may keep.
+    /// True until the shard has purged its old items in the incoming arcs, including while it waits
+    /// to learn which items it may keep.
     public var awaitsPurge: Bool {
         mutating get { sink.map { !$0.isPurged } ?? false }
     }
 
-    /// Takes a step of going through the shard to forget what it may not, or need not, hold; false
-    /// where there is nothing to do.
+    /// Runs one step of a pending purge, and returns false if there is nothing to do.
     public mutating func stepPurge(at now: Instant) -> Bool {
-        // What is not found yet could not be kept.
+        // Wait until the previous process's items are recovered, or they could not be kept.
         if store.isReopening { return false }
-        // What stays gets the version of its loss: the shard's own have to be above that, or a
-        // later flush would not end it.
+        // Kept items get the version at which their arc was lost. Wait until the shard mints higher
+        // versions, or a later flush would not invalidate them.
         if let purge = sink?.purge, !purge.isDone, purge.keptEpoch <= epoch {
             sink?.purge?.step(&store, at: now)
             if let done = sink?.purge, done.isDone { keptItems &+= UInt64(done.keptCount) }
@@ -297,9 +297,9 @@ extension HandOffSource {
     public enum Step: Equatable, Sendable {
         /// A message was appended.
         case composed
-        /// Nothing yet: it is worth another call.
+        /// No message was appended, but the scan is unfinished, so call again.
         case unfinished
-        /// Nothing, until the target has answered or something has changed.
+        /// There is nothing to send until the target replies or a key changes.
         case idle
     }
 }

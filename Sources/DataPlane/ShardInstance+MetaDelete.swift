@@ -1,4 +1,4 @@
-// md: delete, mark stale, or empty.
+// The md command, which deletes an item, marks it stale, or empties it.
 import MemcacheProtocol
 import Primitives
 import Storage
@@ -35,9 +35,9 @@ extension ShardInstance {
         return CommandResult(.hit)
     }
 
-    /// The item that a command is to delete; a miss is counted.
+    /// Returns the item to delete, or counts a miss and returns nil.
     ///
-    /// A stub that the command does not see is voided all the same.
+    /// A stub is removed even if the command treats it as a miss.
     mutating func findToDelete(
         _ command: Command, _ key: RawSpan, _ hash: KeyHash, _ now: Moment
     ) -> Item? {
@@ -61,9 +61,9 @@ extension ShardInstance {
         MetaReply.finish(command, line, key, to: &reply.bytes)
     }
 
-    /// Marks the item stale (`I`): the next `mg` wins.
+    /// Marks the item stale (`I`), so that the next `mg` wins the right to refresh it.
     ///
-    /// The CAS changes, which voids older wins.
+    /// The CAS changes, which cancels any earlier win.
     private mutating func invalidate(
         _ item: Item, _ old: ItemAttributes, _ command: Command, _ key: RawSpan, _ hash: KeyHash,
         _ now: Moment
@@ -79,10 +79,10 @@ extension ShardInstance {
         update(item, key, hash, to: attributes, now)
     }
 
-    /// Takes the item's value and flags away and gives it the time to live of `T` (`x`).
+    /// Handles `x` by clearing the item's value and flags and applying the time to live from `T`.
     ///
-    /// Its CAS stays the same unless `I` or `E` changes it, while its version rises as for every
-    /// change.
+    /// The version increases, as for every change, but the CAS stays the same unless `I` or `E` is
+    /// given.
     private mutating func empty(
         _ command: Command, _ old: ItemAttributes, _ key: RawSpan, _ hash: KeyHash,
         _ now: Moment

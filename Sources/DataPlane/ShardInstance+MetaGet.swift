@@ -1,24 +1,24 @@
-// mg and me. A win is the right, given to one client, to fill or refresh an item: W to that client,
-// Z to all others until the item is written.
+// The mg and me commands. A win gives one client the right to fill or refresh an item. That client
+// gets the W flag, and all others get Z until the item is written.
 import MemcacheProtocol
 public import Primitives
 import Storage
 
-/// The item that `mg` answers with: one that was found, or the stub it is about to create.
+/// The item that an `mg` returns: an existing item, or the stub it is about to create.
 private struct MetaGetSubject {
-    /// nil for a stub that is not stored yet.
+    /// The stored item, or nil for a stub that is not stored yet.
     var item: Item?
     var attributes: ItemAttributes
     var valueCount = 0
     var wasFetched = false
     var secondsSinceAccess: Int64 = 0
-    /// True if this request wins.
+    /// True if this request wins the right to fill or refresh the item.
     var wins = false
-    /// True if a missing key may be filled now.
+    /// True if the limit on concurrent fills allows a missing key to be filled now.
     var mayBegin = true
     /// True if `T` set a time to live.
     var touched = false
-    /// True if another client has won, and the value that was asked for is empty.
+    /// True if another client has won and the requested value is still empty.
     var isAwaited = false
 
     var result: CommandResult {
@@ -27,10 +27,10 @@ private struct MetaGetSubject {
 }
 
 extension ShardInstance {
-    /// Answers `mg` with the flag `v` alone, the shape of a plain read.
+    /// Answers a plain `mg` whose only flag is `v`.
     ///
-    /// - Returns: A hit or a miss; nil, and nothing appended, where the item's lease state has to
-    ///   be shown: ``execute`` answers then.
+    /// - Returns: A hit or a miss. If the reply must show the item's lease state, this appends
+    ///   nothing and returns nil, and the caller must use ``execute``.
     public mutating func retrieveMeta(
         key: RawSpan, hash: KeyHash, at now: Moment, reply: inout ReplyBuffer
     ) -> CommandResult? {
@@ -48,7 +48,7 @@ extension ShardInstance {
         counters.getHits &+= 1
         let count = found.value.count
         let copies = count < ReplyBuffer.spliceBytes
-        // `VA `, a number, two line ends, room for a word.
+        // Space for `VA `, a number, two line endings, and slack for a whole-word write.
         reply.bytes.reserve(3 + 20 + 2 + 2 + 8 &+ (copies ? count : 0))
         reply.bytes.appendReserved(word: ReplyWord.metaValue, length: 3)
         reply.bytes.appendReserved(decimal: UInt64(count))
@@ -94,7 +94,7 @@ extension ShardInstance {
         return subject.result
     }
 
-    /// Creates a stub on a miss (`N`); this client has the win.
+    /// Creates a stub on a miss (`N`) and makes this client the winner.
     private mutating func vivify(
         _ command: Command, _ line: RawSpan, _ key: RawSpan, _ hash: KeyHash, _ now: Moment,
         _ reply: inout ReplyBuffer
@@ -107,7 +107,7 @@ extension ShardInstance {
         if !subject.mayBegin { subject.attributes.state.insert(.won) }
         let start = reply.bytes.count
         compose(&subject, command, line, key, now, &reply)
-        // Somebody else's turn: the client asks again, and finds no stub.
+        // Too many fills are in flight. Store no stub, so that the client can win when it retries.
         guard subject.mayBegin else {
             countHit(subject)
             return subject.result
@@ -120,7 +120,7 @@ extension ShardInstance {
                 if !command.meta.has("u") { store.noteRead(stub, at: now.instant) }
                 noteWin(subject.attributes, command, hash, now)
             } catch {
-                // No win without a stub that remembers it.
+                // A win cannot be granted without a stub to record it.
                 reply.bytes.truncate(to: start)
                 metaGetMiss(command, line, key, &reply)
                 return .miss
@@ -130,9 +130,9 @@ extension ShardInstance {
         return subject.result
     }
 
-    /// Forgets a winner whose lease is over, for a client that may win in its place.
+    /// Clears the win of an ended lease if this client is eligible to win instead.
     ///
-    /// The item gets another CAS: what the former winner still brings is refused.
+    /// The item gets a new CAS, so a late fill from the previous winner is rejected.
     private mutating func forgetWinner(
         _ subject: inout MetaGetSubject, _ command: Command, _ hash: KeyHash, _ now: Moment
     ) {
@@ -177,12 +177,12 @@ extension ShardInstance {
         }
     }
 
-    /// Appends the whole reply and notes in `subject` what the request changes.
+    /// Appends the whole reply and records the request's changes in `subject`.
     private mutating func compose(
         _ subject: inout MetaGetSubject, _ command: Command, _ line: RawSpan, _ key: RawSpan,
         _ now: Moment, _ reply: inout ReplyBuffer
     ) {
-        // A client that names the item's CAS has the value already.
+        // A client that sends the item's current CAS already has the value.
         let isKnown = command.meta.has("C") && command.meta.compareCAS == subject.attributes.cas
         let sendsValue = command.meta.has("v") && !isKnown
         if sendsValue {
@@ -218,9 +218,9 @@ extension ShardInstance {
         }
     }
 
-    /// Carries out one flag of the request.
+    /// Applies one flag of the request.
     ///
-    /// Order counts: `t` after `T` shows the new time to live, before it the old.
+    /// Order matters: `t` shows the new time to live after `T`, and the old one before it.
     private static func apply(
         _ letter: UInt8, to subject: inout MetaGetSubject, _ command: Command, _ key: RawSpan,
         _ now: Moment, _ output: inout ByteWriter
@@ -262,7 +262,7 @@ extension ShardInstance {
         }
     }
 
-    /// Appends Z, X and W as memcached orders them: never both Z and W.
+    /// Appends the Z, X and W flags in memcached's order, and never both Z and W.
     private static func settleWin(_ subject: inout MetaGetSubject, _ output: inout ByteWriter) {
         let hadWinner = subject.attributes.state.contains(.won)
         if hadWinner { output.append(" Z") }
@@ -276,13 +276,13 @@ extension ShardInstance {
         }
     }
 
-    /// Bytes of an item in memcached beside key, value and flags: header, CAS, and the ends of
-    /// both.
+    /// memcached's per-item overhead in bytes: header, CAS, and the key and value terminators.
     static let memcachedItemOverhead = 48 + 8 + 1 + 2
 
-    /// Describes an item in one line, for people (`me`).
+    /// Answers `me` with a human-readable line that describes the item.
     ///
-    /// `exp` are the seconds left, -1 for ever; `cls` and `size` are what memcached would show.
+    /// `exp` is the number of seconds left, or -1 if the item never expires. `cls` and `size` are
+    /// the values that memcached would show.
     mutating func metaDebug(
         _ command: Command, _ key: RawSpan, _ hash: KeyHash, _ now: Moment,
         _ reply: inout ReplyBuffer

@@ -1,25 +1,25 @@
-// Copies of other nodes' keys, as programs find them in memory that they share with the node.
+// Publishes copies of other nodes' keys in shared memory, where local programs read them directly.
 public import NearRegion
 public import Primitives
 import Storage
 
 extension ShardInstance {
-    /// The time that a copy must have left, in nanoseconds.
+    /// The minimum remaining time to live of a copy that is published, in nanoseconds.
     ///
-    /// Others are not worth it. Those that an owner lends while it waits for a silent node are
-    /// among them, and only the node itself answers by such.
+    /// Shorter-lived copies are not worth publishing. This also excludes the short loans that an
+    /// owner makes while it waits for an unresponsive holder, which only the node itself may serve.
     static let leastShownNanoseconds: Int64 = 1_000_000_000
 
-    /// Puts this shard's copy of a key into a region, unless it is there.
+    /// Publishes this shard's copy of a key in a region, unless it is already there.
     ///
-    /// - Precondition: The shard has that copy, and its session is not known to be over.
+    /// - Precondition: The shard has the copy, and its session is not known to have ended.
     /// - Parameters:
     ///   - key: The key.
-    ///   - hash: Its hash.
+    ///   - hash: The key's hash.
     ///   - session: The session in which the copy was fetched.
     ///   - cell: The cell of that session's lease.
-    ///   - part: The region's part that the key belongs to.
-    ///   - now: The turn's clock.
+    ///   - part: The part of the region that the key belongs to.
+    ///   - now: The time of the current turn.
     ///   - distance: How far the region's clock is ahead of the shard's, in nanoseconds.
     public mutating func show(
         _ key: RawSpan, _ hash: KeyHash, session: UInt64, cell: Int, in part: inout RegionPart,
@@ -34,7 +34,7 @@ extension ShardInstance {
         copy.hasBinaryKey = attributes.state.contains(.binaryKey)
         if let left = attributes.expiry.nanosecondsLeft(at: now) {
             guard left >= Self.leastShownNanoseconds else { return }
-            // Earlier by what clocks may drift until then.
+            // Expire 1% early to allow for clock drift.
             let end = now.nanoseconds + left - left / 100 + distance
             copy.expiry = UInt64(max(0, end))
         }

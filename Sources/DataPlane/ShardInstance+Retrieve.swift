@@ -1,16 +1,17 @@
-// get, gets, gat, gats, touch and delete.
+// The get, gets, gat, gats, touch and delete commands.
 public import MemcacheProtocol
 public import Primitives
 import Storage
 
 extension ShardInstance {
-    /// The word `VALUE`, two spaces and numbers of flags and size, a space and a CAS, two line
-    /// ends, room for a word.
+    /// The bytes to reserve in addition to key and value: `VALUE `, flags, size and CAS with their
+    /// spaces, two line endings, and slack for a whole-word write.
     private static let retrievalOverhead = 6 + 11 + 11 + 21 + 2 + 2 + 8
 
-    /// Answers one key of `get`, `gets`, `gat` or `gats`: a `VALUE` line and the value, or nothing.
+    /// Answers one key of `get`, `gets`, `gat` or `gats` with a `VALUE` line and the value, or with
+    /// nothing on a miss.
     ///
-    /// The `END` after the last key is the caller's.
+    /// The caller appends `END` after the last key.
     ///
     /// - Returns: A hit or a miss.
     @discardableResult
@@ -44,7 +45,7 @@ extension ShardInstance {
         return CommandResult(.hit, valueCount: found.value.count)
     }
 
-    /// Appends the hit of a key that a command has just found: the request is counted already.
+    /// Appends a hit for a key that a command has just found, without counting the request again.
     public mutating func appendHit(
         _ verb: Verb, key: RawSpan, hash: KeyHash, at now: Moment, reply: inout ReplyBuffer
     ) {
@@ -54,7 +55,7 @@ extension ShardInstance {
         appendItem(found, key: key, showsCAS: verb == .gets, reply: &reply)
     }
 
-    /// Appends `VALUE <key> <flags> <bytes> [<cas>]`, the value and their line ends.
+    /// Appends `VALUE <key> <flags> <bytes> [<cas>]` and the value, each with its line ending.
     @inline(__always)
     private mutating func appendItem(
         _ found: RetrievedItem, key: RawSpan, showsCAS: Bool, reply: inout ReplyBuffer
@@ -127,7 +128,7 @@ extension ShardInstance {
     ) -> CommandResult {
         var deleted = false
         if let item = find(key, hash, now) {
-            // A stub is voided too, and answered as the miss that it is.
+            // A stub is removed too, but reported as a miss.
             deleted = !store.attributes(of: item).state.contains(.stub)
             if deleted { noteDeletion(of: item, key, by: "delete") }
             store.remove(item)
@@ -145,14 +146,14 @@ extension ShardInstance {
     }
 }
 
-/// Short pieces of replies as one word each, lowest byte first, for `appendReserved(word:length:)`.
+/// Short reply fragments packed into little-endian words, for `appendReserved(word:length:)`.
 enum ReplyWord {
-    /// The first word of a retrieved item, and a space.
+    /// `VALUE` and a space.
     static let value: UInt64 = 0x20_45_55_4C_41_56
-    /// The code of a meta reply with a value, and a space.
+    /// `VA` and a space.
     static let metaValue: UInt64 = 0x20_41_56
-    /// `STORED` and a line end.
+    /// `STORED` and CRLF.
     static let stored: UInt64 = 0x0A_0D_44_45_52_4F_54_53
-    /// A line end.
+    /// CRLF.
     static let lineEnd: UInt64 = 0x0A_0D
 }

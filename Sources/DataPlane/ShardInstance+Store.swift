@@ -1,4 +1,4 @@
-// set, add, replace, append, prepend, cas and ms: one judgement for all of them.
+// The storage commands (set, add, replace, append, prepend, cas and ms), which share one code path.
 import MemcacheProtocol
 import Primitives
 import Storage
@@ -26,14 +26,14 @@ extension ShardInstance {
         }
     }
 
-    /// The result of a storage command: its outcome, and the CAS and size the item has now.
+    /// The outcome of a storage command, with the item's resulting CAS and size.
     struct StoreResult {
         var outcome: StoreOutcome
         var cas: UInt64 = 0
         var valueCount: Int
     }
 
-    /// Judges `rule` and stores `value` accordingly.
+    /// Checks the conditions of `rule` and stores `value` if they hold.
     mutating func store(
         _ rule: StoreRule, _ key: RawSpan, _ hash: KeyHash, _ value: RawSpan, _ now: Moment
     ) -> StoreResult {
@@ -50,7 +50,7 @@ extension ShardInstance {
         return result
     }
 
-    /// Counts a storage command and tells watchers.
+    /// Counts a storage command and notifies watchers.
     mutating func finish(
         _ result: StoreResult, _ rule: StoreRule, _ key: RawSpan, _ now: Moment
     ) {
@@ -89,10 +89,10 @@ extension ShardInstance {
         }
     }
 
-    /// Removes the old value that a refused new one was to replace: it must not be served as
+    /// Removes the old value after its replacement was rejected, so that it is not served as
     /// current.
     ///
-    /// As in memcached that holds for `set` and for `ms` in any mode.
+    /// As in memcached, this applies to `set` and to `ms` in any mode.
     mutating func dropStale(_ rule: StoreRule, _ key: RawSpan, _ hash: KeyHash, _ now: Moment) {
         if rule.mode == .set || rule.isMeta { drop(key, hash, now) }
     }
@@ -109,17 +109,17 @@ extension ShardInstance {
                 attributes: attributes, at: now.instant)
             return StoreResult(outcome: .stored, cas: attributes.cas, valueCount: count)
         } catch {
-            // The old value stays, and memcached answers a sum that is too large in the same way.
+            // Keep the old value. memcached also answers NOT_STORED if the result is too large.
             return StoreResult(outcome: .notStored, valueCount: value.byteCount)
         }
     }
 
-    /// Judges the conditions of a storage command; mints the version where it is to be stored.
+    /// Checks the conditions of a storage command, and mints a version if the value will be stored.
     mutating func decide(
         _ rule: StoreRule, _ key: RawSpan, _ hash: KeyHash, _ now: Moment
     ) -> StoreDecision {
         if let token = rule.fence, !admits(token, key, hash, now) { return .refuse(.exists) }
-        // A plain set has no condition: it needs no look-up unless somebody watches them.
+        // A plain set is unconditional, so it needs a lookup only if a client is watching.
         if rule.mode == .set && watching.isEmpty { return put(rule) }
         if let item = find(key, hash, now) {
             let old = store.attributes(of: item)
@@ -138,11 +138,11 @@ extension ShardInstance {
         }
     }
 
-    /// Returns true if a key has seen no higher fencing token, and notes the token then.
+    /// Records a fencing token and returns true, unless the key has already seen a higher token.
     private mutating func admits(
         _ token: UInt64, _ key: RawSpan, _ hash: KeyHash, _ now: Moment
     ) -> Bool {
-        // An item that was written without a token since does not know which its key has seen.
+        // A write without a token clears the item's token, so `fences` must be checked as well.
         let own =
             store.find(key, hash: hash, at: now.instant, notBefore: now.notBefore).map {
                 store.attributes(of: $0).fence
@@ -166,8 +166,8 @@ extension ShardInstance {
             guard rule.compareCAS == 0 || rule.compareCAS == old.cas else {
                 return .refuse(.exists)
             }
-            // The lease state goes: this is a new value. Flags and time to live stay those of the
-            // old one.
+            // The result is a new value, so clear the lease state. Keep the old flags and time to
+            // live.
             var attributes = old
             attributes.version = mint()
             attributes.clientCAS = rule.attributes.clientCAS
@@ -188,8 +188,8 @@ extension ShardInstance {
             counters.casBadval &+= 1
             return .refuse(.exists)
         }
-        // The writer's read is out of date: its value is better than none, but somebody has to
-        // write again.
+        // The writer's CAS is out of date. Its value is better than none, so store it, but mark it
+        // stale so that a client refreshes it.
         counters.casHits &+= 1
         var attributes = rule.attributes
         attributes.version = mint()

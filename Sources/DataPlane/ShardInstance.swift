@@ -1,43 +1,43 @@
-// One shard: storage plus the rules of every keyed command. The rules follow memcached 1.6; where
-// each file speaks of a hit, a miss or a win, it means what memcached's doc/protocol.txt means.
+// One shard: its storage plus the semantics of every keyed command. The semantics follow memcached
+// 1.6, and this module uses "hit", "miss" and "win" as memcached's doc/protocol.txt does.
 public import Coherence
 public import MemcacheProtocol
 public import Primitives
 public import Storage
 
-/// Everything one shard does, as a pure value: commands and clock readings go in, replies come out.
+/// A shard as a pure state machine that takes commands and clock readings and produces replies.
 ///
-/// Whoever calls it holds the shard's lock. Three rules hold for all commands:
-/// - Every change of what a client can see in a value, or of its staleness, gets a new version from
-///   the shard's counter. A new time to live or a granted win does not: it must not void a client's
-///   CAS.
-/// - A stub (an item that `mg N` created and nobody filled) is an item to meta commands and a miss
-///   to classic ones; every write, delete and `md` voids it.
-/// - What can't be changed for want of memory is removed: a cache may lose an item, but must not
-///   serve it past its end or as fresh when it is stale.
+/// The caller must hold the shard's lock. Three rules apply to all commands:
+/// - Every client-visible change to a value or its staleness gets a new version from the shard's
+///   counter. Changing the time to live or granting a win does not, because that must not
+///   invalidate a client's CAS.
+/// - A stub (an item created by `mg N` and not yet filled) is an item to meta commands and a miss
+///   to classic commands. Every write, delete and `md` removes it.
+/// - An item that cannot be updated for lack of memory is removed. A cache may lose an item, but
+///   must not serve it after it expires or as fresh when it is stale.
 ///
-/// Methods are `mutating` or static: one that only borrows `self` would be handed a copy of all its
-/// fields.
+/// Methods are `mutating` or static, because a method that only borrows `self` would be passed a
+/// copy of all its fields.
 public struct ShardInstance: ~Copyable {
-    /// Counters of the shard's work.
+    /// The shard's command counters.
     ///
-    /// It comes first: written by every command, it lies beside the caller's lock, so that both
-    /// come from another processor's cache in one go.
+    /// Every command writes them. They are the first field so that they are next to the caller's
+    /// lock, and both move between CPU caches in one transfer.
     public var counters = ShardCounters()
 
     /// The shard's index in the node; ``Splice/shard`` carries it.
     public let index: Int
 
-    /// The shard's memory.
+    /// The shard's storage.
     ///
-    /// Commands go through this value's methods; the loop calls maintenance and reads statistics
-    /// here.
+    /// Commands must go through the shard's methods. The event loop uses the store directly only
+    /// for maintenance and statistics.
     public var store: Store
 
-    /// The kinds of events that clients watch; empty costs nothing.
+    /// The kinds of events that clients are watching; an empty mask adds no overhead.
     public var watching: WatchMask = []
 
-    /// Events since the loop last emptied it, while somebody watches.
+    /// The events recorded for watchers since the event loop last drained the log.
     public var events = WatchLog()
 
     /// The keys that other nodes hold copies of.
@@ -46,46 +46,45 @@ public struct ShardInstance: ~Copyable {
     /// Copies of other nodes' keys.
     public var remoteCopies = RemoteCopies()
 
-    /// The clients that fill missing keys.
+    /// The leases of clients that are filling missing keys.
     public var fills = FillLeases()
 
-    /// The fencing tokens that its keys have seen.
+    /// The highest fencing token seen for each key.
     var fences = FenceMemory()
 
     /// Keys that were written with an expiry time in the past.
     var expiredWrites = ExpiredWrites()
 
-    /// True while arcs go to other nodes, or items of a former process are still being found:
-    /// changes of keys are noted then.
+    /// True while arcs are being sent to other nodes or the previous process's items are being
+    /// recovered, both of which require recording changed keys.
     public internal(set) var isHandingOff = false
 
-    /// Arcs on their way to other nodes.
+    /// The outgoing hand-offs.
     var handOffs: [HandOffSource] = []
 
-    /// Keys that were changed since the node took over the arcs of one that may come back.
+    /// The keys changed since this node took over the arcs of a node that may return.
     public var changes = ChangeMemory()
 
-    /// True if changes of keys have to be noted.
+    /// True if changed keys must be recorded.
     var notesChanges: Bool {
         @inline(__always) mutating get { isHandingOff || changes.isActive }
     }
 
-    /// Items of arcs that came back to this node which it had kept.
+    /// The number of items kept from earlier ownership when arcs returned to this node.
     public internal(set) var keptItems: UInt64 = 0
 
-    /// Arcs on their way to this node.
+    /// The incoming hand-off, if any.
     var sink: HandOffSink?
-    /// The last hand-off that has ended here; later ones have higher numbers.
+    /// The ID of the last incoming hand-off that ended; later hand-offs have higher IDs.
     var lastReceived: UInt64 = 0
 
-    /// Flushes of prefixes that it knows of, as a part of a cluster.
+    /// The cluster's prefix flushes that this shard has applied.
     var flushes: LearntFlushes
 
-    /// Arcs whose items are being let go.
+    /// Pending purges of arcs that this node does not own.
     var cleanings: [Purge] = []
 
-    /// Refuses a write with a lower token than its key has seen; false only in tests that have to
-    /// see what happens otherwise.
+    /// Whether writes with an outdated fencing token are rejected; only tests turn this off.
     public var checksFences = true
 
     /// The ownership epoch of minted versions.
@@ -94,16 +93,16 @@ public struct ShardInstance: ~Copyable {
     /// The counter part of the last minted version.
     public internal(set) var counter: UInt64
 
-    /// Composes the numbers that `incr` and its kind write back.
+    /// A buffer for formatting the results of the arithmetic commands.
     var scratch = ByteWriter(capacity: 64)
 
     /// Creates a shard over an empty store.
     ///
     /// - Parameters:
-    ///   - store: The shard's memory.
-    ///   - epoch: The ownership epoch its versions carry.
+    ///   - store: The shard's storage.
+    ///   - epoch: The ownership epoch in which to mint versions.
     ///   - index: The shard's index in the node.
-    ///   - counter: The first value of its counter; other than 0 in tests only.
+    ///   - counter: The initial version counter, which is nonzero only in tests.
     public init(store: consuming Store, epoch: UInt64, index: Int = 0, counter: UInt64 = 0) {
         isHandingOff = store.isReopening
         flushes = LearntFlushes(upTo: store.lastingFlush)
@@ -113,40 +112,40 @@ public struct ShardInstance: ~Copyable {
         self.counter = counter
     }
 
-    /// True once so much of the counter is used up that the shard should be given a new epoch
+    /// True once the version counter is so high that the shard needs a new epoch
     /// (``adopt(epoch:)``).
     public var needsEpoch: Bool { counter >= Version.counterLimit }
 
     /// Mints versions in `epoch` from now on.
     ///
     /// - Parameters:
-    ///   - epoch: The new one.
-    ///   - counter: The first value of the counter; other than 0 in tests only.
-    /// - Precondition: `epoch` is higher than the one before.
+    ///   - epoch: The new epoch.
+    ///   - counter: The initial version counter, which is nonzero only in tests.
+    /// - Precondition: `epoch` is higher than the current epoch.
     public mutating func adopt(epoch: UInt64, counter: UInt64 = 0) {
         precondition(epoch > self.epoch, "epoch \(epoch) does not follow \(self.epoch)")
         self.epoch = epoch
         self.counter = counter
     }
 
-    /// The next version: higher than all before it.
+    /// Returns a new version that is higher than all previous ones.
     @inline(__always)
     mutating func mint() -> Version {
         counter &+= 1
         return Version(epoch: epoch, counter: counter)
     }
 
-    /// Runs a command on one key and appends its reply, if it has one.
+    /// Executes a command on one key and appends its reply, if any.
     ///
     /// - Parameters:
-    ///   - command: Any command with one key; retrieval goes through ``retrieve`` key by key.
-    ///   - line: The bytes that the command's ranges are offsets into.
-    ///   - key: The key, decoded where it was sent in base64.
+    ///   - command: Any single-key command. For multi-key reads, call ``retrieve`` for each key.
+    ///   - line: The bytes that the command's ranges refer to.
+    ///   - key: The key, already decoded if it was sent in base64.
     ///   - hash: The hash of `key`.
-    ///   - value: The data block without its line end; empty where the command has none.
-    ///   - now: The clocks at the beginning of the turn, and the lowest version that counts.
+    ///   - value: The data block without its line ending, or an empty span if there is none.
+    ///   - now: The time at the start of the turn, and the key's lowest valid version.
     ///   - reply: Receives the reply.
-    /// - Returns: The outcome, so that nobody has to read the reply.
+    /// - Returns: The outcome, so that the caller does not have to parse the reply.
     @discardableResult
     public mutating func execute(
         _ command: Command, line: RawSpan, key: RawSpan, hash: KeyHash, value: RawSpan,
@@ -183,20 +182,20 @@ public struct ShardInstance: ~Copyable {
         return result
     }
 
-    /// Ends every item stored so far: from now on they are misses.
+    /// Invalidates every item stored so far.
     public mutating func flush(at now: ClockReading) {
         store.minVersion = mint()
     }
 
-    /// Takes back the pin of a spliced value that has been sent, or never will be.
+    /// Releases the pin of a spliced value that has been sent or discarded.
     public mutating func unpin(_ token: PinToken) {
         store.unpin(token)
     }
 }
 
-// Look-ups and changes that several commands share.
+// Lookups and updates that several commands share.
 extension ShardInstance {
-    /// The live item of `key`, stubs included.
+    /// Returns the live item of `key`, which may be a stub.
     @inline(__always)
     mutating func find(_ key: RawSpan, _ hash: KeyHash, _ now: Moment) -> Item? {
         let item = store.find(key, hash: hash, at: now.instant, notBefore: now.notBefore)
@@ -204,10 +203,10 @@ extension ShardInstance {
         return item
     }
 
-    /// Removes an item that the newest table makes a miss.
+    /// Removes an item that is invalid under the newest routing table.
     ///
-    /// A loop that still uses the table before would find it, though a client has been told that
-    /// there is none.
+    /// Otherwise an event loop that still uses the previous table could find the item after a
+    /// client was told that it does not exist.
     mutating func removeOutdated(_ key: RawSpan, _ hash: KeyHash, _ now: Moment) {
         guard now.notBefore > store.minVersion else { return }
         if let item = store.find(key, hash: hash, at: now.instant, notBefore: .lowest) {
@@ -215,7 +214,7 @@ extension ShardInstance {
         }
     }
 
-    /// Gives an item other attributes.
+    /// Replaces an item's attributes, or removes the item if it has expired or memory is short.
     mutating func update(
         _ item: Item, _ key: RawSpan, _ hash: KeyHash, to attributes: ItemAttributes,
         _ now: Moment
@@ -238,13 +237,13 @@ extension ShardInstance {
         }
     }
 
-    /// Tells watchers of a deletion that is about to happen.
+    /// Notifies watchers that an item is about to be deleted.
     mutating func noteDeletion(of item: Item, _ key: RawSpan, by command: StaticString) {
         guard watching.contains(.deletions) else { return }
         events.note(.deleted(command: command), key: key, size: store.valueCount(of: item))
     }
 
-    /// Counts a miss by its reason and tells watchers of a look-up.
+    /// Counts a miss by its reason and notifies watchers of the lookup.
     @inline(never)
     mutating func noteFetch(
         of item: Item?, _ key: RawSpan, _ hash: KeyHash, _ now: Moment

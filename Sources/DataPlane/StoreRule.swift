@@ -1,30 +1,30 @@
-// The storage commands of both protocols, in one shape.
+// A common representation of classic and meta storage commands.
 import MemcacheProtocol
 import Primitives
 import Storage
 
 /// A storage command, classic or meta: when to store, and with which attributes.
 struct StoreRule {
-    /// The condition for storing, and the place of the bytes.
+    /// The condition for storing, and whether the value replaces or extends the existing one.
     enum Mode {
         case set, add, replace, append, prepend, cas
     }
 
     var mode: Mode
-    /// The CAS the item must have: always for ``Mode/cas``; for append and prepend unless 0.
+    /// The CAS that the item must have; append and prepend ignore a value of 0.
     var compareCAS: UInt64 = 0
-    /// `ms C I`: an older CAS stores too, and the item stays stale.
+    /// `ms C I`: the value is also stored if the CAS is older, but the item is marked stale.
     var acceptsOlderCAS = false
-    /// `ms MA N`: append and prepend store where there is nothing.
+    /// `ms MA N`: append and prepend create the item if it is missing.
     var creates = false
-    /// `ms G`: the writer's fencing token; refused where the key has seen a higher one.
+    /// `ms G`: the writer's fencing token; the write is rejected if the key has seen a higher one.
     var fence: UInt64?
-    /// Classic commands don't see stubs.
+    /// True if the command treats stubs as items, which classic commands do not.
     var isMeta = false
     /// Flags, expiry, CAS and state of the new value; the version is minted when it is stored.
     var attributes = ItemAttributes(version: Version(value: 0))
 
-    /// The rule of a classic command.
+    /// Creates the rule for a classic command.
     init(classic command: Command, at now: ClockReading) {
         switch command.verb {
         case .add: mode = .add
@@ -39,7 +39,7 @@ struct StoreRule {
         attributes.expiry = Expiry(exptime: command.exptime, at: now)
     }
 
-    /// The rule of `ms`; the parser lets no other modes through than `E A P R S`, or none.
+    /// Creates the rule for `ms`, whose mode the parser restricts to `E A P R S` or none.
     init(meta command: Command, at now: ClockReading) {
         let meta = command.meta
         switch meta.mode {
@@ -66,10 +66,10 @@ struct StoreRule {
         if meta.keyIsBase64 { attributes.state = .binaryKey }
     }
 
-    /// True if the value is added to the one that is there.
+    /// True if the value is appended or prepended to the existing one.
     var extends: Bool { mode == .append || mode == .prepend }
 
-    /// memcached's name of the mode, for watchers.
+    /// memcached's name for the mode, shown to watchers.
     var name: StaticString {
         switch mode {
         case .set: "set"
@@ -86,7 +86,7 @@ struct StoreRule {
 enum StoreOutcome {
     case stored, notStored, exists, notFound, tooLarge, outOfMemory
 
-    /// The same for whoever doesn't compose the reply.
+    /// The equivalent outcome for a ``CommandResult``.
     var kind: CommandResult.Outcome {
         switch self {
         case .stored: .stored
@@ -109,7 +109,7 @@ enum StoreOutcome {
         }
     }
 
-    /// The code that begins the answer to `ms`; nil where it is an error line.
+    /// The status code of the reply to `ms`, or nil if the reply is an error line.
     var code: StaticString? {
         switch self {
         case .stored: ReplyText.metaHeader
@@ -120,7 +120,7 @@ enum StoreOutcome {
         }
     }
 
-    /// memcached's name of it, for watchers.
+    /// memcached's name for the outcome, shown to watchers.
     var name: StaticString {
         switch self {
         case .stored: "stored"
@@ -132,7 +132,7 @@ enum StoreOutcome {
         }
     }
 
-    /// Maps a refusal by storage to its answer.
+    /// Converts a storage error to an outcome.
     init(_ error: StoreError) {
         switch error {
         case .tooLarge: self = .tooLarge
@@ -141,20 +141,21 @@ enum StoreOutcome {
     }
 }
 
-/// The decision about a value whose conditions have been judged.
+/// The action to take after checking the conditions of a storage command.
 enum StoreDecision {
     /// Store the value as it is.
     case put(ItemAttributes)
-    /// Add it to the value of an item.
+    /// Append or prepend the value to an existing item.
     case extend(Item, ItemAttributes)
-    /// Leave everything as it is.
+    /// Reject the command and change nothing.
     case refuse(StoreOutcome)
 }
 
 extension ItemState {
-    /// The key was sent in base64 with the value: `mg k` and `me` send it so again.
+    /// The key was sent in base64 when the value was stored, so `mg k` and `me` return it in
+    /// base64.
     static let binaryKey = ItemState(rawValue: 8)
 
-    /// True if it concerns only the owner and each client: stale, won or a stub.
+    /// True if the item is stale, won or a stub, in which case only its owner may serve it.
     var isLeased: Bool { !isDisjoint(with: [.stale, .won, .stub]) }
 }

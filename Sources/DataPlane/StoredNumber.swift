@@ -1,10 +1,13 @@
 // Reads the numbers that `incr` accepts, and writes them back.
 import Primitives
 
-/// Reads and writes the decimal numbers that live in values.
+/// Parses and formats the decimal numbers stored in values.
 enum StoredNumber {
-    /// Reads `value` as memcached does, with C's `strtoull`: leading white space, a sign, digits,
-    /// and then the end, white space or a zero byte; nil where that is no number of 64 bits.
+    /// Parses `value` as memcached does with `strtoull`, or returns nil if it is not a 64-bit
+    /// number.
+    ///
+    /// The format is optional white space, an optional sign, and digits, followed by the end of the
+    /// value, white space or a zero byte.
     static func read(_ value: RawSpan) -> UInt64? {
         let end = value.byteCount
         var position = 0
@@ -44,7 +47,7 @@ enum StoredNumber {
         while output.count < width { output.append(UInt8(ascii: " ")) }
     }
 
-    /// Digits of `number` in decimal.
+    /// Returns the number of decimal digits in `number`.
     static func digits(of number: UInt64) -> Int {
         var digits = 1
         var rest = number / 10

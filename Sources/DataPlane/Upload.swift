@@ -1,27 +1,27 @@
-// Values too large for a connection's buffer: received straight into storage, judged when they are
-// there.
+// Values too large for a connection's buffer are received directly into storage. The command's
+// conditions are checked once the whole value has arrived.
 public import MemcacheProtocol
 public import Primitives
 import Storage
 
-/// A value that is still arriving.
+/// A value that is still being received.
 ///
-/// The connection fills ``destination`` and then hands the upload back, to
+/// The connection fills ``destination`` and must then pass the upload to either
 /// ``ShardInstance/finishUpload(_:_:line:key:hash:at:reply:)`` or
-/// ``ShardInstance/abandonUpload(_:)``: one of both, always, or its memory stays taken.
+/// ``ShardInstance/abandonUpload(_:)``. Otherwise its memory leaks.
 public struct Upload: ~Copyable {
     let reservation: Reservation
     let rule: StoreRule
 
-    /// The memory for the data block, without its line end.
+    /// The memory for the data block, without its line ending.
     public var destination: UnsafeMutableRawBufferPointer { reservation.destination }
 }
 
 extension ShardInstance {
-    /// Makes room for the value of a storage command that doesn't fit the connection's buffer.
+    /// Reserves storage for a value that does not fit in the connection's buffer.
     ///
-    /// - Returns: nil where there is none: the error has been appended, the caller swallows the
-    ///   data block.
+    /// - Returns: The upload, or nil if the reservation failed. In that case an error reply has
+    ///   been appended and the caller must discard the data block.
     public mutating func beginUpload(
         _ command: Command, line: RawSpan, key: RawSpan, hash: KeyHash, at now: Moment,
         reply: inout ReplyBuffer
@@ -42,10 +42,10 @@ extension ShardInstance {
         }
     }
 
-    /// Ends a storage command whose data block has arrived in `upload.destination`.
+    /// Completes a storage command whose data block has arrived in `upload.destination`.
     ///
-    /// Its conditions are judged now, as ``execute`` judges them; its time to live counts from its
-    /// beginning.
+    /// The conditions are checked now, in the same way as in ``execute``. The time to live counts
+    /// from the start of the upload.
     public mutating func finishUpload(
         _ upload: consuming Upload, _ command: Command, line: RawSpan, key: RawSpan, hash: KeyHash,
         at now: Moment, reply: inout ReplyBuffer
@@ -69,14 +69,15 @@ extension ShardInstance {
         Self.answer(result, command, line, key, &reply)
     }
 
-    /// Forgets an upload: its connection is gone, or its data block did not end as it should.
+    /// Cancels an upload because its connection closed or its data block was not properly
+    /// terminated.
     public mutating func abandonUpload(_ upload: consuming Upload) {
         store.abort(upload.reservation)
     }
 
-    /// Removes what a storage command was to replace whose value is larger than the limit.
+    /// Removes the item that an oversized value would have replaced.
     ///
-    /// The caller has answered and swallows the data block.
+    /// The caller sends the error reply and discards the data block.
     public mutating func refuseLargeValue(
         _ command: Command, key: RawSpan, hash: KeyHash, at now: Moment
     ) {
@@ -103,7 +104,7 @@ extension ShardInstance {
         }
     }
 
-    /// Stores what has arrived; the reservation is used up.
+    /// Stores the received value and consumes the reservation.
     private mutating func commit(
         _ reservation: Reservation, _ attributes: ItemAttributes, _ rule: StoreRule,
         _ key: RawSpan, _ hash: KeyHash, _ now: Moment
@@ -116,8 +117,8 @@ extension ShardInstance {
             let count = reservation.destination.count
             return StoreResult(outcome: .stored, cas: attributes.cas, valueCount: count)
         }
-        // An older CAS was accepted and brought the old item's end with it: the reserved space has
-        // no field for it, or has one too many. That is rare enough for a copy.
+        // A write with an older CAS inherits the old item's expiry, so the reservation may lack an
+        // expiry field or have an unneeded one. This is rare enough to just copy the value.
         let value = UnsafeRawBufferPointer(reservation.destination)
         let result = put(value.bytes, attributes, rule, key, hash, now)
         store.abort(reservation)

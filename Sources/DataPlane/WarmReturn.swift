@@ -1,21 +1,21 @@
-// A node that comes back after others have owned its arcs still has their items: as it left them.
-// Of these count all whose keys nobody has changed since. The source of the hand-off knows which
-// were: it has noted them since it took the arcs over.
+// A node that returns after others have owned its arcs still has its old items. Those whose keys
+// have not changed in the meantime are still valid. The source of the hand-off knows which keys
+// changed, because it has recorded them since it took over the arcs.
 public import Placement
 import Primitives
 import Storage
 
-/// The items that a node may keep of arcs that come back to it.
+/// The items that a node may keep when arcs return to it.
 public struct KeptItems: Sendable {
     fileprivate let groups: [WarmReturn.Group]
     fileprivate let changed: KeyFilter
 
-    /// The epoch of the latest version with which items count again.
+    /// The highest epoch among the versions that kept items get.
     var latestEpoch: UInt64 {
         groups.map { $0.bound.value >> Version.counterBits }.max() ?? 0
     }
 
-    /// The version with which an item counts again; nil for one that does not.
+    /// Returns the version that makes an item valid again, or nil if the item cannot be kept.
     func version(of item: Item, _ key: RawSpan, _ hash: KeyHash) -> Version? {
         let attributes = item.attributes
         guard !attributes.state.isLeased, !changed.contains(hash) else { return nil }
@@ -26,8 +26,8 @@ public struct KeptItems: Sendable {
     }
 }
 
-/// Finds out what the target of a hand-off may keep: it asks each of the source's shards for the
-/// keys that were changed while it was away.
+/// Determines which items the target of a hand-off may keep, by asking each of the source's shards
+/// which keys changed while the target was away.
 public struct WarmReturn: Sendable {
     fileprivate struct Group: Sendable {
         let arcs: ArcSet
@@ -37,22 +37,22 @@ public struct WarmReturn: Sendable {
 
     /// The step to take when one of the source's shards is about to send.
     public enum Step: Sendable {
-        /// Ask it for the keys that were changed.
+        /// Ask the shard which keys have changed.
         case ask
-        /// Wait for what the others say.
+        /// Wait for the other shards to reply.
         case wait
-        /// Forget what this node has of the arcs, but for what it may keep.
+        /// Purge this node's items in the arcs, except for those it may keep.
         case purge(keeping: KeptItems?)
     }
 
     private let groups: [Group]
     private var changed: KeyFilter?
-    /// The source's shards that have told.
+    /// The source's shards that have reported their changes.
     private var told: Set<Int> = []
-    /// True if one of them does not know its changes.
+    /// True if no items can be kept, for example because a shard does not know its changes.
     private var isHopeless: Bool
 
-    /// Begins; where no arcs return, there is nothing to ask for.
+    /// Creates the initial state; if `returning` is empty, no shard is asked for its changes.
     public init(_ returning: [ReturningArcs], on kind: RingSettings.Kind) {
         groups = returning.map {
             Group(arcs: ArcSet($0.arcs, on: kind), minVersion: $0.minVersion, bound: $0.bound)
@@ -60,7 +60,7 @@ public struct WarmReturn: Sendable {
         isHopeless = groups.isEmpty
     }
 
-    /// One of the source's shards would begin to send.
+    /// Handles a source shard's request to start sending.
     public mutating func open(_ header: HandOffHeader) -> Step {
         if !isHopeless, told.count == header.streamCount, let changed {
             return .purge(keeping: KeptItems(groups: groups, changed: changed))
@@ -73,7 +73,8 @@ public struct WarmReturn: Sendable {
         return .ask
     }
 
-    /// One of them has told which keys were changed there: nothing, where it does not know.
+    /// Merges the changed keys that a source shard reported; an empty payload means they are
+    /// unknown.
     public mutating func take(_ header: HandOffHeader, _ bytes: RawSpan) {
         guard !isHopeless, told.count < header.streamCount else { return }
         let keys = bytes.extracting(HandOffHeader.byteCount..<bytes.byteCount)

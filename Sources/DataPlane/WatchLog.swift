@@ -1,18 +1,18 @@
-// Events for `watch`: the shard notes events, the loop prints them to whoever watches.
+// Events for the `watch` command. The shard records them and the event loop sends them to watchers.
 public import Primitives
 
 /// The kinds of events that a client watches.
 public struct WatchMask: OptionSet, Sendable {
-    /// The bits.
+    /// The bit mask.
     public let rawValue: UInt8
 
-    /// Wraps bits.
+    /// Creates a mask from its bits.
     @inlinable
     public init(rawValue: UInt8) {
         self.rawValue = rawValue
     }
 
-    /// Look-ups of a key, by whatever command.
+    /// Lookups of a key by any command.
     public static let fetchers = WatchMask(rawValue: 1)
     /// Storage commands, successful or not.
     public static let mutations = WatchMask(rawValue: 2)
@@ -22,18 +22,18 @@ public struct WatchMask: OptionSet, Sendable {
     public static let deletions = WatchMask(rawValue: 8)
 }
 
-/// One thing that happened to a key.
+/// An event on one key.
 public struct WatchEvent: Sendable {
     /// The kind of an event, with memcached's word for the outcome.
     public enum Kind: Sendable {
-        /// A look-up: `found` or `not_found`.
+        /// A lookup, with a status such as `found` or `not_found`.
         case fetched(status: StaticString)
-        /// A storage command: `stored`, `exists`, ..., and its name.
+        /// A storage command, with its name and a status such as `stored` or `exists`.
         case stored(status: StaticString, command: StaticString)
         /// A deletion by `delete` or `md`.
         case deleted(command: StaticString)
 
-        /// The watchers that the event is for.
+        /// The mask that a watcher needs to receive this event.
         public var mask: WatchMask {
             switch self {
             case .fetched: .fetchers
@@ -43,27 +43,27 @@ public struct WatchEvent: Sendable {
         }
     }
 
-    /// Its kind.
+    /// The kind of event.
     public var kind: Kind
-    /// The key's place in the log's bytes.
+    /// The range of the key in the log's key buffer.
     var key: Range<Int>
-    /// Bytes of the value.
+    /// The size of the value in bytes.
     public var size: Int
-    /// Seconds until it expires, 0 for never.
+    /// The seconds until the item expires, or 0 if it never does.
     public var secondsToLive: Int64
-    /// memcached's slab class: 1 where there is an item, 0 where there is none.
+    /// memcached's slab class: 1 if the item exists, otherwise 0.
     public var slabClass: Int
 }
 
-/// Events since the log was last emptied, at most ``limit``.
+/// The events recorded since the log was last emptied, up to ``limit``.
 public struct WatchLog: ~Copyable {
-    /// Events kept; what comes on top is counted in ``dropped``.
+    /// The maximum number of events kept; further events are only counted in ``dropped``.
     public static let limit = 1_024
 
     /// The events, oldest first.
     public private(set) var events: [WatchEvent] = []
 
-    /// Events that found the log full, since start.
+    /// The number of events dropped since startup because the log was full.
     public private(set) var dropped: UInt64 = 0
 
     private var keys = ByteWriter(capacity: 256)
@@ -88,7 +88,7 @@ public struct WatchLog: ~Copyable {
                 slabClass: slabClass))
     }
 
-    /// Forgets the events and keeps the memory.
+    /// Removes all events but keeps the capacity.
     public mutating func removeAll() {
         events.removeAll(keepingCapacity: true)
         keys.removeAll()
