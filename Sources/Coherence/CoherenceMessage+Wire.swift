@@ -2,15 +2,15 @@
 public import Primitives
 
 extension CoherenceMessage {
-    /// The maximum number of hot keys in a message, and of holders of each.
+    /// The maximum number of hot keys in a message, and of holders per key.
     static let (hotKeyLimit, holderLimit) = (1 << 14, 1 << 12)
-    /// The maximum number of keys in a report of reads.
+    /// The maximum number of keys in a load report.
     static let heatKeyLimit = 1_024
-    /// The maximum number of arcs in a report of reads.
+    /// The maximum number of arcs in a load report.
     public static let heatArcLimit = 1_024
     static let keyLimit = 250
 
-    /// The message as bytes.
+    /// The encoded message.
     public var protobuf: [UInt8] {
         var writer = ProtobufWriter(capacity: 64)
         writer.fixed64(sender.value, field: 1)
@@ -37,9 +37,9 @@ extension CoherenceMessage {
         return writer.bytes
     }
 
-    /// Reads a message that another node sent.
+    /// Decodes a message from another node.
     ///
-    /// - Throws: ``ProtobufError`` if the bytes are no message or break a limit.
+    /// - Throws: ``ProtobufError`` if the message is malformed or exceeds a limit.
     public init(protobuf bytes: [UInt8]) throws(ProtobufError) {
         var reader = ProtobufReader(bytes)
         var sender = NodeID(0)
@@ -74,7 +74,7 @@ extension CoherenceMessage {
         self.init(sender: sender, body: body)
     }
 
-    /// The hash of a key, and a number.
+    /// The payload of the fill lease messages: a key hash and a flag or request number.
     private struct Fill: ProtobufMessage {
         static var blank: Fill { Fill(hash: KeyHash(value: 0), number: 0) }
         var hash: KeyHash
@@ -86,7 +86,7 @@ extension CoherenceMessage {
         }
     }
 
-    /// A list that is a message of its own.
+    /// A list wrapped in its own Protobuf message.
     private struct List<Item: Listed>: ProtobufMessage {
         static var blank: List { List(items: []) }
         var items: [Item]
@@ -97,9 +97,9 @@ extension CoherenceMessage {
     }
 }
 
-/// Something that one message tells many of.
+/// An element of a `List` message.
 private protocol Listed: ProtobufMessage {
-    /// The maximum number of them.
+    /// The maximum number of elements in one list.
     static var listLimit: Int { get }
 }
 
@@ -222,7 +222,7 @@ extension CoherenceMessage.Heat.Key: ProtobufMessage {
 }
 
 extension ProtobufFields {
-    /// Names a number whose fraction is left out.
+    /// Encodes or decodes a `Double` as a varint, dropping its fractional part.
     fileprivate mutating func whole(
         _ number: Int, _ value: inout Double
     ) throws(ProtobufError) {

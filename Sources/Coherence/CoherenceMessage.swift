@@ -1,9 +1,9 @@
-// The messages between nodes about hot copies.
+// The messages that nodes exchange about copies of hot keys.
 public import Primitives
 
-/// A message between an owner and a node that holds, or wants, copies of its keys.
+/// A message between an owner and a node that holds or requests copies of its keys.
 public struct CoherenceMessage: Equatable, Sendable {
-    /// The node that sends it.
+    /// The sending node.
     public var sender: NodeID
     /// The content.
     public var body: Body
@@ -32,30 +32,30 @@ public struct CoherenceMessage: Equatable, Sendable {
         case recall(session: UInt64)
         /// The holder has dropped its copies of that session.
         case forgotten(session: UInt64)
-        /// The owner names its hot keys, and the nodes that should have copies.
+        /// The owner announces its hot keys and the nodes that should hold copies.
         case hotKeys([HotKey])
         /// A node reports to an owner how many reads of its keys it has answered.
         case heat(Heat)
-        /// A node asks another for its hot keys, to show them to a person.
+        /// A node asks another node for its hot keys, to show them to an operator.
         case inquiry(Inquiry)
-        /// The other node answers.
+        /// The reply to an inquiry.
         case account(Account)
         /// The owner reports its latest decisions about hot keys.
         case decided([Decision])
-        /// A node asks to be told when no client has the right to fill this key any more.
+        /// A node asks to be notified when this key's fill lease ends.
         case fillAwaited(KeyHash)
-        /// The owner reports the end of that right. If no client had it when the node asked,
-        /// `wasHeld` is false.
+        /// The owner reports that a fill lease has ended; `wasHeld` is false if the key had no
+        /// lease when the node asked.
         case fillOver(KeyHash, wasHeld: Bool)
-        /// The client that got the right to fill a key by this request has disconnected.
+        /// The client that won a fill lease with this request has disconnected.
         case fillGivenUp(KeyHash, request: UInt64)
     }
 
     /// A holder's request for a read lease.
     public struct Renewal: Equatable, Sendable {
-        /// The number of the holder's process.
+        /// The holder's boot ID.
         public var life: UInt64
-        /// The session that the holder's copies belong to; 0 for none.
+        /// The session that the holder's copies belong to, or 0 if there is none.
         public var session: UInt64
         /// The holder's clock.
         public var clock: Instant
@@ -82,11 +82,11 @@ public struct CoherenceMessage: Equatable, Sendable {
         }
     }
 
-    /// An owner's request to invalidate a copy, or the acknowledgement.
+    /// An owner's request to invalidate a copy, which the holder echoes as its acknowledgement.
     public struct Invalidation: Equatable, Sendable {
         /// The session of the copy.
         public var session: UInt64
-        /// The number by which the owner knows the invalidation.
+        /// The owner's ID for this invalidation round.
         public var id: UInt64
         /// The key's hash.
         public var hash: KeyHash
@@ -101,9 +101,9 @@ public struct CoherenceMessage: Equatable, Sendable {
 
     /// A holder's request for a copy.
     public struct Fetch: Equatable, Sendable {
-        /// The holder's number for this fetch.
+        /// The fetch number, chosen by the holder.
         public var number: UInt64
-        /// The session that the copy is to belong to.
+        /// The session that the copy will belong to.
         public var session: UInt64
         /// The key.
         public var key: [UInt8]
@@ -118,13 +118,13 @@ public struct CoherenceMessage: Equatable, Sendable {
 
     /// The answer to a fetch.
     public struct Copy: Equatable, Sendable {
-        /// The holder's number for this fetch.
+        /// The number of the fetch being answered.
         public var number: UInt64
         /// The session that the copy belongs to.
         public var session: UInt64
         /// The key.
         public var key: [UInt8]
-        /// The item to keep; nil if the holder must not keep a copy.
+        /// The item, or nil if the holder must not keep a copy.
         public var item: Item?
 
         /// Creates an answer.
@@ -136,19 +136,19 @@ public struct CoherenceMessage: Equatable, Sendable {
         }
     }
 
-    /// An item as nodes send it to each other.
+    /// An item as it is sent between nodes.
     public struct Item: Equatable, Sendable {
-        /// Its version.
+        /// The item's version.
         public var version: Version
-        /// The number that the client stored with it.
+        /// The client's flags.
         public var flags: UInt32
-        /// The client's own CAS number; 0 for none.
+        /// The CAS chosen by the client, or 0 if there is none.
         public var clientCAS: UInt64
-        /// Nanoseconds until it expires; nil if it never does.
+        /// The nanoseconds until the item expires, or nil if it never does.
         public var nanosecondsLeft: Int64?
-        /// Its value.
+        /// The item's value.
         public var value: [UInt8]
-        /// True if the client sent the key in base64; replies then have it in base64, too.
+        /// True if the client sent the key in base64, so replies must use base64 too.
         public var hasBinaryKey: Bool
 
         /// Creates an item.
@@ -179,15 +179,15 @@ public struct CoherenceMessage: Equatable, Sendable {
         }
     }
 
-    /// The operations that a node has answered in a quarter of a second.
+    /// A load report: the operations that a node served in the last quarter of a second.
     public struct Heat: Equatable, Sendable {
-        /// A key of the receiver.
+        /// The sender's traffic for one key that the receiver owns.
         public struct Key: Equatable, Sendable {
             /// The key.
             public var key: [UInt8]
             /// Reads of the key.
             public var reads: Double
-            /// Reads that found it.
+            /// Reads that were hits.
             public var hits: Double
             /// Bytes of the replies.
             public var bytes: Double
@@ -201,9 +201,9 @@ public struct CoherenceMessage: Equatable, Sendable {
             }
         }
 
-        /// The reads that the node has answered for the receiver's keys in one arc.
+        /// The sender's traffic for one arc that the receiver owns.
         public struct Arc: Equatable, Sendable {
-            /// The arc's number in the table.
+            /// The arc's index in the routing table.
             public var arc: Int
             /// Reads answered from copies.
             public var reads: Double
@@ -215,15 +215,15 @@ public struct CoherenceMessage: Equatable, Sendable {
             }
         }
 
-        /// All operations that the node has answered.
+        /// The total number of operations that the sender served.
         public var operations: Double
-        /// Bytes of all its replies.
+        /// The total size of the sender's replies, in bytes.
         public var bytes: Double
-        /// The receiver's keys among the node's heaviest.
+        /// Those of the sender's busiest keys that the receiver owns.
         public var keys: [Key]
-        /// The receiver's arcs.
+        /// The receiver's arcs for which the sender served reads.
         public var arcs: [Arc]
-        /// The epoch of the table that numbers the arcs.
+        /// The epoch of the routing table that the arc indexes refer to.
         public var tableEpoch: UInt64
 
         /// Creates a report.

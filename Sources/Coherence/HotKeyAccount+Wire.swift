@@ -1,18 +1,19 @@
-// Inquiries and accounts in Protobuf's wire format; the schema is proto/coherence.proto.
+// The Protobuf encoding of hot-key inquiries and their replies (accounts). The schema is
+// proto/coherence.proto.
 package import Primitives
 
 extension CoherenceMessage {
-    /// The maximum number of keys in an account.
+    /// The maximum number of keys in an ``Account``.
     public static let accountKeyLimit = 1_024
-    /// The maximum number of holders that an account names for each key.
+    /// The maximum number of holders that an ``Account`` lists per key.
     public static let accountHolderLimit = 64
     /// The maximum number of decisions in a message.
     public static let decisionLimit = 64
-    /// The maximum number of loops of a node.
+    /// The maximum number of event loops on a node.
     static let loopLimit = 64
-    /// The maximum size of an account's text; with `-I 1k` a node accepts no frame much larger.
+    /// The maximum size of ``Account/text``; a node run with `-I 1k` rejects much larger frames.
     public static let accountTextLimit = 60 << 10
-    /// The maximum size of an action, a state or a reason.
+    /// The maximum length in bytes of an action, state or reason string.
     static let wordLimit = 1_024
 }
 
@@ -110,7 +111,7 @@ extension CoherenceMessage.Decision: ProtobufMessage {
 }
 
 extension ProtobufFields {
-    /// Names a number with a fraction.
+    /// Encodes or decodes a `Double` as a 64-bit field.
     mutating func double(_ number: Int, _ value: inout Double) throws(ProtobufError) {
         var bits = value.bitPattern
         try fixed64(number, &bits)

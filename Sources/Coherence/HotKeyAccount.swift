@@ -1,10 +1,10 @@
-// The messages by which one node collects all nodes' hot keys to show them to a person.
+// The messages with which one node collects the hot keys of all nodes, to show them to an operator.
 public import Primitives
 
 extension CoherenceMessage {
     /// A request for a node's hot keys.
     public struct Inquiry: Equatable, Sendable {
-        /// The requester's number for it.
+        /// The request number, chosen by the requester.
         public var number: UInt64
         /// The maximum number of keys in the answer.
         public var count = 0
@@ -14,7 +14,7 @@ extension CoherenceMessage {
         public var historySeconds = 0
         /// The only key to report; empty for all keys.
         public var key: [UInt8] = []
-        /// The prefix whose usage is asked about; nil where hot keys are.
+        /// The prefix to report usage for, or nil if the request is for hot keys.
         public var usagePrefix: [UInt8]?
 
         /// Creates a request.
@@ -25,17 +25,17 @@ extension CoherenceMessage {
 
     /// The answer to an inquiry.
     public struct Account: Equatable, Sendable {
-        /// The requester's number for the request.
+        /// The number of the inquiry being answered.
         public var number: UInt64
-        /// The report on a single key, as text for a person; empty if all keys were asked for.
+        /// The human-readable report on a single key; empty if the inquiry was for all keys.
         public var text: [UInt8] = []
         /// The load of the node.
         public var load = Load()
-        /// The heaviest keys that it owns.
+        /// The busiest keys that the node owns.
         public var keys: [Key] = []
         /// The node's latest decisions, the newest first.
         public var decisions: [Decision] = []
-        /// The usage asked about: of all together, then by the next part of the keys.
+        /// The requested usage: first the total for the prefix, then a row for each sub-prefix.
         public var usage: [PrefixUsage] = []
 
         /// Creates an empty answer.
@@ -44,34 +44,34 @@ extension CoherenceMessage {
         }
     }
 
-    /// The load of a node in its last window, and its memory.
+    /// A node's load in its last window, and its memory use.
     public struct Load: Equatable, Sendable {
-        /// Milliseconds that rates are taken over.
+        /// The length of the window over which rates are measured.
         public var milliseconds = 0
-        /// Operations a second.
+        /// Operations per second.
         public var operations = 0.0
-        /// Bytes a second.
+        /// Bytes per second.
         public var bytes = 0.0
-        /// Reads a second that hit.
+        /// Hits per second.
         public var hits = 0.0
-        /// Reads a second that missed.
+        /// Misses per second.
         public var misses = 0.0
         /// The mean number of requests per sample.
         public var samplingPeriod = 1.0
-        /// Connections of clients.
+        /// The number of client connections.
         public var connections = 0
         /// Bytes of stored items.
         public var liveBytes = 0
         /// The memory limit for items, in bytes.
         public var limitBytes = 0
-        /// Each loop's busy share.
+        /// The fraction of time that each event loop was busy.
         public var loops: [Double] = []
 
         /// Creates an empty load.
         public init() {}
     }
 
-    /// A decision about a key.
+    /// A decision to start, stop or withhold copying of a hot key.
     public struct Decision: Equatable, Sendable {
         /// The time, in seconds since 1970.
         public var unixSeconds: Int64
@@ -79,9 +79,9 @@ extension CoherenceMessage {
         public var key: [UInt8]
         /// The action: `promote`, `demote` or `hold-back`.
         public var action: String
-        /// Nodes that should serve the key, the owner included.
+        /// The number of nodes that should serve the key, including the owner.
         public var copies: Int
-        /// The figures behind the decision.
+        /// The measurements that led to the decision, as human-readable text.
         public var reason: String
 
         /// Creates a decision.
@@ -98,7 +98,7 @@ extension CoherenceMessage {
 }
 
 extension CoherenceMessage.Account {
-    /// A key, with rates per second from all nodes' reports to its owner.
+    /// A key with its per-second rates, summed over the reports that all nodes sent to its owner.
     public struct Key: Equatable, Sendable {
         /// The key.
         public var key: [UInt8]
@@ -112,24 +112,24 @@ extension CoherenceMessage.Account {
         public var misses = 0.0
         /// Bytes of values.
         public var bytes = 0.0
-        /// The maximum error of the operations.
+        /// The maximum sampling error of the operation rate.
         public var error = 0.0
-        /// A bit for each class of connections that asked.
+        /// A bit mask with one bit for each group of connections that requested the key.
         public var clients: UInt64 = 0
-        /// The state that the promotion policy gives it.
+        /// The key's state in the promotion policy.
         public var state = ""
-        /// The time since which it has that state, in seconds since 1970.
+        /// The time at which the key entered that state, in seconds since 1970.
         public var since: Int64 = 0
-        /// True if an operator has pinned it, so that it has copies whatever its traffic.
+        /// True if an operator pinned the key, so that it has copies regardless of its traffic.
         public var isPinned = false
-        /// The size of its value; nil if there is no item.
+        /// The size of the value, or nil if there is no item.
         public var valueBytes: Int?
         /// Seconds until the item expires; nil if it never does.
         public var secondsLeft: Int?
         /// Nodes that have copies, besides the owner.
         public var holders: [Holder] = []
 
-        /// Creates a key without figures.
+        /// Creates an entry with all rates zero.
         public init(_ key: [UInt8]) {
             self.key = key
         }
@@ -139,7 +139,7 @@ extension CoherenceMessage.Account {
     public struct Holder: Equatable, Sendable {
         /// The node's ID.
         public var node: NodeID
-        /// Reads a second that it answers.
+        /// The reads per second that the holder serves.
         public var reads: Double
 
         /// Creates a holder.

@@ -2,15 +2,15 @@
 // and the rounds that invalidate all copies of a key before it changes.
 public import Primitives
 
-/// A command that waits for an invalidation round; this room does not read its bytes.
+/// A command that waits for an invalidation round; its bytes are opaque to this module.
 public struct QueuedCommand: Equatable, Sendable {
-    /// The caller's number for the command.
+    /// The caller's identifier for the command.
     public var ticket: UInt64
     /// The command as it was received.
     public var bytes: [UInt8]
-    /// Its key, decoded.
+    /// The command's decoded key.
     public var key: [UInt8]
-    /// The time after which it must not be executed, on the owner's clock.
+    /// The time after which the command must not be executed, on the owner's clock.
     public var deadline: Instant
 
     /// Creates a waiting command.
@@ -25,27 +25,27 @@ public struct QueuedCommand: Equatable, Sendable {
 /// The keys of one shard that have copies on other nodes.
 ///
 /// A command that would change such a key is queued, and all holders are told to invalidate their
-/// copies (``Effect/invalidate(holder:session:id:hash:)``). The queue runs once each has
-/// acknowledged, or may not serve the copy any more because its session has expired. Until then
-/// reads at the owner return the old value, so no read anywhere returns a new value before another
-/// returns an old one.
+/// copies (``Effect/invalidate(holder:session:id:hash:)``). The queued commands run once every
+/// holder has acknowledged or its session has expired. Until then the owner keeps serving the old
+/// value, so once any read returns the new value, no later read returns the old one.
 ///
-/// Keys are identified by their 64-bit hash alone: two keys with one hash are held, and
-/// invalidated, together.
+/// Keys are identified only by their 64-bit hash. Two keys with the same hash are tracked and
+/// invalidated together.
 public struct InvalidationRounds: Sendable {
-    /// The time for holders to acknowledge before the round is suspended, in nanoseconds.
+    /// How long holders have to acknowledge before the round is suspended, in nanoseconds.
     public static let patience: Int64 = 20_000_000
-    /// The maximum number of keys with copies in one shard; further ones are not copied.
+    /// The maximum number of copied keys in one shard; further keys are not copied.
     public static let keyLimit = 4_096
-    /// The age from which a round lends copies, and bans whom it waits for, in nanoseconds.
+    /// How long a round waits before it lends copies and bans unresponsive holders, in nanoseconds.
     ///
-    /// A holder that is only slow acknowledges earlier; a loan would then delay the end of the
+    /// A holder that is merely slow acknowledges sooner, and a loan would then only prolong the
     /// round.
     static let loanPatience: Int64 = 100_000_000
-    /// The shortest loan of a copy, in nanoseconds; a shorter one would end before it is of use.
+    /// The minimum duration of a loan, in nanoseconds; a shorter loan would expire before it is
+    /// useful.
     public static let shortestLoan: Int64 = 100_000_000
-    /// The maximum number of commands that wait for one key's round, and of their bytes; further
-    /// ones are refused.
+    /// The maximum number and total size of commands queued for one key; further commands are
+    /// rejected.
     public static let (queueLimit, queueBytesLimit) = (1_024, 64 << 20)
 
     /// An action that the caller has to carry out.
@@ -64,16 +64,17 @@ public struct InvalidationRounds: Sendable {
         /// The holders that have not acknowledged yet.
         var waiting: [Holder]
         var began: Instant
-        /// The time at which the sessions of all silent holders have expired; nil until the round
-        /// is suspended.
+        /// The time by which the sessions of all unresponsive holders have expired, or nil until
+        /// the round is suspended.
         ///
-        /// Copies may be lent until then.
+        /// Copies may be lent until that time.
         var suspendedUntil: Instant?
         /// True once a copy was lent.
         var hasLent = false
-        /// True once a turn behind the one that has begun the round found holders silent.
+        /// True once `step` has run in a later turn than the one that started the round.
         ///
-        /// They are told when a turn ends: what a loop stands still before that is its own delay.
+        /// Invalidations are sent at the end of a turn, so a stall of the event loop before then
+        /// must not be blamed on the holders.
         var isAwaited = false
 
         func isOver(at now: Instant) -> Bool {
@@ -94,33 +95,35 @@ public struct InvalidationRounds: Sendable {
     }
 
     private var keys: [UInt64: Key] = [:]
-    /// The hashes of keys with rounds, in the order in which the rounds began.
+    /// The hashes of the keys with a round in progress, oldest round first.
     private var rounds: [UInt64] = []
     private var nextID: UInt64 = 1
 
-    /// Creates a shard's part without copies.
+    /// Creates a table with no copied keys.
     public init() {}
 
-    /// True if any key has copies, waits for a round, or is being received.
+    /// True if any key has copies, a round in progress, or an upload in progress.
     ///
-    /// While it is false, commands need no further check.
+    /// While this is false, commands can skip all coherence checks.
     public private(set) var isActive = false
 
     /// True while a round waits for holders.
     public var hasRounds: Bool { !rounds.isEmpty }
 
-    /// The number of rounds begun.
+    /// The number of rounds started.
     public private(set) var roundCount: UInt64 = 0
     /// The number of rounds that were suspended because a holder did not acknowledge in time.
     public private(set) var suspensions: UInt64 = 0
     /// The number of copies lent; see ``lend(_:at:)``.
     public private(set) var loans: UInt64 = 0
 
-    /// The number of keys with an entry.
+    /// The number of keys tracked.
     public var count: Int { keys.count }
 
-    /// Tells whether other nodes may have a copy of a key that is meant, one on loan included: such
-    /// a node is no holder, and the round lasts as long as the loan.
+    /// Returns true if another node may have a copy of a key that matches `isMeant`.
+    ///
+    /// This includes lent copies. A borrower is not listed as a holder, but the round lasts as long
+    /// as the loan.
     public func contains(where isMeant: (KeyHash) -> Bool) -> Bool {
         keys.contains { value, key in
             (!key.holders.isEmpty || key.round != nil) && isMeant(KeyHash(value: value))
@@ -129,11 +132,10 @@ public struct InvalidationRounds: Sendable {
 
     // MARK: Copies
 
-    /// Records that a holder gets a copy; returns false if it must not keep the value that it is
-    /// sent.
+    /// Registers a holder for a key, or returns false if the holder must not keep a copy.
     ///
-    /// - Precondition: ``ReadSessions/mayKeep(_:session:at:)`` was true, under the lock that this
-    ///   call is made under.
+    /// - Precondition: ``ReadSessions/mayKeep(_:session:at:)`` returned true, and the caller has
+    ///   held the lock since then.
     public mutating func keep(_ hash: KeyHash, by id: NodeID, session: UInt64) -> Bool {
         var key = keys[hash.value] ?? Key()
         guard key.round == nil, key.uploads == 0 else { return false }
@@ -145,16 +147,16 @@ public struct InvalidationRounds: Sendable {
         return true
     }
 
-    /// Lends a holder a copy of the old value while a round waits for silent holders.
+    /// Lends out a short-lived copy of the old value while a round waits for unresponsive holders.
     ///
-    /// So the reads of a very hot key stay spread over the nodes. The round ends no later for it: a
-    /// loan expires by itself, whatever the clocks' drift, before the round does.
+    /// Loans keep the reads of a very hot key spread across nodes. They do not prolong the round:
+    /// even with clock drift, a loan expires before the unresponsive holders' sessions do.
     ///
     /// - Parameters:
-    ///   - hash: The key.
-    ///   - now: The owner's clock when the fetch was received, or later: the holder counts from
-    ///     the time of its request.
-    /// - Returns: The duration of the loan in nanoseconds; nil if nothing is lent.
+    ///   - hash: The key's hash.
+    ///   - now: The owner's clock when the fetch was received, or later. The holder measures the
+    ///     loan from when it sent the fetch.
+    /// - Returns: The duration of the loan in nanoseconds, or nil if nothing is lent.
     public mutating func lend(_ hash: KeyHash, at now: Instant) -> Int64? {
         guard let key = keys[hash.value], let round = key.round, let end = round.suspendedUntil,
             now.nanoseconds - round.began.nanoseconds >= Self.loanPatience, key.uploads == 0
@@ -180,7 +182,7 @@ public struct InvalidationRounds: Sendable {
         return !key.holders.isEmpty
     }
 
-    /// Returns true if other nodes may have copies of the key, or a round on it runs.
+    /// Returns true if other nodes may have copies of the key or a round is in progress for it.
     public func isKept(_ hash: KeyHash) -> Bool {
         guard let key = keys[hash.value] else { return false }
         return !key.holders.isEmpty || key.round != nil
@@ -196,8 +198,8 @@ public struct InvalidationRounds: Sendable {
 
     // MARK: Rounds
 
-    /// Queues a command and begins a round unless one runs; returns false if too many commands
-    /// wait.
+    /// Queues a command and starts a round if none is in progress, or returns false if the queue is
+    /// full.
     public mutating func enqueue(
         _ command: QueuedCommand, _ hash: KeyHash, at now: Instant, effects: inout [Effect]
     ) -> Bool {
@@ -210,8 +212,7 @@ public struct InvalidationRounds: Sendable {
         return true
     }
 
-    /// Queues a deletion, for which there is room behind a full queue, too: several in a row are
-    /// one.
+    /// Queues a deletion even if the queue is full, merging identical consecutive deletions.
     public mutating func enqueueDeletion(
         _ command: QueuedCommand, _ hash: KeyHash, at now: Instant, effects: inout [Effect]
     ) {
@@ -231,17 +232,18 @@ public struct InvalidationRounds: Sendable {
         set(key, hash)
     }
 
-    /// Invalidates all copies of a key that no command is changing, because it is not hot any more.
+    /// Invalidates all copies of a key that is no longer hot, unless a round is already in
+    /// progress.
     public mutating func recall(_ hash: KeyHash, at now: Instant, effects: inout [Effect]) {
         guard var key = keys[hash.value], key.round == nil, !key.holders.isEmpty else { return }
         begin(&key, hash, at: now, &effects)
         set(key, hash)
     }
 
-    /// Records a holder's acknowledgement; returns true if the round is over and
-    /// ``takeQueue(_:at:)`` is due.
+    /// Records a holder's acknowledgement, and returns true if the round is complete and the caller
+    /// should call ``takeQueue(_:at:)``.
     ///
-    /// An acknowledgement counts only for its own invalidation and session.
+    /// An acknowledgement with the wrong round ID or session is ignored.
     public mutating func acknowledge(
         _ hash: KeyHash, id: UInt64, by holder: NodeID, session: UInt64
     ) -> Bool {
@@ -257,10 +259,10 @@ public struct InvalidationRounds: Sendable {
         return round.waiting.isEmpty && !round.hasLent
     }
 
-    /// Lets time pass; returns the keys whose rounds are over.
+    /// Checks the rounds for timeouts, and returns the keys whose rounds are complete.
     ///
-    /// A round that waits too long is suspended: the sessions of silent holders are closed, and the
-    /// round ends once they have expired.
+    /// A round that waits too long is suspended: the sessions of unresponsive holders are closed,
+    /// and the round completes once they have expired.
     public mutating func step(_ sessions: inout ReadSessions, at now: Instant) -> [KeyHash] {
         var ended: [KeyHash] = []
         sessions.observe(now)
@@ -289,7 +291,8 @@ public struct InvalidationRounds: Sendable {
         return ended
     }
 
-    /// Drops holders whose sessions have expired, for keys that are not written.
+    /// Drops holders with expired sessions from all keys, since keys that are never written would
+    /// otherwise keep them.
     public mutating func sweep(_ sessions: borrowing ReadSessions, at now: Instant) {
         for value in Array(keys.keys) { prune(KeyHash(value: value), sessions, at: now) }
     }
@@ -305,17 +308,17 @@ public struct InvalidationRounds: Sendable {
         if key.holders.count < count { set(key, hash) }
     }
 
-    /// Ends a round that is over; returns the commands that waited for it, in order.
+    /// Ends a completed round and returns its queued commands, in order.
     ///
-    /// The caller released the shard's lock after it learned that the round was over. Meanwhile
-    /// another thread may have ended it and a new one may have begun, or a copy may have been lent.
-    /// Then nothing is returned, and ``step(_:at:)`` ends the round.
+    /// The caller released the shard's lock after learning that the round was complete. Since then
+    /// another thread may have ended the round and started a new one, or a copy may have been lent.
+    /// In that case this returns nothing, and ``step(_:at:)`` reports the round later.
     public mutating func takeQueue(_ hash: KeyHash, at now: Instant) -> [QueuedCommand] {
         guard let round = keys[hash.value]?.round, round.isOver(at: now) else { return [] }
         return endRound(hash)
     }
 
-    /// Ends a round, over or not.
+    /// Ends a round, whether or not it is complete.
     mutating func endRound(_ hash: KeyHash) -> [QueuedCommand] {
         guard var key = keys[hash.value] else { return [] }
         let queue = key.queue
@@ -329,7 +332,7 @@ public struct InvalidationRounds: Sendable {
         return queue
     }
 
-    // MARK: Values received straight into storage
+    // MARK: Uploads
 
     /// Records that a value for the key is being received; no copy is given out until it is
     /// complete.
@@ -339,14 +342,14 @@ public struct InvalidationRounds: Sendable {
         set(key, hash)
     }
 
-    /// Records that the value has arrived, or never will.
+    /// Records that an upload has finished or was abandoned.
     public mutating func endUpload(_ hash: KeyHash) {
         guard var key = keys[hash.value] else { return }
         key.uploads = max(0, key.uploads - 1)
         set(key, hash)
     }
 
-    // MARK: The list
+    // MARK: Bookkeeping
 
     private mutating func begin(
         _ key: inout Key, _ hash: KeyHash, at now: Instant, _ effects: inout [Effect]

@@ -1,25 +1,25 @@
-// The read leases of a node as its loops look at them: two numbers per owner, and no lock.
+// A lock-free view of a node's read leases for its event loops: two words per owner.
 internal import CNear
 public import Primitives
 
-/// The end and the session of each owner's read lease, in memory that many threads read while one
-/// writes.
+/// The expiry time and session of each owner's read lease, in memory with one writer and many
+/// readers.
 ///
-/// The caller gives the memory, and keeps it for as long as anybody may look at it.
+/// The caller provides the memory and must keep it valid for as long as any thread may read it.
 public struct LeaseCells: Sendable {
-    /// Bytes of one owner's cell: the end of its lease, then the session.
+    /// The size of one owner's cell, which holds the lease's expiry time followed by its session.
     public static let cellBytes = 16
 
     private let start: UInt
-    /// True if all copies count as covered: for tests of tests.
+    /// True if every copy is treated as leased; only used to check that tests detect stale reads.
     private let coversAll: Bool
 
-    /// Writes cells without a lease.
+    /// Initializes all cells to hold no lease.
     ///
     /// - Parameters:
-    ///   - address: The address of ``cellBytes`` for each cell, a multiple of eight.
+    ///   - address: An 8-byte-aligned address with ``cellBytes`` of memory for each cell.
     ///   - count: The number of cells.
-    ///   - coversAll: True if copies are to be served whatever their lease says.
+    ///   - coversAll: True to serve copies regardless of their lease.
     public init(at address: UInt, count: Int, coversAll: Bool = false) {
         start = address
         self.coversAll = coversAll
@@ -31,10 +31,10 @@ public struct LeaseCells: Sendable {
         start &+ UInt(bitPattern: slot) &* UInt(Self.cellBytes)
     }
 
-    /// Writes a lease.
+    /// Writes a lease to its cell.
     ///
-    /// The end is void while the session changes, so that an end that counts belongs to the session
-    /// that is read after it.
+    /// The expiry time is cleared while the session changes. A reader that loads a valid expiry
+    /// time and then the session therefore never pairs the old time with the new session.
     func set(_ slot: Int, _ lease: ReadLease) {
         let end = UnsafeMutableRawPointer(bitPattern: address(of: slot))
         let session = UnsafeMutableRawPointer(bitPattern: address(of: slot) &+ 8)

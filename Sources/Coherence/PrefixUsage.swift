@@ -1,29 +1,29 @@
-// Usage by prefix, as nodes tell each other for people.
+// Usage statistics by key prefix, which nodes exchange to answer an operator's query.
 package import Primitives
 
 extension CoherenceMessage {
-    /// Prefixes that an account tells of.
+    /// The maximum number of prefixes in an ``Account``.
     public static let accountPrefixLimit = 256
 
-    /// The items under a prefix, and what happens to them; estimated from samples.
+    /// The storage and traffic of the keys with one prefix, estimated from samples.
     public struct PrefixUsage: Equatable, Sendable {
-        /// The beginning of the keys.
+        /// The key prefix.
         public var prefix: [UInt8]
-        /// Items stored now.
+        /// The number of items stored.
         public var items = 0.0
-        /// Their bytes.
+        /// The total size of the items in bytes.
         public var bytes = 0.0
-        /// Reads a second that find one.
+        /// Hits per second.
         public var hits = 0.0
-        /// Items a second that have to make room.
+        /// Evictions per second.
         public var evictions = 0.0
 
-        /// A prefix under which there is nothing.
+        /// Creates an entry with zero usage.
         public init(_ prefix: [UInt8]) {
             self.prefix = prefix
         }
 
-        /// Adds what another node has under the same prefix.
+        /// Adds another node's usage for the same prefix.
         public mutating func add(_ other: PrefixUsage) {
             items += other.items
             bytes += other.bytes
@@ -46,6 +46,6 @@ extension CoherenceMessage.PrefixUsage: ProtobufMessage {
         (hits, evictions) = (Self.possible(hits), Self.possible(evictions))
     }
 
-    /// Another node's number as one that fits an integer, also when those of all nodes are added.
+    /// Clamps a number from another node so that even the sum over all nodes fits in an integer.
     private static func possible(_ number: Double) -> Double { min(max(0, number), 1e15) }
 }

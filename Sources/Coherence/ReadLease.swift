@@ -5,13 +5,13 @@ public import Primitives
 public struct ReadLease: Equatable, Sendable {
     /// The session that the copies must belong to; 0 for none.
     public private(set) var session: UInt64 = 0
-    /// The end of the lease, on this node's clock.
+    /// The time at which the lease expires, on this node's clock.
     public private(set) var end = Instant(nanoseconds: .min)
-    /// The first session that this process was given; nil before there is one.
+    /// The first session granted to this process, or nil if there has been none.
     private var first: UInt64?
-    /// The last session that the owner has ended: an answer in flight must not open it again.
+    /// The newest session that the owner has recalled, which a grant in flight must not reopen.
     private var forgotten: UInt64 = 0
-    /// The time of the request whose answer was the last to count.
+    /// The send time of the request whose grant was applied last.
     private var latestEcho = Instant(nanoseconds: .min)
     /// The time of the last request to the owner.
     private var askedAt = Instant(nanoseconds: .min)
@@ -25,7 +25,7 @@ public struct ReadLease: Equatable, Sendable {
         session == self.session && now < end
     }
 
-    /// Returns true if it is time to ask the owner, and records that this is being done.
+    /// Returns true if it is time to renew the lease, and records that a request is being sent.
     public mutating func isDue(at now: Instant) -> Bool {
         guard now.nanoseconds - ReadSessions.renewalInterval >= askedAt.nanoseconds else {
             return false
@@ -34,17 +34,17 @@ public struct ReadLease: Equatable, Sendable {
         return true
     }
 
-    /// Applies an owner's answer.
+    /// Applies a grant from the owner.
     ///
-    /// Copies of another session become void with it, because ``covers(_:at:)`` checks them against
-    /// this value.
+    /// This invalidates the copies of any other session, because ``covers(_:at:)`` compares their
+    /// session with the new one.
     ///
     /// - Parameters:
-    ///   - grant: The session and the time granted.
+    ///   - grant: The session and the granted duration.
     ///   - echo: This node's clock when it sent the request.
     public mutating func take(_ grant: ReadSessions.Grant, echo: Instant) {
-        // Ignores an answer overtaken by a later one, and one to a time that no clock of this node
-        // can have shown.
+        // Ignore a grant that is out of order, is for a recalled session, or echoes an impossible
+        // time.
         guard echo > latestEcho, grant.session > forgotten,
             echo.nanoseconds <= .max - ReadSessions.longestLease
         else { return }
@@ -57,17 +57,17 @@ public struct ReadLease: Equatable, Sendable {
         session = grant.session
     }
 
-    /// Returns true if this process may have copies of a session of the owner's.
+    /// Returns true if `session` may have been granted to this process and not to a previous one.
     ///
-    /// Only for such a session may it say that a copy is gone: of its former process there may
-    /// still be copies, in memory that other processes read. An owner's session numbers rise, and
-    /// each process of a holder gets a new one.
+    /// A node may confirm an invalidation only for its own sessions, because local programs may
+    /// still be reading the previous process's copies from shared memory. An owner's session
+    /// numbers always increase, and each new holder process gets a new session.
     public func wasGiven(_ session: UInt64) -> Bool { first.map { session >= $0 } ?? false }
 
-    /// Drops the lease of a session that its owner has ended.
+    /// Drops the lease of a session that its owner has recalled.
     ///
-    /// An owner's session numbers rise, across restarts, too, so all earlier sessions are over as
-    /// well. A grant takes another link than this order, and may arrive after it.
+    /// An owner's session numbers increase even across restarts, so all earlier sessions have ended
+    /// too. Grants and recalls use different links, so a grant may arrive after its recall.
     public mutating func forget(_ session: UInt64) {
         forgotten = max(forgotten, session)
         guard session == self.session else { return }

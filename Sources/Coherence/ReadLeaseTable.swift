@@ -1,9 +1,9 @@
-// The holder's half of read leases: those of all owners, one process's.
+// The holder's half of read leases: all leases that one process holds, one per owner.
 public import Primitives
 
-/// The read leases that a node has from the owners of hot keys.
+/// The read leases that a node holds from the owners of hot keys.
 ///
-/// One thread at a time changes them; all others look at ``cells``.
+/// Only one thread at a time may modify the table. All other threads read ``cells``.
 public struct ReadLeaseTable: Sendable {
     /// The lease from one owner.
     public struct Entry: Sendable {
@@ -13,9 +13,9 @@ public struct ReadLeaseTable: Sendable {
         public fileprivate(set) var lease = ReadLease()
     }
 
-    /// The leases by their numbers, which stay as they are.
+    /// The leases, indexed by slot; an owner's slot never changes.
     public private(set) var entries: [Entry] = []
-    /// The leases as loops look at them.
+    /// The lock-free view of the leases that event loops read.
     public let cells: LeaseCells
     private let limit: Int
 
@@ -25,7 +25,7 @@ public struct ReadLeaseTable: Sendable {
         self.limit = limit
     }
 
-    /// Returns the number of an owner's lease; nil if there are too many owners.
+    /// Returns the slot of an owner's lease, allocating one if needed, or nil if the table is full.
     public mutating func slot(of owner: NodeID) -> Int32? {
         if let slot = entries.firstIndex(where: { $0.owner == owner }) { return Int32(slot) }
         guard entries.count < limit else { return nil }
@@ -33,7 +33,7 @@ public struct ReadLeaseTable: Sendable {
         return Int32(entries.count - 1)
     }
 
-    /// Returns the question for a longer lease if it is time to ask, and notes that it is asked.
+    /// Returns a renewal request if one is due, and records that it is being sent.
     public mutating func renewal(
         _ slot: Int32, life: UInt64, at now: Instant
     ) -> CoherenceMessage.Renewal? {
@@ -42,14 +42,14 @@ public struct ReadLeaseTable: Sendable {
             life: life, session: entries[Int(slot)].lease.session, clock: now)
     }
 
-    /// Applies an owner's answer; returns the number of its lease.
+    /// Applies a grant from an owner, and returns the slot of the lease.
     public mutating func take(_ lease: CoherenceMessage.Lease, from owner: NodeID) -> Int? {
         change(owner) { $0.take(lease.grant, echo: lease.echo) }
     }
 
-    /// Drops the lease of a session that its owner has ended; returns its number.
+    /// Drops the lease of a session that its owner has recalled, and returns its slot.
     ///
-    /// From then on no loop serves a copy of that session.
+    /// From then on no event loop serves a copy from that session.
     public mutating func forget(_ session: UInt64, of owner: NodeID) -> Int? {
         change(owner) { $0.forget(session) }
     }
@@ -61,17 +61,17 @@ public struct ReadLeaseTable: Sendable {
         return slot
     }
 
-    /// Returns true if an owner has given this process that session, or an earlier one that may
-    /// have copies.
+    /// Returns true if `owner` has granted this process `session` or an earlier session.
     ///
-    /// Programs may go on reading copies of the node's former process, which ended without a word:
-    /// nobody here can end them, and their owner has to wait until their session is over.
+    /// Local programs may still be reading the copies of a previous process that died without
+    /// closing its regions. This process cannot invalidate those copies, so their owner must wait
+    /// for the session to expire.
     public func wereGiven(_ session: UInt64, by owner: NodeID) -> Bool {
         entries.first { $0.owner == owner }?.lease.wasGiven(session) ?? false
     }
 
-    /// Returns the answer to an owner that has ended a session, after ``forget(_:of:)``; nil if its
-    /// copies may be those of a former process.
+    /// Returns the reply to a recall after ``forget(_:of:)``, or nil if the session may belong to a
+    /// previous process.
     public func answer(toRecallOf session: UInt64, by owner: NodeID) -> CoherenceMessage.Body? {
         wereGiven(session, by: owner) ? .forgotten(session: session) : nil
     }

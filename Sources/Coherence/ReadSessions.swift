@@ -1,39 +1,40 @@
-// The owner's half of read leases: the nodes that may serve copies, and the latest end of each
-// right.
+// The owner's half of read leases: which nodes may serve copies, and until when.
 //
 // One session per pair of nodes covers all copies that the holder has from this owner, so a lease
-// costs the same for one hot key as for a thousand. After Gray and Cheriton, "Leases" (SOSP 1989),
-// section 2; sessions stand for their per-file leases, as volume leases do (Yin et al., ICDCS
-// 1998).
+// costs the same for one hot key as for a thousand. The design follows Gray and Cheriton, "Leases"
+// (SOSP 1989), section 2, with sessions replacing their per-file leases in the manner of volume
+// leases (Yin et al., ICDCS 1998).
 public import Primitives
 
 /// The sessions between an owner and the nodes that hold copies of its keys.
 ///
-/// All loops of a node share one value behind one lock: extending a session and closing it must not
-/// overlap.
+/// All event loops of a node share one instance behind one lock, because extending a session must
+/// not race with closing it.
 public struct ReadSessions: Sendable {
     /// The longest read lease, in nanoseconds.
     public static let longestLease: Int64 = 500_000_000
     /// The interval at which a holder renews its lease, in nanoseconds.
     public static let renewalInterval: Int64 = 167_000_000
-    /// The assumed drift of a clock, in percent: the owner counts a lease as longer by this, the
-    /// holder as shorter.
+    /// The assumed maximum clock drift, in percent; the owner lengthens each lease by this much and
+    /// the holder shortens it.
     static let driftPercent: Int64 = 1
-    /// The time for which a holder gets no copies after a round has waited long for it, in
-    /// nanoseconds: it doubles each time, up to a limit.
-    public static let usualBans: ClosedRange<Int64> = 10_000_000_000...160_000_000_000
-    /// The part of the shortest ban for which a holder gets no copies that was only late.
+    /// The shortest and longest ban, in nanoseconds.
     ///
-    /// Rounds wait for it no larger part of the time than for one that says nothing: 100 ms in 2 s,
-    /// as 500 ms in 10 s. Leases that are short instead would have to outlast ``renewalInterval``,
-    /// and a write could wait for one each time.
+    /// A holder that keeps a round waiting for a long time is banned from getting copies. Each
+    /// repeat doubles the ban.
+    public static let usualBans: ClosedRange<Int64> = 10_000_000_000...160_000_000_000
+    /// A holder that was merely late gets no copies for the shortest ban divided by this number.
+    ///
+    /// Rounds then spend no larger share of time waiting for a late holder than for an unresponsive
+    /// one: 100 ms in 2 s versus 500 ms in 10 s. Giving it short leases instead would not help:
+    /// they would have to outlast ``renewalInterval``, and every write could wait for one.
     private static let latePart: Int64 = 5
-    /// The maximum number of unexpired sessions with one holder; a further one is refused.
+    /// The maximum number of unexpired sessions with one holder; further sessions are refused.
     static let sessionLimit = 8
 
     /// An owner's grant to a holder.
     public struct Grant: Equatable, Sendable {
-        /// The session of the holder's copies from now on.
+        /// The session that the holder's copies belong to from now on.
         public var session: UInt64
         /// The duration of the lease in nanoseconds, counted from the holder's request.
         public var nanoseconds: Int64
@@ -41,46 +42,47 @@ public struct ReadSessions: Sendable {
 
     private struct Session {
         var number: UInt64
-        /// The time at which the holder has certainly stopped serving by it, on the owner's clock.
+        /// The time by which the holder has certainly stopped serving this session, on the owner's
+        /// clock.
         var end: Instant
-        /// True if it must not be extended any more.
+        /// True if the session must not be extended.
         var isClosed = false
-        /// True if it was closed because an acknowledgement was late, and the holder has not been
-        /// banned for that.
+        /// True if the session was closed because of a late acknowledgement and the holder has not
+        /// been banned for it yet.
         var isLate = false
     }
 
     private struct Holder {
         var id: NodeID
         var life: UInt64
-        /// Only the last one is in use.
+        /// The holder's sessions, of which only the last is current.
         var sessions: [Session] = []
-        /// The end of its last ban; nil if it never had one.
+        /// The end of the holder's last ban, or nil if it was never banned.
         var bannedUntil: Instant?
-        /// The length of its next ban.
+        /// The duration of the holder's next ban, in nanoseconds.
         var ban: Int64
-        /// The time until which it gets no copies because it was late.
+        /// The time until which the holder gets no copies because it acknowledged late.
         var pausedUntil = Instant(nanoseconds: .min)
 
         func getsNoCopies(at now: Instant) -> Bool {
             now < pausedUntil || bannedUntil.map { now < $0 } ?? false
         }
 
-        /// Returns true if its last ban was so long ago that the next one starts at the shortest
-        /// time.
+        /// Returns true if the last ban was so long ago that the next one starts again at the
+        /// shortest duration.
         func isForgiven(at now: Instant, _ bans: ClosedRange<Int64>) -> Bool {
             bannedUntil.map { now.nanoseconds - $0.nanoseconds > bans.upperBound } ?? true
         }
     }
 
     private var holders: [Holder] = []
-    /// The latest clock reading by which any session was judged.
+    /// The latest clock reading against which any session was checked.
     ///
-    /// Each loop reads the clock once per turn, and a turn may take long. A session that one loop
-    /// has found expired must not be extended by another whose reading is older.
+    /// Each event loop reads the clock once per turn, and a turn can be long. A session that one
+    /// loop has seen expire must not be extended by another loop with an older reading.
     private var latest = Instant(nanoseconds: .min)
     private var nextNumber: UInt64
-    /// The time at which all read leases of earlier processes of this node have expired.
+    /// The time by which all read leases granted by this node's previous processes have expired.
     private let knowsAll: Instant
     private let bans: ClosedRange<Int64>
     /// The sessions that must end before a recall is done.
@@ -89,9 +91,9 @@ public struct ReadSessions: Sendable {
     /// Creates an owner without sessions.
     ///
     /// - Parameters:
-    ///   - life: The number of this process; session numbers rise across restarts.
-    ///   - now: The end of the node's former process, on its clock, or later. It may be long ago
-    ///     if something else ensures that no lease of that process is left.
+    ///   - life: This process's boot ID, which keeps session numbers increasing across restarts.
+    ///   - now: A time at or after the exit of the node's previous process. It may be far in the
+    ///     past if something else guarantees that no lease from that process remains.
     ///   - bans: The shortest and the longest ban.
     public init(life: UInt64, at now: Instant, bans: ClosedRange<Int64> = Self.usualBans) {
         self.bans = bans
@@ -100,26 +102,26 @@ public struct ReadSessions: Sendable {
         knowsAll = Instant(nanoseconds: now.nanoseconds + longest)
     }
 
-    /// The bits for sessions of one process.
+    /// The number of low bits that count the sessions of one process.
     ///
-    /// Process numbers are start times in milliseconds: a process would have to begin a million
-    /// sessions per millisecond to reach its successor's numbers.
+    /// Boot IDs are start times in milliseconds, so a process would have to open a million sessions
+    /// per millisecond to reach the next process's numbers.
     private static let lifeBits: UInt64 = 20
 
     /// Returns the number of a process's first session, which is above all numbers of earlier
     /// processes.
     public static func firstNumber(ofLife life: UInt64) -> UInt64 { life &<< lifeBits | 1 }
 
-    /// Answers a holder's request for a lease.
+    /// Grants or extends a holder's lease.
     ///
     /// - Parameters:
     ///   - id: The holder.
-    ///   - life: The number of the holder's process.
-    ///   - session: The session of its copies; 0 for none.
-    ///   - now: The owner's clock when the request was received, or later. The owner counts the
-    ///     lease from here, the holder from its request.
+    ///   - life: The holder's boot ID.
+    ///   - session: The session of the holder's copies, or 0 if there is none.
+    ///   - now: The owner's clock when the request was received, or later. The owner measures the
+    ///     lease from this time, and the holder from when it sent the request.
     ///   - serveUntil: The end of the owner's own serve lease, which no read lease outlives.
-    /// - Returns: The grant; nil if the holder gets none.
+    /// - Returns: The grant, or nil if the request is denied.
     public mutating func renew(
         _ id: NodeID, life: UInt64, session: UInt64, at now: Instant, serveUntil: Instant
     ) -> Grant? {
@@ -129,7 +131,7 @@ public struct ReadSessions: Sendable {
         let nanoseconds = min(Self.longestLease, serveUntil.nanoseconds - now.nanoseconds)
         guard nanoseconds > 0 else { return nil }
         let place = place(of: id, life: life)
-        // A new process has no copies, but the former one may still be serving.
+        // A new process has no copies, but the previous one may still be serving its own.
         if holders[place].life != life { replaceLife(place, life) }
         if needsSession(place, at: now) {
             guard holders[place].sessions.count < Self.sessionLimit else { return nil }
@@ -168,7 +170,7 @@ public struct ReadSessions: Sendable {
         }
     }
 
-    /// Records the clock reading by which sessions are about to be judged, under the same lock.
+    /// Records the time against which the caller is about to check sessions, under the same lock.
     public mutating func observe(_ now: Instant) { latest = max(latest, now) }
 
     /// Returns true if a fetch of that session may be answered with a copy.
@@ -187,7 +189,8 @@ public struct ReadSessions: Sendable {
         return holders.filter { $0.getsNoCopies(at: now) }.map(\.id)
     }
 
-    /// Returns the time at which no holder serves by that session any more; nil if it has passed.
+    /// Returns the time by which the holder stops serving a session, or nil if that time has
+    /// passed.
     public func end(of session: UInt64, _ id: NodeID, at now: Instant) -> Instant? {
         let now = max(now, latest)
         guard let holder = holders.first(where: { $0.id == id }),
@@ -196,8 +199,8 @@ public struct ReadSessions: Sendable {
         return found.end
     }
 
-    /// Closes a session whose holder did not acknowledge in time; the holder gets no copies for a
-    /// moment.
+    /// Closes a session whose holder did not acknowledge in time, and briefly stops giving the
+    /// holder copies.
     public mutating func close(_ session: UInt64, _ id: NodeID, at now: Instant) {
         guard let place = holders.firstIndex(where: { $0.id == id }),
             let index = holders[place].sessions.firstIndex(where: { $0.number == session }),
@@ -209,8 +212,8 @@ public struct ReadSessions: Sendable {
             nanoseconds: now.nanoseconds + bans.lowerBound / Self.latePart)
     }
 
-    /// Bans a holder that has still not acknowledged, long after its session was closed for that:
-    /// it gets no copies for a while.
+    /// Bans a holder from getting copies for a while, because it still has not acknowledged long
+    /// after its session was closed.
     public mutating func ban(_ session: UInt64, _ id: NodeID, at now: Instant) {
         guard let place = holders.firstIndex(where: { $0.id == id }),
             let index = holders[place].sessions.firstIndex(where: { $0.number == session }),
@@ -223,17 +226,17 @@ public struct ReadSessions: Sendable {
         holders[place].ban = min(bans.upperBound, holders[place].ban * 2)
     }
 
-    /// Returns true if some session has not expired.
+    /// Returns true if any session is unexpired.
     public func hasOpen(at now: Instant) -> Bool {
         holders.contains { $0.sessions.contains { now < $0.end } }
     }
 
     // MARK: Recall
 
-    /// Ends all sessions; returns those whose holders have to be told.
+    /// Closes all sessions and returns them, so that the caller can notify their holders.
     ///
-    /// A node calls this when it loses arcs or when its stored items become void: no copy may be
-    /// served by the time another node relies on that. ``isRecallDone(at:)`` tells when it is so.
+    /// A node calls this when it loses arcs or its items are invalidated. All copies must be gone
+    /// before another node relies on that change, which ``isRecallDone(at:)`` reports.
     public mutating func recallAll(at now: Instant) -> [(holder: NodeID, session: UInt64)] {
         forgetEnded(at: now)
         recalled.removeAll()
@@ -252,7 +255,8 @@ public struct ReadSessions: Sendable {
         holders[place].sessions.removeAll { $0.number == session && $0.isClosed }
     }
 
-    /// Returns true once no copy of a recalled session is served, nor one of an earlier process's.
+    /// Returns true once no copy can be served from a recalled session or from a session of a
+    /// previous process.
     public mutating func isRecallDone(at now: Instant) -> Bool {
         observe(now)
         let left = recalled.filter { end(of: $0.session, $0.holder, at: now) != nil }
@@ -260,7 +264,7 @@ public struct ReadSessions: Sendable {
         return left.isEmpty && now >= knowsAll
     }
 
-    // MARK: The list
+    // MARK: Bookkeeping
 
     private mutating func place(of id: NodeID, life: UInt64) -> Int {
         if let place = holders.firstIndex(where: { $0.id == id }) { return place }
@@ -273,7 +277,8 @@ public struct ReadSessions: Sendable {
         for place in holders.indices {
             holders[place].sessions.removeAll { $0.end <= now }
         }
-        // A holder stays until its ban is forgiven, so that a ban doubles even after an absence.
+        // Keep a holder until its ban history resets, so that bans still double after it was
+        // absent.
         holders.removeAll {
             $0.sessions.isEmpty && $0.isForgiven(at: now, bans) && !$0.getsNoCopies(at: now)
         }

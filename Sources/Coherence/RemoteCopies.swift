@@ -4,26 +4,26 @@ public import Primitives
 
 /// The copies of other nodes' keys in one shard.
 ///
-/// A copy is stored only as the answer to a fetch that is still registered when it arrives. An
-/// invalidation of the key, or a new session, ends both copies and fetches.
+/// A copy is stored only if its fetch is still registered when the reply arrives. An invalidation
+/// of the key or a new session cancels both the copy and the fetch.
 public struct RemoteCopies: Sendable {
     /// A copy, or a fetch of one.
     public struct Copy: Sendable {
         /// The key.
         public let key: [UInt8]
-        /// The owner, by a number of the caller's; its read lease covers the copy.
+        /// The slot of the owner's read lease, which covers the copy.
         public let owner: Int32
-        /// The session it was fetched in.
+        /// The session in which the copy was fetched.
         public let session: UInt64
         /// The size of the copy in storage.
         var byteCount = 0
-        /// The version it was stored with.
+        /// The version that the copy was stored with.
         var version = Version(value: 0)
         /// The number of the fetch in flight; 0 once the copy is stored.
         var fetch: UInt64 = 0
         /// The time of the fetch or of its refusal.
         var since: Instant
-        /// The time after which the key may be fetched again if no copy has come.
+        /// The nanoseconds to wait after `since` before fetching the key again if no copy arrives.
         var wait = RemoteCopies.fetchNanoseconds
     }
 
@@ -33,11 +33,11 @@ public struct RemoteCopies: Sendable {
         public let hash: KeyHash
         /// The key.
         public let key: [UInt8]
-        /// The copy's version; an item of another version is not the copy.
+        /// The copy's version; an item with any other version has replaced the copy.
         public let version: Version
     }
 
-    /// A memory budget that several shelves share.
+    /// A memory budget shared by the copies of several shards.
     public struct Budget: Sendable {
         private let change: @Sendable (Int) -> Int
 
@@ -50,17 +50,18 @@ public struct RemoteCopies: Sendable {
         fileprivate func add(_ bytes: Int) { _ = change(bytes) }
     }
 
-    /// The time after which an unanswered fetch is given up: its link has closed.
+    /// The timeout for an unanswered fetch, after which its link is assumed to have closed.
     ///
-    /// It is long because large values take a while; a change of the key ends the fetch earlier.
+    /// It is long because large values take time to transfer. A change to the key cancels the fetch
+    /// sooner.
     public static let fetchNanoseconds: Int64 = 1_000_000_000
-    /// The time before a key is fetched again if its owner did not allow a copy.
+    /// The delay before refetching a key whose owner refused a copy.
     public static let refusalNanoseconds: Int64 = 2_000_000
-    /// The time before a key is fetched again if there was no room for its copy.
+    /// The delay before refetching a key whose copy did not fit in memory.
     public static let roomNanoseconds: Int64 = 5_000_000_000
     /// The age at which a copy is fetched again.
     ///
-    /// It expires by this node's clock, which may drift.
+    /// This bounds the error in a copy's expiry, which is measured on this node's drifting clock.
     public static let ageNanoseconds: Int64 = 60_000_000_000
     /// The maximum number of copies and fetches in one shard.
     public static let copyLimit = 1_024
@@ -71,7 +72,7 @@ public struct RemoteCopies: Sendable {
     public private(set) var byteCount = 0
     /// The maximum total size of all copies; further ones are not stored.
     public var byteLimit: Int
-    /// A budget shared with other shelves, which then counts against the limit.
+    /// A budget shared with other shards; if set, its total is compared with ``byteLimit``.
     public var budget: Budget?
 
     /// Creates a table without copies.
@@ -99,14 +100,14 @@ public struct RemoteCopies: Sendable {
     ///
     /// - Parameters:
     ///   - key: The key to fetch.
-    ///   - hash: Its hash.
-    ///   - owner: The owner, whose read lease will cover the copy.
+    ///   - hash: The key's hash.
+    ///   - owner: The slot of the owner's read lease, which will cover the copy.
     ///   - session: The session of that lease.
-    ///   - isOfArc: True if the key is fetched because its arc has replicas, and not because it
-    ///     is hot itself. Such keys may use only half of the room, so that hot keys find some.
-    ///   - now: The turn's clock.
-    /// - Returns: The fetch's number; nil if another fetch is in flight, if one was refused
-    ///   recently, or if there is no room.
+    ///   - isOfArc: True if the key is fetched because its arc has replicas, not because it is hot
+    ///     itself. Such keys may use only half of the capacity, which leaves space for hot keys.
+    ///   - now: The time of the current turn.
+    /// - Returns: The fetch number, or nil if another fetch is in flight, one was refused recently,
+    ///   or there is no space.
     public mutating func register(
         _ key: RawSpan, _ hash: KeyHash, owner: Int32, session: UInt64, isOfArc: Bool = false,
         at now: Instant
@@ -130,7 +131,7 @@ public struct RemoteCopies: Sendable {
         return fetch
     }
 
-    /// Completes a fetch; returns the time at which it began, or nil if the copy must not be kept.
+    /// Completes a fetch and returns its start time, or nil if the copy must not be kept.
     public mutating func complete(
         _ hash: KeyHash, fetch: UInt64, session: UInt64, version: Version = Version(value: 0),
         byteCount count: Int, at now: Instant
@@ -139,7 +140,7 @@ public struct RemoteCopies: Sendable {
             return nil
         }
         guard usedBytes + count <= byteLimit else {
-            // Fetching large values again and again would only load the network.
+            // Back off: repeatedly fetching a value that does not fit only wastes bandwidth.
             copies[hash.value]?.wait = Self.roomNanoseconds
             return nil
         }
@@ -150,7 +151,7 @@ public struct RemoteCopies: Sendable {
         return copy.since
     }
 
-    /// Ends a fetch whose answer did not allow a copy.
+    /// Records that the owner refused a copy, and delays the next fetch.
     public mutating func refuse(_ hash: KeyHash, fetch: UInt64, at now: Instant) {
         guard copies[hash.value]?.fetch == fetch else { return }
         copies[hash.value]?.wait = Self.refusalNanoseconds
@@ -167,7 +168,7 @@ public struct RemoteCopies: Sendable {
         nextFetch &+= 1
     }
 
-    /// Drops a key; returns its copy if one is in storage.
+    /// Removes a key's entry, and returns its copy if one is in storage.
     @discardableResult
     public mutating func forget(_ hash: KeyHash) -> Stored? {
         guard let copy = copies.removeValue(forKey: hash.value) else { return nil }
@@ -176,7 +177,7 @@ public struct RemoteCopies: Sendable {
         return Stored(hash: hash, key: copy.key, version: copy.version)
     }
 
-    /// Drops the copies and fetches of some keys, but leaves storage as it is.
+    /// Removes the entries of matching keys, but leaves their items in storage.
     public mutating func forget(where isMeant: (RawSpan, KeyHash) -> Bool) {
         for hash in copies.keys.sorted() {
             guard let copy = copies[hash], isMeant(copy.key.span.bytes, KeyHash(value: hash)) else {
@@ -186,12 +187,11 @@ public struct RemoteCopies: Sendable {
         }
     }
 
-    /// Drops old copies, copies of ended sessions, and void fetches, which would take the places of
-    /// others.
+    /// Removes old copies, copies of ended sessions and timed-out fetches, to free their slots.
     ///
     /// - Parameters:
-    ///   - now: The turn's clock.
-    ///   - isOver: Returns true if the session of an owner has ended.
+    ///   - now: The time of the current turn.
+    ///   - isOver: Returns true if the given session of an owner has ended.
     /// - Returns: The copies to remove from storage.
     public mutating func sweep(
         at now: Instant, _ isOver: (Int32, UInt64) -> Bool
