@@ -1,24 +1,28 @@
-// What readers tell of themselves: samples of the keys they read, in memory that they may write.
+// Readers report samples of the keys they read through a separate area of memory that they can
+// write.
 internal import CNear
 public import Primitives
 
-/// The samples of one region, read back within bounds: whoever scribbles there harms what his own
-/// region keeps, and statistics.
+/// The read samples of one region.
+///
+/// The contents are untrusted and all accesses are bounded. A reader that corrupts them affects
+/// only statistics and which copies its own region keeps.
 public struct RegionCounts {
-    /// The number of samples that are kept until they are taken.
+    /// The capacity of the ring buffer of samples.
     public static let ringCount = Int(NEAR_RING_ENTRIES)
-    /// The target number of samples a second of all readers, as for a loop.
+    /// The target sampling rate of all readers combined, the same as for one event loop.
     public static let samplesPerSecond = 60_000.0
     /// The longest sampling period, in reads.
     public static let longestPeriod = 1_024
 
     private let counts: UnsafeMutableRawPointer
-    /// The number of samples that were taken, or passed over.
+    /// The number of samples consumed or skipped so far.
     private var taken: UInt64 = 0
-    /// One read in so many is a sample.
+    /// Readers sample one in this many reads.
     public private(set) var period = 1
 
-    /// Begins with new counts at an address: ``RegionShape/countsBytes`` zeros.
+    /// Initializes the counts at an address, which must point to ``RegionShape/countsBytes`` zeroed
+    /// bytes.
     public init(writing counts: UInt) {
         self.counts = .at(counts)
         setPeriod(1)
@@ -30,12 +34,13 @@ public struct RegionCounts {
         near_store_relaxed(counts + Int(NEAR_COUNTS_PERIOD), UInt64(self.period))
     }
 
-    /// Takes the newest samples since the last call.
+    /// Consumes the newest samples written since the last call.
     ///
     /// - Parameters:
-    ///   - limit: The maximum number of samples.
+    ///   - limit: The maximum number of samples to pass to `body`.
     ///   - body: Called with each sampled key's hash.
-    /// - Returns: The number of samples there were; ``ringCount`` at most, whatever readers say.
+    /// - Returns: The number of samples available, capped at ``ringCount`` regardless of what
+    ///   readers claim.
     public mutating func take(limit: Int, _ body: (KeyHash) -> Void) -> Int {
         let tail = near_load_acquire(counts + Int(NEAR_COUNTS_TAIL))
         let offered = Int(min(tail &- taken, UInt64(Self.ringCount)))
@@ -47,10 +52,10 @@ public struct RegionCounts {
         return offered
     }
 
-    /// Returns the sampling period for so many reads a second.
+    /// Returns the sampling period for a given read rate.
     ///
-    /// Periods are powers of two, and fall only if there are clearly fewer reads, so that they do
-    /// not flap.
+    /// Periods are powers of two. To avoid flapping, the period decreases only if the rate has
+    /// dropped well below the threshold.
     public static func period(forReadsPerSecond rate: Double, now period: Int) -> Int {
         let wanted = rate / samplesPerSecond
         var next = 1

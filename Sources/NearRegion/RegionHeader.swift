@@ -1,20 +1,21 @@
-// The beginning of a region: how to read it, and which of its copies may be served.
+// The start of a region, which describes its layout and holds the leases under which its copies may
+// be served.
 internal import CNear
 
-/// The header and the lease cells of a region, as their one writer sees them.
+/// The single writer of a region's header and lease cells.
 public struct RegionHeader {
     private let region: UnsafeMutableRawPointer
-    /// Called between any two steps that readers can tell apart; for tests, which read there.
+    /// A test hook that is called after each write that readers can observe.
     public var afterStep: (() -> Void)?
 
     /// Writes the header of a new region.
     ///
     /// - Parameters:
-    ///   - address: The address of ``RegionShape/regionBytes`` zeros.
-    ///   - shape: How it is divided.
-    ///   - life: The number of the node's process.
-    ///   - secret: Mixed into all hashes, so that nobody can aim keys at one bucket.
-    ///   - timeNamespace: The namespace by whose clock the node writes times; 0 if there is none.
+    ///   - address: The address of ``RegionShape/regionBytes`` zeroed bytes.
+    ///   - shape: The region's layout.
+    ///   - life: The node's boot ID.
+    ///   - secret: Mixed into all hashes, so that an attacker cannot make keys collide in a bucket.
+    ///   - timeNamespace: The Linux time namespace of the node's clock, or 0 if there is none.
     public init(
         writing address: UInt, _ shape: RegionShape, life: UInt64,
         secret: UInt64, timeNamespace: UInt32
@@ -42,19 +43,19 @@ public struct RegionHeader {
         near_store_release(region + Int(NEAR_AT_STATE), UInt64(NEAR_OPEN))
     }
 
-    /// The layout that is written, for readers to know.
+    /// The version of the memory layout, which readers check.
     public static let layout = Int(NEAR_LAYOUT)
 
-    /// Sets until when copies of one owner may be served.
+    /// Sets the time until which the copies from one owner may be served.
     ///
     /// - Parameters:
-    ///   - cell: The owner's number, below ``RegionShape/cellCount``.
+    ///   - cell: The owner's slot, below ``RegionShape/cellCount``.
     ///   - session: The session that the copies must belong to.
-    ///   - end: The end, in nanoseconds of the region's clock; 0 for none.
+    ///   - end: The lease's expiry time in nanoseconds on the region's clock, or 0 for no lease.
     public func setLease(_ cell: Int, session: UInt64, end: UInt64) {
         let cell = region + Int(NEAR_HEADER_BYTES) + cell * Int(NEAR_CELL_BYTES)
         if near_load_relaxed(cell + Int(NEAR_CELL_SESSION)) != session {
-            // An end that counts belongs to the session that is read after it.
+            // Clear the expiry first, so that readers never pair it with the new session.
             near_store_relaxed(cell + Int(NEAR_CELL_END), 0)
             afterStep?()
             near_store_release(cell + Int(NEAR_CELL_SESSION), session)
@@ -64,26 +65,26 @@ public struct RegionHeader {
         afterStep?()
     }
 
-    /// Ends all copies, and tells readers to ask for another region.
+    /// Invalidates all copies and tells readers to request a new region.
     public func close() {
         for cell in 0..<RegionShape.cellCount { setLease(cell, session: 0, end: 0) }
         near_store_release(region + Int(NEAR_AT_STATE), UInt64(NEAR_CLOSED))
         near_fence_full()
     }
 
-    /// Shows tools that the node is alive.
+    /// Writes a heartbeat timestamp, which shows tools that the node is alive.
     public func beat(at nanoseconds: UInt64) {
         near_store_relaxed(region + Int(NEAR_AT_BEAT), nanoseconds)
     }
 
-    /// Lets every reader see what was written before, so that it can be reported as done.
+    /// Makes all earlier writes visible to every reader.
     ///
-    /// An order to forget a copy, or the end of a session, must not be answered before this.
+    /// Call this before acknowledging an invalidation or the end of a session.
     public static func settle() { near_fence_full() }
 }
 
 extension UnsafeMutableRawPointer {
-    /// The memory at an address, which is how it comes into this room: nobody else here knows it.
+    /// Converts an address, the form in which callers pass memory to this module, to a pointer.
     static func at(_ address: UInt) -> UnsafeMutableRawPointer {
         guard let memory = UnsafeMutableRawPointer(bitPattern: address) else {
             preconditionFailure("no memory lies at 0")

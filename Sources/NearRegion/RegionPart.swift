@@ -1,28 +1,28 @@
-// One part of a region: buckets of words that lead to items in a log.
+// One part of a region: a hash table whose buckets hold index words that point to items in a log.
 //
-// A word changes at once, and the memory that a word leads to never changes. So readers need no
-// lock, and a writer that dies anywhere leaves a region that can be read.
+// An index word is updated atomically, and an item never changes while a word points to it. Readers
+// therefore need no lock, and the region stays readable if the writer crashes at any point.
 internal import CNear
 public import Primitives
 
-/// A copy as it is put into a region, besides its key and value.
+/// The metadata of a copy in a region.
 public struct RegionCopy: Equatable, Sendable {
     /// The key's hash.
     public var hash: KeyHash
-    /// The session in which it was fetched.
+    /// The session in which the copy was fetched.
     public var session: UInt64
-    /// The cell of its owner's lease.
+    /// The lease cell of the key's owner.
     public var cell: Int
-    /// The time from which on its owner has to be asked, in nanoseconds of the region's clock.
+    /// The time at which the copy expires, in nanoseconds on the region's clock.
     public var expiry: UInt64 = .max
     /// The CAS unique that clients see.
     public var cas: UInt64 = 0
-    /// The number that the client stored with it.
+    /// The client's flags.
     public var flags: UInt32 = 0
     /// True if the client sent the key in base64.
     public var hasBinaryKey = false
 
-    /// Creates the facts of a copy that never expires.
+    /// Creates the metadata of a copy that never expires.
     public init(_ hash: KeyHash, session: UInt64, cell: Int) {
         self.hash = hash
         self.session = session
@@ -30,37 +30,37 @@ public struct RegionCopy: Equatable, Sendable {
     }
 }
 
-/// The only writer of one part.
+/// The single writer of one part of a region.
 public struct RegionPart: ~Copyable {
     private let buckets: UnsafeMutableRawPointer
     private let log: UnsafeMutableRawPointer
-    /// Counts of how often words were read: readers write there, and nothing in it is trusted.
+    /// A read counter for each index word; readers write these, so they are untrusted.
     private let seen: UnsafeMutableRawPointer
     private let secret: UInt64
     private let shape: RegionShape
-    /// The bytes in use of each segment.
+    /// The number of bytes used in each segment.
     private var filled: [Int]
     /// The segment that is being written.
     private var head = 0
-    /// Items of a segment that are written anew in it.
+    /// The offsets of the items to keep while a segment is being recycled.
     private var kept: [Int] = []
     /// The number of copies.
     public private(set) var count = 0
-    /// The number of copies that went to make room.
+    /// The number of copies evicted.
     public private(set) var evictions: UInt64 = 0
-    /// Called between any two steps that readers can tell apart; for tests, which read there.
+    /// A test hook that is called after each write that readers can observe.
     public var afterStep: (() -> Void)?
 
-    /// The part of a segment that may be kept when it is written anew.
+    /// The maximum number of bytes kept when a segment is recycled.
     static let keptBytes = Int(NEAR_SEGMENT_BYTES) / 2
 
-    /// Begins to write a part of a new region.
+    /// Creates the writer for one part of a new region.
     ///
     /// - Parameters:
-    ///   - number: The part's number.
+    ///   - number: The part's index.
     ///   - region: The address of the region's memory.
-    ///   - counts: That of the counts.
-    ///   - shape: How they are divided.
+    ///   - counts: The address of the region's counts.
+    ///   - shape: The layout of the region and its counts.
     ///   - secret: The secret in the region's header.
     public init(
         _ number: Int, of region: UInt, counts: UInt,
@@ -79,11 +79,11 @@ public struct RegionPart: ~Copyable {
         Int(near_part_of(near_mixed(hash.value, secret), UInt64(shape.parts)))
     }
 
-    // MARK: Copies come and go
+    // MARK: Adding and removing copies
 
-    /// Lets readers find a copy, in place of an earlier one of its key.
+    /// Makes a copy visible to readers, replacing any earlier copy of the key.
     ///
-    /// - Returns: False, and nothing changed, if the value is too long for a region.
+    /// - Returns: False, without changing anything, if the value is too large for a region.
     @discardableResult
     public mutating func publish(_ copy: RegionCopy, key: RawSpan, value: RawSpan) -> Bool {
         guard (1...Int(NEAR_KEY_LIMIT)).contains(key.byteCount),
@@ -113,9 +113,9 @@ public struct RegionPart: ~Copyable {
         return true
     }
 
-    /// Ends the copy of a key, if there is one.
+    /// Removes the copy of a key, if there is one.
     ///
-    /// What was asked for is done for all readers after ``RegionHeader/settle()``.
+    /// The removal is guaranteed to be visible to all readers after ``RegionHeader/settle()``.
     @discardableResult
     public mutating func forget(_ hash: KeyHash) -> Bool {
         let bucket = bucket(of: hash)
@@ -143,7 +143,7 @@ public struct RegionPart: ~Copyable {
         body(key.bytes, Int(near_load_relaxed(item + Int(NEAR_ITEM_VALUE_BYTES))))
     }
 
-    // MARK: Words
+    // MARK: Index words
 
     private func bucket(of hash: KeyHash) -> UnsafeMutableRawPointer {
         let mixed = near_mixed(hash.value, secret)
@@ -159,7 +159,7 @@ public struct RegionPart: ~Copyable {
         log + Int(near_word_place(word(bucket, slot)))
     }
 
-    /// The word that leads to the copy of a key.
+    /// Returns the slot in `bucket` that points to the key's copy.
     private func slot(of hash: KeyHash, in bucket: UnsafeMutableRawPointer) -> Int? {
         let tag = near_tag_of(near_mixed(hash.value, secret))
         return (0..<Int(NEAR_BUCKET_WORDS)).first { slot in
@@ -168,8 +168,9 @@ public struct RegionPart: ~Copyable {
         }
     }
 
-    /// Changes a word, and the bucket's count after it: who has read the one and finds the other as
-    /// it was has read something whole.
+    /// Updates an index word and then increments the bucket's change counter.
+    ///
+    /// A reader that finds the counter unchanged after reading an item has read a consistent item.
     private func change(_ bucket: UnsafeMutableRawPointer, _ slot: Int, to word: UInt64) {
         near_store_release(bucket + 8 * (slot + 1), word)
         afterStep?()
@@ -177,7 +178,7 @@ public struct RegionPart: ~Copyable {
         afterStep?()
     }
 
-    /// Lets a word lead to the item at `place`.
+    /// Points an index word at the item at `place`, evicting an entry if the bucket is full.
     private mutating func lead(to place: Int, _ hash: KeyHash) {
         let bucket = bucket(of: hash)
         var slot = slot(of: hash, in: bucket)
@@ -191,7 +192,7 @@ public struct RegionPart: ~Copyable {
         change(bucket, chosen, to: near_word(tag, UInt64(place)))
     }
 
-    /// The word of a full bucket that was read least; of equals the one whose item is the oldest.
+    /// Returns the least-read slot of a full bucket, choosing the oldest item on a tie.
     private func leastRead(_ bucket: UnsafeMutableRawPointer) -> Int {
         let next = (head + 1) * Int(NEAR_SEGMENT_BYTES)
         var (least, leastRank) = (0, Int.max)
@@ -212,7 +213,7 @@ public struct RegionPart: ~Copyable {
 
     // MARK: The log
 
-    /// Writes the oldest segment anew: its copies end, except for those that were read since.
+    /// Recycles the oldest segment, evicting its copies except for some that have been read.
     private mutating func reuseOldest() {
         head = (head + 1) % shape.segments
         let start = head * Int(NEAR_SEGMENT_BYTES)
@@ -235,8 +236,8 @@ public struct RegionPart: ~Copyable {
             }
             place += byteCount
         }
-        // No word leads here any more. Who has read one before must see its bucket's new count
-        // before it sees other bytes here.
+        // No index word points into this segment now. A reader that loaded one earlier must see the
+        // bucket's new counter before it can see overwritten bytes.
         near_fence_release()
         end = start
         for place in kept {

@@ -1,19 +1,19 @@
-// How large the parts of a region are, and where they lie.
+// The sizes and offsets of the parts of a region.
 internal import CNear
 
-/// The sizes of a region, and of the file of counts beside it.
+/// The layout of a region and of its accompanying counts file.
 public struct RegionShape: Equatable, Sendable {
-    /// The maximum number of regions of a node, one for each account that reads by them.
+    /// The maximum number of regions on a node, which has one per user account with near clients.
     public static let regionLimit = 8
     /// The number of lease cells, one for each owner of keys.
     public static let cellCount = Int(NEAR_CELLS)
-    /// The maximum length of a value in a region; longer ones are answered by the node.
+    /// The maximum size of a value in a region; larger values must be requested from the node.
     public static let valueLimit = Int(NEAR_VALUE_LIMIT)
-    /// The maximum number of parts, each of which has a lock of its writer's.
+    /// The maximum number of parts, each of which has its own write lock.
     static let partLimit = 64
-    /// While one segment is written anew, the others still answer.
+    /// The minimum number of segments, so that one stays readable while another is recycled.
     static let leastSegments = 2
-    /// The bytes of the log for each bucket of seven words.
+    /// The log bytes provided for each bucket of seven index words.
     static let bytesPerBucket = 512
 
     /// The number of parts, a power of two.
@@ -23,8 +23,8 @@ public struct RegionShape: Equatable, Sendable {
     /// The number of segments in each part's log.
     let segments: Int
 
-    /// Divides about `byteCount` bytes into as many parts as there are writers, or fewer: a part
-    /// has a least size.
+    /// Divides about `byteCount` bytes into one part per writer, or fewer parts if they would be
+    /// below the minimum size.
     public init(byteCount: Int, writers: Int) {
         let room = byteCount - Self.firstPart
         var parts = 1
@@ -64,6 +64,6 @@ public struct RegionShape: Equatable, Sendable {
 
     /// The size of the region's file.
     public var regionBytes: Int { Self.firstPart + parts * partBytes }
-    /// The size of the file of counts.
+    /// The size of the counts file.
     public var countsBytes: Int { Int(NEAR_COUNTS_SEEN) + parts * buckets * 8 }
 }
