@@ -1,4 +1,5 @@
-// The lock that the thread sanitizer understands goes before that of Synchronization.
+// In thread sanitizer builds, shadows Synchronization's Mutex with a lock that the sanitizer
+// understands.
 #if KILN_THREAD_SANITIZER
     package import NodeTransport
 

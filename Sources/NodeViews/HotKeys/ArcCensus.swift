@@ -1,31 +1,31 @@
-// How much a node's arcs were asked for over some sub-windows, for the leader.
+// Measures the load on a node's arcs over several sub-windows, to report it to the leader.
 package import ControlPlane
 internal import HotKeys
 internal import Placement
 
-/// Adds up sub-windows until there is something to report.
+/// Accumulates sub-windows until a load report is complete.
 package struct ArcCensus: Sendable {
-    /// A node's load, a second.
+    /// A node's load in operations per second.
     package struct Count: Equatable, Sendable {
         package var operations: UInt64
-        /// The heaviest arcs that it owns, the first the heaviest.
+        /// The busiest arcs that the node owns, busiest first.
         package var arcs: [HeatReport.Arc]
     }
 
-    /// Sub-windows of a report: two seconds, so that a few thousand samples make it.
+    /// The number of sub-windows per report: two seconds, enough for a few thousand samples.
     private static let windows = 8
 
     private var sums: [ArcMark: (operations: Double, largest: Double)] = [:]
     private var total = 0.0
     private var count = 0
 
-    /// Adds a sub-window; gives the report when it is complete.
+    /// Adds a sub-window, and returns the report if it is now complete.
     mutating func add(_ loads: [ArcLoad<ArcMark>], _ own: [ArcHeat.Report]) -> Count? {
         for report in own {
             total += report.counts.total.operations * report.perSecond
         }
         for load in loads {
-            // What replicas have answered is not this node's work.
+            // Reads served by replicas do not count as this node's load.
             let operations = load.reads - load.copiedReads + load.writes
             sums[load.mark, default: (0, 0)].operations += operations
             sums[load.mark, default: (0, 0)].largest += load.largestKey

@@ -1,20 +1,22 @@
-// Hot arcs of a cluster: each owner judges its own arcs, by what all nodes have answered for them.
+// Hot arc detection. Each owner evaluates its own arcs, using the traffic that all nodes served for
+// them.
 internal import Coherence
 internal import HotKeys
 package import Placement
 package import Primitives
 
-/// A node's knowledge of the load on its arcs.
+/// Tracks the load on a node's arcs and decides which of them need replicas.
 package struct ArcHeat: Sendable {
-    /// An arc that should have other replicas.
+    /// A request to change an arc's replicas.
     package struct Change: Equatable, Sendable {
         package var mark: ArcMark
         package var replicas: [NodeID]
-        /// The figures that decided, for a person.
+        /// The measurements that led to the decision, as human-readable text.
         package var reason: String
     }
 
-    /// One loop's counts and the time that they cover: all its reports of a sub-window together.
+    /// One report from an event loop, with the total time covered by all of that loop's reports in
+    /// the sub-window.
     package struct Report: Sendable {
         var counts: LoopReport
         var nanoseconds: Int64
@@ -24,7 +26,7 @@ package struct ArcHeat: Sendable {
             self.nanoseconds = nanoseconds
         }
 
-        /// The factor that turns a count into a rate a second.
+        /// The factor that converts a count to a per-second rate.
         var perSecond: Double { 1e9 / Double(max(nanoseconds, 1)) }
     }
 
@@ -36,24 +38,24 @@ package struct ArcHeat: Sendable {
 
     private var policy = ArcPolicy<ArcMark>()
     private var census = ArcCensus()
-    /// The node's load for the leader; nil while there is nothing new.
+    /// The node's load to report to the leader, or nil if the last step completed no report.
     private(set) var counted: ArcCensus.Count?
 
-    /// Judges a sub-window.
+    /// Evaluates one sub-window.
     ///
     /// - Parameters:
-    ///   - own: The loops' reports.
-    ///   - reports: The other nodes'.
-    ///   - judged: What was answered anywhere for this node's keys, with all nodes' totals.
-    ///   - hot: The keys that are copied one by one.
-    ///   - table: Who owns what.
-    /// - Returns: The change to ask for, if one is due.
+    ///   - own: The reports from this node's event loops.
+    ///   - reports: The reports from other nodes.
+    ///   - judged: The cluster-wide traffic of this node's keys, with the totals of all nodes.
+    ///   - hot: The keys that are copied individually.
+    ///   - table: The routing table.
+    /// - Returns: The change to request from the leader, if one is due.
     mutating func step(
         _ own: [Report], _ reports: [CoherenceMessage.Heat], _ judged: HotKeyWindow.Summary,
         hot: [PromotionPolicy.Tracked], _ table: RoutingTable
     ) -> Change? {
         counted = nil
-        // Under ketama clients compute owners by themselves: they ask no other node.
+        // With ketama, clients connect to the owner directly, so replicas would get no reads.
         guard let index = table.ownIndex, table.topology.ring.kind != .ketama else { return nil }
         let loads = loads(own, reports, judged, hot, table)
         counted = census.add(loads, own)
@@ -65,7 +67,7 @@ package struct ArcHeat: Sendable {
         let holders = Rendezvous.holders(
             of: decision.mark.hash, count: decision.copies - 1, in: table.topology, owner: index)
         let members = table.topology.members
-        // Near caches come last: an arc has only so many replicas.
+        // Near nodes come last, because the number of replicas is limited.
         let ordered =
             holders.filter { members[$0].weight > 0 } + holders.filter { members[$0].weight == 0 }
         let replicas = decision.copies > 1 ? ordered.prefix(Override.replicaLimit).sorted() : []
@@ -74,7 +76,7 @@ package struct ArcHeat: Sendable {
             reason: decision.reason)
     }
 
-    /// Returns the reads that loops have answered from copies of other nodes' arcs, by owner.
+    /// Returns the reads that this node served from copies of other nodes' arcs, grouped by owner.
     static func answered(
         _ loops: [LoopReport], _ table: RoutingTable
     ) -> [Int: [CoherenceMessage.Heat.Arc]] {
@@ -110,7 +112,7 @@ package struct ArcHeat: Sendable {
                 counts[arc.arc, default: Counts()].copiedReads += arc.reads * perSecond
             }
         }
-        // Those with replicas are judged even if nobody asks for them any more.
+        // Evaluate replicated arcs even if they no longer get any traffic.
         for arc in table.replicatedArcs where table.isOwn(arc: arc) {
             counts[arc, default: Counts()].reads += 0
         }
@@ -128,7 +130,7 @@ package struct ArcHeat: Sendable {
         return counts.keys.sorted().compactMap { arc in
             let count = counts[arc] ?? Counts()
             let mark = table.arc(arc).mark
-            // A part that a record cuts off has the replicas of the arc it belongs to.
+            // Skip a fragment split off by another override: it inherits its parent arc's replicas.
             let isPart =
                 !table.replicas(ofArc: arc).isEmpty
                 && !table.topology.overrides.contains { $0.mark == mark }
@@ -143,7 +145,7 @@ package struct ArcHeat: Sendable {
 }
 
 extension ArcMark {
-    /// The hash by which replicas are drawn.
+    /// The hash used to choose the arc's replicas by rendezvous hashing.
     fileprivate var hash: KeyHash {
         switch self {
         case .position(let position): KeyHash(value: KeyHash(value: position).mixed(with: 1))

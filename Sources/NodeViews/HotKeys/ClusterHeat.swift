@@ -1,37 +1,40 @@
-// Hot keys of a cluster: each owner judges its own keys, by what all nodes have answered for them.
+// Hot key detection in a cluster. Each owner evaluates its own keys, using the traffic that all
+// nodes served for them.
 package import Coherence
 internal import HotKeys
 internal import Placement
 internal import Primitives
 
-/// The reports that a node has had from the others, and has sent to them.
+/// Tracks the load reports and hot key announcements that a node exchanges with other nodes.
 package struct ClusterHeat: Sendable {
-    /// Reports that may wait to be merged.
+    /// The maximum number of reports waiting to be merged.
     private static let reportLimit = 4_096
-    /// More requests, or bytes, than any node answers in a sub-window.
+    /// An upper bound on the requests or bytes that any node can serve in a sub-window.
     private static let countLimit = 1e12
-    /// The hot keys are told again after so many sub-windows, for those who missed them; and that
-    /// there are none, as others may remember some of an earlier life.
+    /// The number of sub-windows between repeated announcements, with and without hot keys.
+    ///
+    /// Repeats reach nodes that missed an announcement. An empty list is repeated too, because
+    /// other nodes may still remember hot keys announced by this node's previous process.
     private static let (repeatSubWindows, idleSubWindows) = (4, 40)
 
-    /// Requests answered anywhere for this node's keys.
+    /// The requests that any node served for this node's keys.
     private var window = HotKeyWindow()
     private(set) var reports: [(node: NodeID, heat: CoherenceMessage.Heat)] = []
-    /// Nodes that have reported, in the order in which they first did: a window's loops.
+    /// The nodes that have reported, in order of first report; the window treats each as a loop.
     private var nodes: [NodeID] = []
     private var told: [CoherenceMessage.HotKey] = []
-    /// Others may have to be told at once.
+    /// Sub-windows since the last announcement; starts high so that the first one is sent at once.
     private var toldAgo = Self.idleSubWindows
-    /// Reads of announced keys that other nodes have answered, in each of the last sub-windows.
+    /// The reads of announced keys that other nodes served in each recent sub-window.
     private var answered: [[(hash: UInt64, node: NodeID, reads: Double)]] = []
-    /// True if the last report to the others was empty.
+    /// True if the last report sent to other nodes was empty.
     private var wasIdle = true
 
-    /// Takes another node's report.
+    /// Queues another node's report for the next merge.
     mutating func add(_ heat: CoherenceMessage.Heat, of node: NodeID) {
         guard reports.count < Self.reportLimit else { return }
         var heat = heat
-        // Another node's numbers: what is reckoned from them must fit integers.
+        // Clamp the other node's numbers, so that values derived from them fit in integers.
         heat.operations = min(heat.operations, Self.countLimit)
         heat.bytes = min(heat.bytes, Self.countLimit)
         for place in heat.arcs.indices {
@@ -45,8 +48,10 @@ package struct ClusterHeat: Sendable {
         reports.append((node, heat))
     }
 
-    /// Merges a sub-window over all nodes; gives what was answered anywhere, this node's keys only:
-    /// in the sub-window, for decisions, and in the window, to show.
+    /// Merges one sub-window across all nodes and returns the traffic of this node's keys.
+    ///
+    /// `latest` covers the sub-window and drives decisions; `window` covers the whole window and is
+    /// used for display.
     mutating func merge(
         _ own: [(loop: Int, report: LoopReport)], loops: Int, _ table: RoutingTable,
         at now: Instant
@@ -70,7 +75,7 @@ package struct ClusterHeat: Sendable {
         return (latest, shown)
     }
 
-    /// Keeps who has answered for the keys that have copies.
+    /// Records which nodes served reads of the keys that have copies.
     private mutating func noteAnswered() {
         let announced = Set(told.map(\.hash.value))
         var reads: [(hash: UInt64, node: NodeID, reads: Double)] = []
@@ -104,22 +109,22 @@ package struct ClusterHeat: Sendable {
         return report
     }
 
-    // MARK: What others are told
+    // MARK: Outgoing messages
 
-    /// Returns this node's answers for the owner of each key; empty if it has been idle.
+    /// Builds a load report for each other node, covering the keys that node owns.
     ///
     /// - Parameters:
-    ///   - latest: All that it has answered in the last sub-window.
-    ///   - loops: The same by loop, for what was answered from copies of arcs.
-    ///   - table: Who owns what.
-    ///   - own: This node.
-    /// - Returns: A message for each of the others.
+    ///   - latest: All traffic that this node served in the last sub-window.
+    ///   - loops: The same traffic by event loop, used for reads served from arc replicas.
+    ///   - table: The routing table.
+    ///   - own: This node's ID.
+    /// - Returns: One message per other node, or none if this node has stayed idle.
     mutating func reports(
         of latest: HotKeyWindow.Summary, _ loops: [LoopReport], _ table: RoutingTable, own: NodeID
     ) -> [(receiver: NodeID, bytes: [UInt8])] {
         let isIdle = latest.total.operations == 0
         defer { wasIdle = isIdle }
-        // One empty report is due: what was told before it counts no longer.
+        // Send one empty report on becoming idle, so that the previous report stops counting.
         if isIdle && wasIdle { return [] }
         let seconds = Double(HotKeyDetector.subWindowNanoseconds) / 1e9
         var keys: [[CoherenceMessage.Heat.Key]] = table.topology.members.map { _ in [] }
@@ -145,9 +150,10 @@ package struct ClusterHeat: Sendable {
         }
     }
 
-    /// Returns the news of this node's hot keys; nil if the others know it.
+    /// Returns an announcement of this node's hot keys, or nil if nothing changed and no repeat is
+    /// due.
     ///
-    /// Others take the place of `banned` nodes: reads sent to one of them would be refused there.
+    /// Other nodes replace `banned` nodes as holders, because a banned node would refuse the reads.
     mutating func announcement(
         _ policy: PromotionPolicy, _ table: RoutingTable, own: NodeID, banned: [NodeID] = []
     ) -> [UInt8]? {
@@ -168,7 +174,7 @@ package struct ClusterHeat: Sendable {
         return CoherenceMessage(sender: own, body: .hotKeys(hot)).protobuf
     }
 
-    /// The holders of a key of this node's, as they were announced, and what each answers.
+    /// Returns the announced holders of one of this node's keys, with the read rate each serves.
     package func holders(of hash: UInt64) -> [CoherenceMessage.Account.Holder] {
         guard let key = told.first(where: { $0.hash.value == hash }) else { return [] }
         let seconds = Double(answered.count * Int(HotKeyDetector.subWindowNanoseconds)) / 1e9

@@ -1,6 +1,5 @@
-// Where the loops' reports meet: loops put theirs down four times a second, a thread of its own
-// merges them, and whoever asks for hot keys reads what it made of them. No lock here is on the way
-// of a request.
+// Each event loop submits a report four times per second. A dedicated thread merges the reports,
+// and hot key queries read the merged result. None of these locks is on the request path.
 internal import CLinux
 package import Coherence
 internal import Glibc
@@ -10,9 +9,9 @@ package import Placement
 package import Primitives
 internal import Synchronization
 
-/// A node's knowledge of its hot keys.
+/// Aggregates the event loops' samples into a node's view of its hot keys.
 package final class HotKeyAggregator: Sendable {
-    /// The state that the merging thread keeps, and others read.
+    /// The state that the merging thread updates and other threads read.
     package struct State: Sendable {
         package var window = HotKeyWindow()
         package var policy = PromotionPolicy()
@@ -20,60 +19,63 @@ package final class HotKeyAggregator: Sendable {
         package var decisions = DecisionLog()
         /// The number of decisions of each kind.
         package var decisionCounts: [PromotionPolicy.Decision.Action: UInt64] = [:]
-        /// The last window of what this node has answered.
+        /// The traffic that this node served in the last window.
         package var latest = HotKeyWindow.Summary()
-        /// The last window as it is shown: in a cluster the keys that this node owns, by what all
-        /// nodes have answered for them; the rest is as in ``latest``.
+        /// The last window as displayed to operators.
+        ///
+        /// In a cluster it lists the keys that this node owns, with their cluster-wide traffic. All
+        /// other fields are the same as in ``latest``.
         package var shown = HotKeyWindow.Summary()
         var subWindows = 0
-        /// The answers of the other nodes.
+        /// The traffic reported by other nodes.
         package var cluster = ClusterHeat()
         package var arcs = ArcHeat()
-        /// The table by which keys were judged last.
+        /// The epoch of the routing table used in the last evaluation.
         package var epoch: UInt64 = 0
     }
 
     /// The results of merging a sub-window.
     package struct Outcome {
         package var decisions: [PromotionPolicy.Decision] = []
-        /// Reports for the owners of the keys that this node has answered for.
+        /// Load reports to send to the owners of the keys that this node served.
         package var reports: [(receiver: NodeID, bytes: [UInt8])] = []
-        /// This node's hot keys, for all others.
+        /// An announcement of this node's hot keys, to send to all other nodes.
         package var announcement: [UInt8]?
-        /// An arc of this node's whose replicas should be others.
+        /// A change to the replicas of one of this node's arcs.
         package var arc: ArcHeat.Change?
-        /// The node's load, for the leader.
+        /// The node's load, to send to the leader.
         package var heat: ArcCensus.Count?
     }
 
     package let mode: HotKeysMode
     package let redactsKeys: Bool
-    /// Operators' rules for keys by their prefixes.
+    /// The operator's rules for key prefixes.
     private let rules: PrefixRules
-    /// The secret that the sketches of this process mix in.
+    /// The per-process secret that seeds the count-min sketches.
     ///
-    /// It has nothing to do with the index's secret, and
-    /// neither with the one of names: what one of them gives away helps nobody against the others.
+    /// It is independent of the index's secret and of `nameSecret`, so leaking one does not help an
+    /// attacker with the others.
     private let sketchSecret = UInt64.random(in: 0 ... .max)
     private let nameSecret = (UInt64.random(in: 0 ... .max), UInt64.random(in: 0 ... .max))
     private let reports = Mutex<[(loop: Int, report: LoopReport)]>([])
     private let state: Mutex<State>
     private let questions = Mutex(Questions())
-    /// Rings while questions wait.
+    /// Signals the merging thread while queries are waiting.
     package let bell: Bell
 
-    /// Reports that may wait to be merged, eight seconds of 64 loops; beyond it the oldest go.
+    /// The maximum number of unmerged reports, eight seconds' worth for 64 loops; the oldest are
+    /// dropped beyond this.
     private static let reportLimit = 2048
-    /// Questions that may wait or be under way; each is some milliseconds of the merging thread's
-    /// time at the most.
+    /// The maximum number of operator queries queued or in progress; each takes at most a few
+    /// milliseconds on the merging thread.
     static let questionLimit = 64
-    /// Other nodes' answers that may wait.
+    /// The maximum number of queued replies from other nodes.
     static let accountLimit = 4_096
 
-    /// Questions that wait for the merging thread.
+    /// The queries and replies waiting for the merging thread.
     private struct Questions {
         var waiting: [HotKeyQuery] = []
-        /// Questions of people that are not answered yet.
+        /// The number of operator queries not yet answered.
         var open = 0
         var accounts: [(node: NodeID, account: CoherenceMessage.Account)] = []
     }
@@ -90,10 +92,10 @@ package final class HotKeyAggregator: Sendable {
         state = Mutex(first)
     }
 
-    /// True if anything is counted.
+    /// True if hot key detection is enabled.
     package var isOn: Bool { mode != .off }
 
-    /// A detector for one loop; it takes no sample where nothing is counted.
+    /// Creates a detector for one event loop, which takes no samples if detection is disabled.
     package func makeDetector(at now: Instant) -> HotKeyDetector {
         var detector = HotKeyDetector(
             secret: sketchSecret, seed: .random(in: 0 ... .max), at: now)
@@ -101,12 +103,12 @@ package final class HotKeyAggregator: Sendable {
         return detector
     }
 
-    /// Returns true if a key must not be copied, by its prefix.
+    /// Returns true if a prefix rule forbids copies of the key.
     package func forbidsCopies(of key: UnsafeRawBufferPointer) -> Bool {
         !rules.rules.isEmpty && rules.rule(for: Array(key))?.policy == .never
     }
 
-    /// Takes a loop's report.
+    /// Queues an event loop's report for the next merge.
     package func put(_ report: LoopReport, loop: Int) {
         reports.withLock { waiting in
             if waiting.count >= Self.reportLimit { waiting.removeFirst() }
@@ -114,22 +116,22 @@ package final class HotKeyAggregator: Sendable {
         }
     }
 
-    /// Takes another node's report.
+    /// Queues another node's report for the next merge.
     package func put(_ heat: CoherenceMessage.Heat, of node: NodeID) {
-        // Where nothing is merged, nobody would take it.
+        // With detection disabled, nothing would ever consume the report.
         guard isOn else { return }
         state.withLock { $0.cluster.add(heat, of: node) }
     }
 
-    /// Merges what the loops have reported into a sub-window that ends at `now`.
+    /// Merges the queued reports into a sub-window that ends at `now`.
     ///
     /// - Parameters:
-    ///   - now: The end.
-    ///   - table: Who owns what, in a cluster.
-    ///   - loops: How many loops the node has.
-    ///   - pins: Keys that are to have copies, this node's and others'.
-    ///   - banned: Nodes that get no copies from this one for now.
-    /// - Returns: What was decided, and what other nodes have to know.
+    ///   - now: The end of the sub-window.
+    ///   - table: The routing table, or nil on a standalone node.
+    ///   - loops: The number of event loops on this node.
+    ///   - pins: The pinned keys of the whole cluster.
+    ///   - banned: The nodes that currently get no copies from this node.
+    /// - Returns: The decisions made and the messages to send to other nodes.
     package func merge(
         at now: Instant, _ table: RoutingTable?, loops: Int,
         pins: [PromotionPolicy.Pin] = [], banned: [NodeID] = []
@@ -141,7 +143,7 @@ package final class HotKeyAggregator: Sendable {
         return state.withLock { state in
             for (loop, report) in waiting { state.window.add(report, loop: loop) }
             var (latest, window) = state.window.close(at: now)
-            // What programs read by themselves is reported as one more loop's, which is none.
+            // Reads from shared memory are reported as an extra pseudo-loop; do not list it.
             latest.loops = Array(latest.loops.prefix(loops))
             window.loops = Array(window.loops.prefix(loops))
             state.latest = window
@@ -151,13 +153,13 @@ package final class HotKeyAggregator: Sendable {
             if let table, let index = table.ownIndex {
                 let own = table.topology.members[index].id
                 if table.epoch != state.epoch {
-                    // What has gone to another owner is judged there, by all that it has seen.
+                    // Drop keys that have moved: their new owner evaluates them from its own data.
                     state.policy.forget { !table.owns($0) }
                     state.epoch = table.epoch
                 }
                 state.policy.pins = pins.filter { table.owns($0.key) }.sorted { $0.hash < $1.hash }
                 judge(waiting, loops: loops, table, at: now, &state, &outcome)
-                // Owners judge by all nodes' counts, whether they act on it or only say so.
+                // Send reports in observe mode too: owners need all counts even if they only log.
                 outcome.reports = state.cluster.reports(
                     of: latest, waiting.map(\.report), table, own: own)
                 if mode == .on {
@@ -178,7 +180,7 @@ package final class HotKeyAggregator: Sendable {
         }
     }
 
-    /// Judges this node's keys by what all nodes have answered for them.
+    /// Evaluates this node's keys and arcs using their cluster-wide traffic.
     private func judge(
         _ waiting: [(loop: Int, report: LoopReport)], loops: Int, _ table: RoutingTable,
         at now: Instant, _ state: inout State, _ outcome: inout Outcome
@@ -198,8 +200,9 @@ package final class HotKeyAggregator: Sendable {
         outcome.heat = state.arcs.counted
     }
 
-    /// The loops' reports as those of one sub-window: a loop that has reported twice was busy for
-    /// so long, not twice as busy.
+    /// Pairs each report with the total time that its event loop reported in this sub-window.
+    ///
+    /// Otherwise a loop that reported twice would appear twice as busy.
     package static func joined(
         _ waiting: [(loop: Int, report: LoopReport)]
     ) -> [ArcHeat.Report] {
@@ -212,9 +215,9 @@ package final class HotKeyAggregator: Sendable {
         }
     }
 
-    // MARK: Questions
+    // MARK: Queries
 
-    /// Leaves a person's question for the merging thread; false where too many wait.
+    /// Queues an operator's query for the merging thread, or returns false if too many are pending.
     package func ask(_ request: HotKeyRequest) -> Bool {
         let isTaken = questions.withLock { questions in
             guard questions.open < Self.questionLimit else { return false }
@@ -226,7 +229,9 @@ package final class HotKeyAggregator: Sendable {
         return isTaken
     }
 
-    /// Leaves another node's question; where too many wait it has no answer, and the node says so.
+    /// Queues another node's query, or drops it if too many are pending.
+    ///
+    /// The asking node then reports that this node did not answer.
     package func ask(_ inquiry: CoherenceMessage.Inquiry, of node: NodeID) {
         questions.withLock { questions in
             guard questions.waiting.count < 2 * Self.questionLimit else { return }
@@ -235,7 +240,7 @@ package final class HotKeyAggregator: Sendable {
         bell.ring()
     }
 
-    /// Leaves another node's answer.
+    /// Queues another node's reply for the merging thread.
     package func take(_ account: CoherenceMessage.Account, of node: NodeID) {
         questions.withLock { questions in
             guard questions.accounts.count < Self.accountLimit else { return }
@@ -244,12 +249,12 @@ package final class HotKeyAggregator: Sendable {
         bell.ring()
     }
 
-    /// The question that has waited longest.
+    /// Removes and returns the oldest queued query.
     package func nextQuestion() -> HotKeyQuery? {
         questions.withLock { $0.waiting.isEmpty ? nil : $0.waiting.removeFirst() }
     }
 
-    /// The answers that have come.
+    /// Removes and returns all queued replies.
     package func takeAccounts() -> [(node: NodeID, account: CoherenceMessage.Account)] {
         questions.withLock { questions in
             defer { questions.accounts = [] }
@@ -257,27 +262,30 @@ package final class HotKeyAggregator: Sendable {
         }
     }
 
-    /// A person's question is answered: there is room for another one.
+    /// Records that an operator's query was answered, which frees its slot.
     package func close() {
         questions.withLock { $0.open -= 1 }
     }
 
-    /// The present state; the copy shares its memory with the aggregator.
+    /// A copy-on-write snapshot of the current state.
     package var current: State { state.withLock { $0 } }
 
-    // MARK: Names
+    // MARK: Key names
 
-    /// A key as it is shown: printable ASCII as it is, every other byte and `%` as `%XX`; a keyed
-    /// hash where names are secret.
+    /// Returns a key's display name, or a keyed hash if keys are redacted.
+    ///
+    /// In a display name, `%` and all bytes outside printable ASCII are escaped as `%XX`.
     package func name(_ key: [UInt8]) -> String {
         redactsKeys ? pseudonym(key) : percentEncoded(key)
     }
 
-    /// Stands for a key as long as the process lives: SipHash under a key that nobody knows, so
-    /// that names can't be tried out, as they could with the public hash that places keys.
+    /// Returns a pseudonym for a key that is stable for the lifetime of the process.
+    ///
+    /// It uses SipHash with a secret key. The public placement hash would let an attacker find key
+    /// names by guessing.
     private func pseudonym(_ key: [UInt8]) -> String {
         var hasher = Hasher()
-        // Swift's own key is fixed where SWIFT_DETERMINISTIC_HASHING is set; this one never is.
+        // Add our own secret, since SWIFT_DETERMINISTIC_HASHING makes Swift's seed constant.
         hasher.combine(nameSecret.0)
         hasher.combine(nameSecret.1)
         key.withUnsafeBytes { hasher.combine(bytes: $0) }

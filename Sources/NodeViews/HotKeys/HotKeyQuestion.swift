@@ -1,6 +1,6 @@
 internal import HotKeys
 
-/// A question about hot keys: the words after `kiln hotkeys` or `kiln top`.
+/// A hot key query, parsed from the arguments of `kiln hotkeys` or `kiln top`.
 package struct HotKeyQuestion: Equatable, Sendable {
     /// The order of the list.
     package enum Order: String, CaseIterable, Sendable {
@@ -9,26 +9,26 @@ package struct HotKeyQuestion: Equatable, Sendable {
         case writes
     }
 
-    /// Keys at most.
+    /// The maximum number of keys to list.
     package var count = 20
-    /// The order.
+    /// The sort order.
     package var order = Order.operations
-    /// Only names that contain this.
+    /// Lists only keys whose names contain this string.
     package var filter = ""
-    /// Names that match are added up: a prefix that ends in `*`, or several by commas.
+    /// Prefix patterns ending in `*`; the keys that match a pattern are summed into one row.
     package var groups: [String] = []
     /// Seconds to look back; 0 for the last window.
     package var historySeconds = 0
 
-    /// True if keys have to be named before it is known which are shown.
+    /// True if the query filters or groups by name, so every key's name must be formatted first.
     var asksForNames: Bool { !filter.isEmpty || !groups.isEmpty }
 
-    /// Most keys of one answer.
+    /// The maximum number of keys in one reply.
     static let countLimit = 1000
-    /// Most groups of one question.
+    /// The maximum number of groups in one query.
     static let groupLimit = 64
 
-    /// Reads the words; nil, and what is wrong, where one is not understood.
+    /// Parses the arguments, or returns nil and an error message if one is invalid.
     package static func read(_ words: some Sequence<String>) -> (
         question: HotKeyQuestion?, problem: String
     ) {

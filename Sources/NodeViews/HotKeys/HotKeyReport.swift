@@ -1,11 +1,12 @@
-// What one node knows of its hot keys, and what all nodes' accounts make together.
+// Builds one node's hot key report, and combines the reports of all nodes.
 package import Coherence
 package import HotKeys
 package import Primitives
 
 extension HotKeyAggregator.State {
-    /// Returns this node's account of its hot keys; only a loop can add the number of its items,
-    /// and their size.
+    /// Returns this node's reply to a hot key inquiry.
+    ///
+    /// Item counts and sizes are left out, because only an event loop may access the shards.
     package func account(
         of inquiry: CoherenceMessage.Inquiry, at now: Instant, originSeconds: Int64
     ) -> CoherenceMessage.Account {
@@ -33,7 +34,7 @@ extension HotKeyAggregator.State {
         return account
     }
 
-    /// Pinned keys are shown though nobody asks for them.
+    /// Adds pinned keys to the summary, so that they are listed even without traffic.
     private func withPinned(_ summary: HotKeyWindow.Summary) -> HotKeyWindow.Summary {
         guard !policy.pins.isEmpty else { return summary }
         var summary = summary
@@ -60,7 +61,7 @@ extension HotKeyAggregator.State {
         told.error = key.rates.error
         told.clients = key.rates.clients
         told.state = tracked?.state.rawValue ?? "seen"
-        // For a key without a state of its own: when it was first listed.
+        // For a key that the policy does not track, use the time it was first listed.
         told.since = originSeconds + (tracked?.since ?? key.firstSeen) / 1_000_000_000
         told.isPinned = tracked?.pinned != nil
         told.holders = Array(
@@ -70,7 +71,7 @@ extension HotKeyAggregator.State {
 }
 
 extension CoherenceMessage.Decision {
-    /// A decision as it is told.
+    /// Converts a policy decision to its wire form.
     package init(_ decision: PromotionPolicy.Decision, originSeconds: Int64) {
         self.init(
             unixSeconds: originSeconds + decision.at / 1_000_000_000, key: decision.key,
@@ -79,24 +80,24 @@ extension CoherenceMessage.Decision {
 }
 
 extension CoherenceMessage.Account.Key {
-    /// The share of the reads that holders have taken from the owner.
+    /// The fraction of the key's reads that holders served instead of the owner.
     package var benefit: Double {
         let taken = holders.reduce(0) { $0 + $1.reads }
         return reads > 0 ? min(1, taken / reads) : 0
     }
 
-    /// About how many bytes it takes on its way.
+    /// The approximate encoded size in bytes.
     var wireBytes: Int { key.count + state.utf8.count + 110 + 24 * holders.count }
 }
 
 extension CoherenceMessage.Account {
-    /// Bytes of keys that one account takes along.
+    /// The maximum encoded size of the keys in one reply.
     ///
-    /// They are some 110 keys of the longest names, or three times as many usual ones. A node with
-    /// `-I 1k` takes no frame above 65 KiB.
+    /// This fits about 110 keys of maximum length, or three times as many typical keys. A node run
+    /// with `-I 1k` rejects frames above 65 KiB.
     private static let keyBytesLimit = 44 << 10
 
-    /// Leaves out the keys and prefixes at the end that would make the message too long.
+    /// Truncates the lists of keys and prefixes so that the message stays within the size limit.
     package mutating func fit() {
         var bytes = 0
         let room = keys.firstIndex { key in
@@ -113,33 +114,33 @@ extension CoherenceMessage.Account {
     }
 }
 
-/// The answer to a question about hot keys; the loop adds what only it can know.
+/// The reply to a hot key query, which the event loop completes with data from the shards.
 package struct HotKeyReport: Sendable {
-    /// Decisions shown with an answer.
+    /// The number of recent decisions included in a reply.
     package static let shownDecisions = 20
 
     /// The state of one node.
     package struct Node: Sendable {
-        /// nil on a node that is alone.
+        /// The node's ID, or nil on a standalone node.
         package var id: NodeID?
-        /// nil where it has not answered in time.
+        /// The node's load, or nil if it did not reply in time.
         package var load: CoherenceMessage.Load?
     }
 
-    /// The rates of all traffic; its keys are in ``rows``.
+    /// The total traffic rates; per-key rates are in ``rows``.
     package var summary = HotKeyWindow.Summary()
     package var rows: [HotKeyRow] = []
-    /// This node first.
+    /// The nodes that were asked, starting with this node.
     package var nodes: [Node] = []
-    /// The last decisions of all nodes, the newest first.
+    /// The most recent decisions of all nodes, newest first.
     package var events: [CoherenceMessage.Decision] = []
-    /// The answer itself, where it is composed already: the owner's on one key, say.
+    /// A preformatted reply, such as the owner's report on a single key.
     package var text: [UInt8]?
 
-    /// Nodes that have not answered in time.
+    /// The nodes that did not reply in time.
     package var silent: [NodeID] { nodes.compactMap { $0.load == nil ? $0.id : nil } }
 
-    /// Puts together what nodes have told; who told nothing comes with nil.
+    /// Combines the nodes' replies; a nil account means that the node did not reply.
     package init(
         _ accounts: [(node: NodeID?, account: CoherenceMessage.Account?)],
         _ question: HotKeyQuestion, name: ([UInt8]) -> String
@@ -152,7 +153,7 @@ package struct HotKeyReport: Sendable {
             events += account.decisions
             for key in account.keys {
                 let hash = KeyHash(of: key.key.span.bytes).value
-                // While a key moves two nodes may tell of it: who answers for it knows more.
+                // Two nodes may report a key while it moves. Prefer the one with more reads.
                 if let other = known[hash], other.key.reads >= key.reads { continue }
                 known[hash] = (node, key)
             }
@@ -182,13 +183,14 @@ package struct HotKeyReport: Sendable {
         events = Array(events.prefix(HotKeyReport.shownDecisions))
     }
 
-    /// The answer on one key: its owner's words, or none where it says nothing that can be shown.
+    /// Creates a report on one key from its owner's text, which is dropped if it is empty or
+    /// contains control characters.
     package init(owner: NodeID, _ text: [UInt8]?) {
         nodes = [Node(id: owner, load: text == nil ? nil : CoherenceMessage.Load())]
         if let text, !text.isEmpty, text.allSatisfy({ $0 >= 0x20 }) { self.text = text }
     }
 
-    /// An answer that is composed already.
+    /// Creates a report from preformatted text.
     package init(text: [UInt8]) {
         self.text = text
     }
@@ -196,7 +198,7 @@ package struct HotKeyReport: Sendable {
     private mutating func add(_ load: CoherenceMessage.Load) {
         summary.milliseconds = max(summary.milliseconds, load.milliseconds)
         summary.samplingPeriod = max(summary.samplingPeriod, load.samplingPeriod)
-        // The division of operations into reads and writes is not told.
+        // Nodes report only total operations, so count them all as reads.
         summary.total.reads += load.operations
         summary.total.bytes += load.bytes
         summary.total.hits += load.hits

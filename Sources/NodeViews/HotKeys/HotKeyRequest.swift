@@ -1,20 +1,20 @@
-// A question about hot keys on its way from a loop to the merging thread and back. A history of 15
-// minutes takes tens of milliseconds to add up and to name, and other nodes are asked, too: no
-// event loop may stand still for that.
+// Hot key queries are passed from an event loop to the merging thread and back. Summing and
+// formatting 15 minutes of history takes tens of milliseconds, and other nodes must be asked too,
+// so this work must not block an event loop.
 package import Coherence
 internal import HotKeys
 package import NodeTransport
 package import Primitives
 
-/// A question that waits for the merging thread.
+/// A query waiting for the merging thread.
 package enum HotKeyQuery: Sendable {
-    /// A person's question.
+    /// A query from an operator connected to this node.
     case request(HotKeyRequest)
-    /// Another node's, on behalf of a person who asked there.
+    /// A query that another node sent on behalf of an operator.
     case inquiry(CoherenceMessage.Inquiry, from: NodeID)
 }
 
-/// The subject of a question about hot keys.
+/// The subject of a hot key query.
 package enum HotKeySubject: Equatable, Sendable {
     /// The list of hot keys.
     case list(HotKeyQuestion)
@@ -23,12 +23,12 @@ package enum HotKeySubject: Equatable, Sendable {
     /// Usage under a prefix.
     case usage([UInt8])
 
-    /// Returns the question as it goes to other nodes.
+    /// Returns the query in the form that is sent to other nodes.
     package func inquiry(number: UInt64) -> CoherenceMessage.Inquiry {
         var inquiry = CoherenceMessage.Inquiry(number: number)
         switch self {
         case .list(let question):
-            // Of a group or a filter this node alone knows which keys belong to it.
+            // Only this node applies filters and groups, so ask for as many keys as possible.
             inquiry.count =
                 question.asksForNames ? CoherenceMessage.accountKeyLimit : question.count
             let order = HotKeyQuestion.Order.allCases.firstIndex(of: question.order)

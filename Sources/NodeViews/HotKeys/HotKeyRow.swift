@@ -4,23 +4,23 @@ package import Primitives
 
 /// One line of a hot key list: a key, or a group of keys.
 package struct HotKeyRow: Sendable {
-    /// As it is shown.
+    /// The display name.
     package var name: String
-    /// nil for a group.
+    /// The key, or nil for a group.
     package var key: HotKeyWindow.Key?
     package var rates: KeyCounts
     package var share: Double
-    /// Keys that were added up.
+    /// The number of keys summed in this row.
     package var keyCount = 1
-    /// The owner's facts about the key.
+    /// The details that the key's owner reported.
     package var facts: CoherenceMessage.Account.Key?
-    /// The owner; nil for a group, and on a node that is alone.
+    /// The key's owner, or nil for a group or on a standalone node.
     package var owner: NodeID?
 
-    /// The rows that answer `question`, in order.
+    /// Returns the sorted rows that answer `question`.
     ///
-    /// A history may hold tens of thousands of keys: names are made only of those that are shown,
-    /// unless the question is about names.
+    /// A history can hold tens of thousands of keys, so names are formatted only for the rows
+    /// returned, unless the query filters or groups by name.
     package static func rows(
         _ summary: HotKeyWindow.Summary, _ question: HotKeyQuestion,
         name: (HotKeyWindow.Key) -> String
@@ -61,7 +61,7 @@ package struct HotKeyRow: Sendable {
     private static func sorted(
         _ rows: [HotKeyRow], by order: HotKeyQuestion.Order
     ) -> [HotKeyRow] {
-        // Equal ones keep the order they have: the most operations first.
+        // Ties keep their existing order, which is by operations, highest first.
         let ordered = rows.indices.sorted { left, right in
             let (one, other) = (rows[left].value(order), rows[right].value(order))
             return one != other ? one > other : left < right
@@ -69,7 +69,7 @@ package struct HotKeyRow: Sendable {
         return ordered.map { rows[$0] }
     }
 
-    /// Returns the figure that the list is ordered by.
+    /// Returns the value that the list is sorted by.
     private func value(_ order: HotKeyQuestion.Order) -> Double {
         switch order {
         case .operations: rates.operations

@@ -1,31 +1,32 @@
-// What a node is told about the keys that begin with something.
+// The operator's hot key rules for key prefixes.
 internal import HotKeys
 package import NodeTransport
 
-/// A rule that lets keys with a prefix have copies, or not (`--hot-keys-policy PREFIX=POLICY`).
+/// A rule that controls whether keys with a prefix are copied (`--hot-keys-policy PREFIX=POLICY`).
 public struct HotKeyRule: Equatable, Sendable {
-    /// The policy for them.
+    /// When to copy the keys that match a rule.
     public enum Policy: String, CaseIterable, Sendable {
-        /// No copies, however hot they are.
+        /// Never copy the keys, however hot they are.
         case never
-        /// Copies as soon as they are asked for often enough, however small their share is.
+        /// Copy a key once its request rate is high enough, however small its share of the traffic.
         case always
-        /// By their heat.
+        /// Copy a key based on its heat, as if there were no rule.
         case auto
     }
 
-    /// The beginning of the keys; empty for all keys.
+    /// The key prefix; an empty prefix matches all keys.
     public var prefix: [UInt8]
-    /// The policy for them.
+    /// The policy for matching keys.
     public var policy: Policy
 
-    /// Makes a rule.
+    /// Creates a rule.
     public init(prefix: [UInt8], policy: Policy) {
         self.prefix = prefix
         self.policy = policy
     }
 
-    /// Reads `PREFIX=POLICY`, as ``PrefixedArgument`` says; nil where it is none.
+    /// Parses `PREFIX=POLICY` as described in ``PrefixedArgument``, or returns nil if it is
+    /// invalid.
     public init?(argument: String) {
         guard let argument = PrefixedArgument(argument),
             let policy = Policy(rawValue: String(argument.value))
@@ -33,12 +34,12 @@ public struct HotKeyRule: Equatable, Sendable {
         self.init(prefix: argument.prefix, policy: policy)
     }
 
-    /// The prefix as it is shown.
+    /// The prefix, percent-encoded for display.
     package var shownPrefix: String { percentEncoded(prefix) }
 }
 
 extension [HotKeyRule] {
-    /// Throws where there are too many, or two for one prefix.
+    /// Throws if there are too many rules or two rules have the same prefix.
     package func validate() throws(NodeError) {
         guard count <= PrefixRules.limit else {
             throw .tooManyHotKeyRules(count: count, limit: PrefixRules.limit)
@@ -50,7 +51,7 @@ extension [HotKeyRule] {
         }
     }
 
-    /// The rules as the policy takes them.
+    /// The rules in the form that the promotion policy uses.
     var prefixRules: PrefixRules {
         PrefixRules(
             map { rule in

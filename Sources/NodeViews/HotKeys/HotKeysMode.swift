@@ -1,9 +1,9 @@
-/// The handling of hot keys.
+/// How a node handles hot keys.
 public enum HotKeysMode: String, CaseIterable, Sendable {
-    /// Nothing is counted.
+    /// Hot keys are not detected.
     case off
-    /// They are found, and what would be done is logged.
+    /// Hot keys are detected, but decisions are only logged.
     case observe
-    /// They are found and acted on, as far as there are other nodes to act with.
+    /// Hot keys are detected and copied to other nodes, if there are any.
     case on
 }

@@ -1,16 +1,16 @@
 internal import HotKeys
 internal import MemcacheProtocol
 
-/// An option's value that says something of the keys that begin alike: `PREFIX=VALUE`.
+/// An option value of the form `PREFIX=VALUE`, which applies to all keys with that prefix.
 ///
-/// A prefix is written as keys are shown: bytes that are not printable are `%XX`. It may hold a
-/// `=`: the last one counts.
+/// Unprintable bytes in the prefix are written as `%XX`, as in displayed keys. The prefix may
+/// contain `=`, because the argument is split at the last one.
 package struct PrefixedArgument {
-    /// The beginning of the keys; empty for all keys.
+    /// The key prefix; an empty prefix matches all keys.
     package let prefix: [UInt8]
     package let value: Substring
 
-    /// Reads it; nil where there is no `=`, or no key begins like that.
+    /// Parses an argument, or returns nil if it has no `=` or the prefix is malformed or too long.
     package init?(_ argument: String) {
         guard let sign = argument.lastIndex(of: "="),
             let prefix = percentDecoded(String(argument[..<sign])),

@@ -1,20 +1,19 @@
-// Questions that other nodes have been asked about: who has answered, and how long the rest is
-// waited for.
+// Tracks the queries sent to other nodes: which nodes have replied, and how long to wait for the
+// rest.
 package import Coherence
 internal import HotKeys
 internal import Placement
 package import Primitives
 
-/// Questions under way; lives on the merging thread.
+/// The queries in flight to other nodes, used only on the merging thread.
 package struct ScatterGather {
-    /// The time-out for others' answers; they answer within milliseconds, or are not there.
+    /// The timeout for replies; a healthy node replies within milliseconds.
     package static let patienceNanoseconds: Int64 = 500_000_000
 
     private struct Gathering {
         let number: UInt64
         let request: HotKeyRequest
-        /// The nodes that were asked, in the table's order, with their answers; this node first, if
-        /// it is asked.
+        /// The nodes asked and their replies, in routing table order but with this node first.
         var accounts: [(node: NodeID?, account: CoherenceMessage.Account?)]
         let deadline: Int64
     }
@@ -22,13 +21,13 @@ package struct ScatterGather {
     private var underWay: [Gathering] = []
     private var nextNumber: UInt64 = 1
 
-    /// The number of the next question.
+    /// Returns a new query number.
     package mutating func takeNumber() -> UInt64 {
         defer { nextNumber += 1 }
         return nextNumber
     }
 
-    /// Begins to wait for others' answers.
+    /// Starts waiting for the replies to a query.
     package mutating func begin(
         _ request: HotKeyRequest, number: UInt64,
         _ accounts: [(node: NodeID?, account: CoherenceMessage.Account?)], at now: Instant
@@ -39,7 +38,7 @@ package struct ScatterGather {
                 deadline: now.nanoseconds + Self.patienceNanoseconds))
     }
 
-    /// Takes an answer; one that nobody waits for any more is dropped.
+    /// Records a reply, or drops it if its query has already finished.
     package mutating func take(_ account: CoherenceMessage.Account, of node: NodeID) {
         guard let place = underWay.firstIndex(where: { $0.number == account.number }),
             let asked = underWay[place].accounts.firstIndex(where: { $0.node == node })
@@ -47,7 +46,7 @@ package struct ScatterGather {
         underWay[place].accounts[asked].account = account
     }
 
-    /// The questions that are over: all have answered, or the time is up.
+    /// Removes and returns the queries that have all their replies or have timed out.
     package mutating func takeFinished(at now: Instant) -> [(
         request: HotKeyRequest, accounts: [(node: NodeID?, account: CoherenceMessage.Account?)]
     )] {
@@ -60,7 +59,7 @@ package struct ScatterGather {
         return finished.map { ($0.request, $0.accounts) }
     }
 
-    /// The time at which the next question is given up.
+    /// The time at which the next query times out.
     package var deadline: Int64? { underWay.map(\.deadline).min() }
 
     package init() {}

@@ -1,31 +1,31 @@
-// Keys to which something has happened lately, read or evicted, which stand for many others.
+// A weighted sample of recently read or evicted keys.
 internal import Primitives
 
-/// The last keys that were noted, a minute of them at the most.
+/// A ring buffer of sampled keys that covers at most the last minute.
 struct RecentKeys: Sendable {
-    /// Keys that are remembered; older ones go.
+    /// The maximum number of samples; the oldest are overwritten.
     static let limit = 4_096
-    /// Seconds that are looked back at the most.
+    /// The maximum age of the samples used, in seconds.
     static let seconds = 60.0
 
     private struct Note {
         let key: [UInt8]
-        /// As many keys as it stands for.
+        /// The number of events that this sample represents.
         let weight: Double
         let at: Int64
     }
 
     private let start: Instant
     private var notes: [Note] = []
-    /// The oldest note, where there are as many as may be.
+    /// The index of the oldest sample, once the buffer is full.
     private var oldest = 0
 
-    /// Nothing noted before `start`.
+    /// Creates an empty buffer that starts measuring at `start`.
     init(from start: Instant) {
         self.start = start
     }
 
-    /// Notes keys of which each stands for as many.
+    /// Records sampled keys, each of which represents `weight` events.
     mutating func note(_ keys: [[UInt8]], weight: Double, at now: Instant) {
         for key in keys {
             let note = Note(key: key, weight: weight, at: now.nanoseconds)
@@ -38,7 +38,7 @@ struct RecentKeys: Sendable {
         }
     }
 
-    /// Calls `body` with each key, and with how many a second it stands for.
+    /// Calls `body` with each sampled key and the events per second that it represents.
     func forEach(at now: Instant, _ body: (_ key: [UInt8], _ rate: Double) -> Void) {
         let isFull = notes.count == Self.limit
         let begin = max(

@@ -1,30 +1,32 @@
-// Some of a shard's items, which stand for all: a look at a few of them ten times a second tells
-// enough of what is stored under a prefix.
+// A sample of a shard's items. Scanning a few items ten times per second is enough to estimate what
+// is stored under a prefix.
 package import Primitives
 package import Storage
 
-/// The result of one look at a shard.
+/// The result of one partial scan of a shard.
 package struct ShardLook: Sendable {
-    /// Items and index buckets of one look: some 50 microseconds under the shard's lock.
+    /// The maximum items and buckets per scan, which holds the shard's lock for about 50
+    /// microseconds.
     package static let (itemLimit, bucketLimit) = (256, 4_096)
 
-    /// Keys, and the bytes of their items.
+    /// The keys found, with the sizes of their items.
     private(set) var found: [(key: [UInt8], bytes: Int)] = []
-    /// The items it has met, together with those that are served no more.
+    /// The number of items visited, including expired and flushed items.
     private(set) var met = 0
-    /// Buckets it has looked into.
+    /// The number of buckets scanned.
     private(set) var buckets = 0
-    /// The bucket that comes next.
+    /// The bucket at which the next scan starts.
     private(set) var next = 0
-    /// Buckets of the shard.
+    /// The total number of buckets in the shard.
     var allBuckets: Int
-    /// Items of the shard.
+    /// The total number of items in the shard.
     var allItems: Int
 }
 
 extension ShardLook {
-    /// Looks at the items from `bucket` on, up to the last bucket at the most: so looks that follow
-    /// each other see each of them once in a round.
+    /// Scans items starting at `bucket`.
+    ///
+    /// A scan never wraps past the last bucket, so consecutive scans visit each item once per pass.
     package init(at store: borrowing Store, from bucket: Int, now: Instant) {
         self.init(allBuckets: store.scanEnd, allItems: store.statistics.items)
         next = bucket
@@ -43,26 +45,26 @@ extension ShardLook {
     }
 }
 
-/// The last looks at a shard.
+/// The most recent partial scans of a shard.
 struct ShardSample: Sendable {
-    /// Looks older than that are forgotten, in nanoseconds.
+    /// The age at which a scan is discarded, in nanoseconds.
     private static let longestAge: Int64 = 30_000_000_000
 
     private var looks: [(at: Int64, look: ShardLook)] = []
 
-    /// The bucket at which the next look begins.
+    /// The bucket at which the next scan starts.
     var next: Int { looks.last?.look.next ?? 0 }
 
-    /// Takes a look along, and forgets the oldest ones.
+    /// Adds a scan and discards the oldest scans as needed.
     ///
     /// - Parameters:
-    ///   - look: The latest look.
-    ///   - limit: Items to remember, at most.
-    ///   - now: When it was taken.
+    ///   - look: The new scan.
+    ///   - limit: The maximum number of items to keep.
+    ///   - now: The time of the scan.
     mutating func take(_ look: ShardLook, limit: Int, at now: Instant) {
         looks.append((now.nanoseconds, look))
         while looks.count > 1,
-            // No bucket counts twice.
+            // Keep at most one pass over the shard, so that no bucket counts twice.
             sum(\.buckets) > look.allBuckets || sum(\.found.count) > limit
                 || looks[0].at < now.nanoseconds - Self.longestAge
         {
@@ -74,7 +76,7 @@ struct ShardSample: Sendable {
         looks.reduce(0) { $0 + $1.look[keyPath: count] }
     }
 
-    /// Calls `body` with each item of the sample, and with how many it stands for.
+    /// Calls `body` with each sampled item and the number of items that it represents.
     func forEach(_ body: (_ key: [UInt8], _ bytes: Int, _ weight: Double) -> Void) {
         let met = sum(\.met)
         guard met > 0, let items = looks.last?.look.allItems else { return }

@@ -1,26 +1,26 @@
-// Usage by prefix: loops put down samples, and whoever asks adds them up. So nobody counts on the
-// way of a request.
+// Usage by key prefix. Event loops submit samples, which are summed only when queried, so nothing
+// is counted on the request path.
 package import Coherence
 internal import NodeTransport
 package import Primitives
 package import Storage
 internal import Synchronization
 
-/// The samples of a node's keys.
+/// The samples from which a node estimates usage by prefix.
 package final class UsageBoard: Sendable {
-    /// Something that happens to a key.
+    /// A kind of sampled event.
     package enum Event: Int, CaseIterable {
-        /// A read has found it, or has not.
+        /// A read that found the key, and a read that did not.
         case hit, miss
-        /// It had to make room.
+        /// The key's item was evicted.
         case eviction
     }
 
-    /// Counts of one prefix since it was named.
+    /// The event counts of one prefix since it was registered.
     package struct Counts: Equatable, Sendable {
-        /// The beginning of the keys.
+        /// The key prefix.
         package let prefix: [UInt8]
-        /// By ``Event``.
+        /// The counts, indexed by ``Event``.
         fileprivate var counts = [Double](repeating: 0, count: Event.allCases.count)
 
         package init(_ prefix: [UInt8]) {
@@ -36,27 +36,28 @@ package final class UsageBoard: Sendable {
         var named: [Counts] = []
     }
 
-    /// Items of all shards' samples together, as far as there are not too many shards.
+    /// The maximum number of sampled items over all shards, although each shard keeps at least one
+    /// scan.
     private static let itemLimit = 8_192
 
-    /// Ends the parts of a key.
+    /// The byte that separates the components of a key.
     private let delimiter: UInt8
     private let samples: Mutex<[ShardSample]>
     private let traffic: Mutex<Traffic>
 
-    /// A board without samples.
+    /// Creates a board with no samples.
     package init(shards: Int, delimiter: UInt8, at now: Instant) {
         self.delimiter = delimiter
         samples = Mutex(Array(repeating: ShardSample(), count: shards))
         traffic = Mutex(Traffic(hits: RecentKeys(from: now), evictions: RecentKeys(from: now)))
     }
 
-    // MARK: What loops put down
+    // MARK: Samples from event loops
 
-    /// The bucket at which the next look at a shard begins.
+    /// Returns the bucket at which the next scan of a shard starts.
     package func nextBucket(of shard: Int) -> Int { samples.withLock { $0[shard].next } }
 
-    /// Takes a look at a shard.
+    /// Adds the result of a partial scan of a shard.
     package func take(_ look: ShardLook, of shard: Int, at now: Instant) {
         samples.withLock { samples in
             let limit = max(ShardLook.itemLimit, Self.itemLimit / samples.count)
@@ -64,13 +65,13 @@ package final class UsageBoard: Sendable {
         }
     }
 
-    /// Takes keys to which something has happened.
+    /// Records sampled keys for an event.
     ///
     /// - Parameters:
-    ///   - event: What has.
-    ///   - keys: Some of them.
-    ///   - scale: How many requests each that was noted stands for.
-    ///   - now: When it was.
+    ///   - event: The kind of event.
+    ///   - keys: A sample of the keys affected.
+    ///   - scale: The number of requests that each recorded key represents.
+    ///   - now: The time of the sample.
     package func note(_ event: Event, _ keys: SampledKeys, scale: Double = 1, at now: Instant) {
         guard keys.count > 0 else { return }
         let weight = keys.weight * scale
@@ -88,9 +89,9 @@ package final class UsageBoard: Sendable {
         }
     }
 
-    // MARK: Named prefixes
+    // MARK: Registered prefixes
 
-    /// Has events counted by these prefixes from now on, and by no others.
+    /// Replaces the set of prefixes for which events are counted.
     package func name(_ prefixes: [[UInt8]]) {
         traffic.withLock { traffic in
             let former = traffic.named
@@ -100,18 +101,19 @@ package final class UsageBoard: Sendable {
         }
     }
 
-    /// Counts of the prefixes that were named.
+    /// The counts of the registered prefixes.
     package var named: [Counts] { traffic.withLock { $0.named } }
 
     // MARK: Estimates
 
-    /// Estimates the usage under a prefix: of all keys, then by their next part, the largest part
-    /// first; takes some milliseconds.
+    /// Estimates the usage under a prefix: first the total, then each sub-prefix, largest first.
+    ///
+    /// This takes a few milliseconds.
     package func usage(under prefix: [UInt8], at now: Instant) -> [CoherenceMessage.PrefixUsage] {
         sum(under: prefix, delimiter, at: now).rows
     }
 
-    /// All that there is under a prefix; takes a fraction of a millisecond.
+    /// Estimates only the total usage under a prefix, which takes less than a millisecond.
     package func total(under prefix: [UInt8], at now: Instant) -> CoherenceMessage.PrefixUsage {
         sum(under: prefix, nil, at: now).all
     }

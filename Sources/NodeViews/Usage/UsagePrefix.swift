@@ -1,21 +1,21 @@
 internal import HotKeys
 internal import MemcacheProtocol
 
-/// A prefix whose keys a node has metrics of (`--usage-prefix PREFIX`).
+/// A key prefix for which a node exports metrics (`--usage-prefix PREFIX`).
 public struct UsagePrefix: Equatable, Sendable {
-    /// Prefixes of a node; monitoring systems keep every one for long.
+    /// The maximum number of prefixes per node, since monitoring systems retain every time series.
     public static let limit = 64
 
-    /// The prefix, of 1 byte at least.
+    /// The prefix, at least one byte long.
     public var bytes: [UInt8]
 
-    /// Makes one.
+    /// Creates a prefix.
     public init(_ bytes: [UInt8]) {
         self.bytes = bytes
     }
 
-    /// Reads a prefix whose bytes are `%XX` where they are not printable; nil where no key begins
-    /// like that.
+    /// Parses a percent-encoded prefix, or returns nil if it is malformed, empty or longer than a
+    /// key.
     public init?(argument: String) {
         guard let bytes = percentDecoded(argument), (1...ProtocolLimits.keyBytes) ~= bytes.count
         else { return nil }

@@ -1,12 +1,13 @@
-// Samples added up by the parts that keys consist of.
+// Sums samples by key component.
 package import Coherence
 
-/// The usage under one prefix, by the next part of the keys: `user:42:` under `user:`.
+/// The usage under one prefix, broken down by the next key component, such as `user:42:` under
+/// `user:`.
 package struct UsageSum {
-    /// Parts that are told apart; of so many small ones people see nothing.
+    /// The maximum number of sub-prefixes listed; any beyond this are too small to matter.
     package static let partLimit = CoherenceMessage.accountPrefixLimit - 1
 
-    /// Ends a part; nil where parts are not told apart.
+    /// The byte that ends a key component, or nil to compute only the total.
     private let delimiter: UInt8?
     private(set) var all: CoherenceMessage.PrefixUsage
     private var parts: [[UInt8]: CoherenceMessage.PrefixUsage] = [:]
@@ -16,7 +17,7 @@ package struct UsageSum {
         all = CoherenceMessage.PrefixUsage(prefix)
     }
 
-    /// Has `body` add a key's share, where it is under the prefix.
+    /// Calls `body` on the total and on the key's sub-prefix, if the key has the prefix.
     package mutating func add(_ key: [UInt8], _ body: (inout CoherenceMessage.PrefixUsage) -> Void)
     {
         guard key.starts(with: all.prefix) else { return }
@@ -28,7 +29,7 @@ package struct UsageSum {
         body(&parts[part, default: CoherenceMessage.PrefixUsage(part)])
     }
 
-    /// Adds what another node has told under the same prefix.
+    /// Adds the rows that another node reported for the same prefix.
     package mutating func add(_ rows: [CoherenceMessage.PrefixUsage]) {
         guard let first = rows.first else { return }
         all.add(first)
@@ -37,7 +38,7 @@ package struct UsageSum {
         }
     }
 
-    /// All together, then the largest parts.
+    /// The total, followed by the largest sub-prefixes.
     package var rows: [CoherenceMessage.PrefixUsage] {
         let sorted = parts.values.sorted {
             ($0.bytes, $0.hits) != ($1.bytes, $1.hits)
