@@ -1,13 +1,13 @@
-/// The protocol of memcached that clients speak.
+/// The memcached protocol that clients use.
 public enum ClientProtocol: String, CaseIterable, Sendable {
-    /// Either protocol, by each client's first byte.
+    /// Either protocol, detected from each client's first byte.
     case auto
     /// The text protocol, with its meta commands.
     case ascii
     /// The binary protocol.
     case binary
 
-    /// Its name in `stats settings`.
+    /// The name shown in `stats settings`.
     package var settingText: String {
         switch self {
         case .auto: "auto-negotiate"

@@ -1,15 +1,16 @@
-// How the threads of a node tell each other something.
+// Message passing between the threads of a node.
 internal import CLinux
 internal import Glibc
 internal import Synchronization
 
-/// Wakes a thread that waits in epoll, or in ``wait()``: an eventfd.
+/// An eventfd that wakes a thread blocked in epoll or in ``wait()``.
 package final class Bell: Sendable {
-    /// Readable from the first ring until ``wait()``.
+    /// The eventfd, which is readable from the first ``ring()`` until ``wait()``.
     package let descriptor: Int32
 
-    /// Makes a bell for a thread that polls its descriptor, or for one that has nothing else to
-    /// wait for; with `countsRings` each ring lets the thread go on once.
+    /// Creates a nonblocking eventfd if `isPolled` is true, and a blocking one otherwise.
+    ///
+    /// With `countsRings` it acts as a semaphore: each ``ring()`` releases one ``wait()``.
     package init(isPolled: Bool, countsRings: Bool = false) throws(NodeError) {
         var flags = Int32(EFD_CLOEXEC)
         if isPolled { flags |= Int32(EFD_NONBLOCK) }
@@ -25,29 +26,30 @@ package final class Bell: Sendable {
         _ = write(descriptor, &one, 8)
     }
 
-    /// Takes what has rung; where the descriptor is not polled, waits until something does.
+    /// Consumes pending wakeups; if the descriptor is not polled, blocks until there is one.
     package func wait() {
         var count: UInt64 = 0
         _ = read(descriptor, &count, 8)
     }
 }
 
-/// Messages for one thread, in the order in which they came.
+/// A first-in, first-out message queue for one thread.
 package final class Mailbox<Message: Sendable>: Sendable {
     private let messages = Mutex<[Message]>([])
-    /// Rings while messages wait.
+    /// Signals the receiving thread while messages are waiting.
     package let bell: Bell
 
-    /// Makes a mailbox for a thread that polls the bell's descriptor, or for one that waits in
-    /// ``takeAll()``.
+    /// Creates a mailbox for a thread that polls the bell's descriptor or, if `isPolled` is false,
+    /// blocks in ``takeAll()``.
     package init(isPolled: Bool = true) throws(NodeError) {
         bell = try Bell(isPolled: isPolled)
     }
 
-    /// Leaves a message behind those that wait, unless `admits` says no; it may also take some of
-    /// them out.
+    /// Appends a message if `admits` returns true.
     ///
-    /// - Returns: True if the message was left.
+    /// `admits` runs under the lock and may also remove queued messages.
+    ///
+    /// - Returns: True if the message was queued.
     @discardableResult
     package func post(_ message: Message, if admits: (inout [Message]) -> Bool) -> Bool {
         let isTaken = messages.withLock { waiting in
@@ -59,7 +61,7 @@ package final class Mailbox<Message: Sendable>: Sendable {
         return isTaken
     }
 
-    /// Takes all messages that wait.
+    /// Removes and returns all queued messages.
     package func takeAll() -> [Message] {
         bell.wait()
         return messages.withLock { waiting in

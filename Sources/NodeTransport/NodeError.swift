@@ -3,17 +3,17 @@ import Glibc
 public import Raft
 public import TLS
 
-/// The reason why a node did not start or could not go on.
+/// An error that prevents a node from starting or continuing.
 ///
-/// Each text says what, which limit, and what to do.
+/// Each description says what failed, which limit applies, and how to fix it.
 public enum NodeError: Error, Equatable, Sendable {
     /// A setting is outside what this build allows.
     case outOfRange(setting: String, value: Int, allowed: ClosedRange<Int>)
-    /// One item could take more than its share of the memory.
+    /// The item size limit is more than half of the memory limit.
     case itemLimitAboveMemory(itemBytes: Int, memoryBytes: Int)
-    /// Neither an address nor a unix socket is left to serve on.
+    /// No TCP address or Unix socket is configured.
     case nothingToListenOn
-    /// An address of `-l` asks for TLS, which the node does not have.
+    /// An `-l` address requires TLS, but the node has no certificate.
     case listenNeedsTLS(address: String)
     /// A listen address is not a name or address this machine can resolve.
     ///
@@ -21,76 +21,77 @@ public enum NodeError: Error, Equatable, Sendable {
     case unknownAddress(address: String, code: Int32)
     /// The kernel refused to open the address; `code` is its errno.
     case cannotListen(address: String, code: Int32)
-    /// The address of the admin pages cannot be opened.
+    /// The node cannot listen on the admin HTTP address.
     indirect case cannotListenForHTTP(address: String, NodeError)
-    /// The admin pages cannot be served on their open port.
+    /// The admin HTTP server failed to start on its open port.
     case cannotServeHTTP(reason: String)
-    /// `-u` names nobody.
+    /// The user given with `-u` does not exist.
     case unknownUser(String)
-    /// The change to the user of `-u` was refused; `code` is the errno.
+    /// Switching to the user given with `-u` failed; `code` is the errno.
     case cannotBecomeUser(String, code: Int32)
     /// The pid file or the ports file cannot be written; `code` is the errno.
     case cannotWrite(path: String, code: Int32)
     /// The machine allows fewer open files than the connection limit needs.
     case tooFewDescriptors(needed: Int, allowed: Int)
-    /// The memory asked for cannot be reserved.
+    /// The requested memory cannot be reserved.
     case cannotReserveMemory(bytes: Int)
-    /// The memory that programs are to share with the node cannot be had; `code` is the errno.
+    /// The shared memory for near clients cannot be allocated; `code` is the errno.
     case cannotShareMemory(bytes: Int, code: Int32)
-    /// A file of the consensus log is not what was written to it.
+    /// A file of the consensus log is corrupt.
     case damagedLog(path: String, RaftError)
-    /// The consensus log lacks a file without which the rest must not be used.
+    /// A file of the consensus log is missing, so the remaining files are unsafe to use.
     case missingLogFile(path: String)
     /// Reading, writing or syncing the consensus log failed; `code` is the errno.
     case logFileFailed(call: String, path: String, code: Int32)
     /// The cluster's key cannot be read from its file.
     case badKeyFile(path: String, reason: String)
-    /// Others cannot be told this host.
+    /// This host cannot be advertised to other nodes and clients.
     case cannotAdvertise(String)
-    /// A name or a zone with characters that none has.
+    /// A node name or zone has an invalid length or invalid characters.
     case badName(option: String, String)
-    /// `--bootstrap-expect` without addresses to find the others by.
+    /// `--bootstrap-expect` was given without `--join` addresses.
     case expectsWithoutJoin(count: Int)
-    /// Other nodes would reach this one over a network, and it has no cluster key.
+    /// The peer port is reachable over a network, but the node has no cluster key.
     case needsClusterKey(address: String)
-    /// Clients have to say who they are, and whoever reaches the port of other nodes has not.
+    /// Clients must authenticate, but the peer port is open to anyone without a cluster key.
     case needsClusterKeyForAccounts(address: String)
-    /// The port of other nodes is above 65535.
+    /// The derived peer port is above 65535.
     case peerPortOutOfRange(port: Int)
-    /// A node of a cluster has no address that other nodes' clients can reach.
+    /// A cluster node has no TCP address for clients.
     case clusterNeedsTCP
     /// Another process uses the data directory.
     case dataDirectoryInUse(path: String)
     /// Another process uses the memory file.
     case memoryFileInUse(path: String)
-    /// The data directory belongs to a node of another name.
+    /// The data directory belongs to a node with a different name.
     case foreignDataDirectory(path: String, name: String, wanted: String)
-    /// The file that says who the node is says something else.
+    /// The node's identity file is corrupt.
     case damagedIdentity(path: String)
-    /// The control plane cannot start from what it was given.
+    /// The control plane cannot start with the given configuration or saved state.
     case controlPlane(ControlPlaneError)
-    /// Another process has this node's name.
+    /// Another running node already has this node's name.
     case nameTaken(name: String, address: String)
     /// `--hot-keys-policy` was given too often.
     case tooManyHotKeyRules(count: Int, limit: Int)
     /// `--hot-keys-policy` was given twice for one prefix.
     case twoHotKeyRules(prefix: String)
-    /// Clients' connections cannot be encrypted.
+    /// TLS cannot be set up.
     case tls(TLSError)
-    /// The certificate that other nodes are shown is not this node's.
+    /// The peer certificate was not issued for this node's name.
     case foreignPeerCertificate(path: String, names: String, wanted: String)
-    /// The file of accounts cannot be used; `line` is 0 where it is about the whole.
+    /// The auth file is invalid; `line` is 0 if the error concerns the whole file.
     case badAuthFile(path: String, line: Int, reason: String)
-    /// A network reaches an address that nothing protects.
+    /// An address is reachable over a network without authentication.
     case unprotected(UnprotectedAddress)
-    /// The environment wants a node that breaks its promises, which only builds for tests can.
+    /// The environment sets unsafe test switches, which this build does not support.
     case noTestSwitches(variable: String)
-    /// Another system call failed that a node cannot do without; `code` is the errno.
+    /// Some other essential system call failed; `code` is the errno.
     case system(call: String, code: Int32)
 
-    /// The process's exit code: 78 where the configuration is at fault, else 75 (try again later).
+    /// The process's exit code: 78 for a configuration error, or 75 if a later attempt may succeed.
     ///
-    /// An address may be there later: after a boot, networks and names come when they come.
+    /// An unavailable address counts as temporary, because networks and DNS can come up late after
+    /// a boot.
     public var exitCode: Int32 {
         switch self {
         case .system, .cannotReserveMemory, .logFileFailed, .dataDirectoryInUse, .memoryFileInUse:
@@ -104,7 +105,7 @@ public enum NodeError: Error, Equatable, Sendable {
 }
 
 extension NodeError {
-    /// The reason why an address could not be had, in the system's words.
+    /// The system's error text for an address that could not be resolved or opened.
     package var reason: String {
         switch self {
         case .cannotListen(_, let code): Self.text(code)
@@ -115,7 +116,7 @@ extension NodeError {
 }
 
 extension NodeError: CustomStringConvertible {
-    /// The event, the limit that was met, and the remedy.
+    /// A message that states the problem, the relevant limit, and the fix.
     public var description: String {
         switch self {
         case .outOfRange(let setting, let value, let allowed):
@@ -240,10 +241,10 @@ extension NodeError: CustomStringConvertible {
     }
 }
 
-/// An address that nobody protects.
+/// An address that accepts unauthenticated connections.
 public enum UnprotectedAddress: Equatable, Sendable {
-    /// Clients connect there without TLS and without logging in.
+    /// A client address that requires neither TLS nor a login.
     case clients(String)
-    /// The admin pages are there without logging in.
+    /// An admin HTTP address that requires no login.
     case pages(String)
 }

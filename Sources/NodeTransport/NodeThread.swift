@@ -1,11 +1,11 @@
 package import CLinux
 internal import Glibc
 
-/// Threads of a node beside each other: each runs one closure, under a name that `top -H` shows.
+/// Starts a node's threads, each of which runs one closure under a name that `top -H` shows.
 package enum NodeThread {
-    /// Event loops of a node, at most.
+    /// The maximum number of event loops on a node.
     ///
-    /// memcached warns above 64; a cache that needs more is better run as several nodes.
+    /// memcached warns above 64 threads. A cache that needs more is better run as several nodes.
     package static let loopLimit = 64
 
     private final class Job {
@@ -20,9 +20,9 @@ package enum NodeThread {
         }
     }
 
-    /// Starts a thread; `name` has at most 15 bytes.
+    /// Starts a thread; `name` can have at most 15 bytes.
     ///
-    /// Those that do not serve clients give way to those that do.
+    /// A thread that does not serve clients yields the CPU to threads that do.
     package static func start(
         _ name: String, servesClients: Bool = false, _ body: sending @escaping () -> Void
     ) throws(NodeError) -> pthread_t {

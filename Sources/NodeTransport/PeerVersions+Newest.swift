@@ -1,7 +1,7 @@
 internal import Routing
 
 extension PeerVersions {
-    /// The newest one that this node speaks.
+    /// The newest peer protocol version that this node supports.
     package static let newest: UInt16 =
         UnsafeSwitches.active.contains(.speaksFormerProtocol) ? shortHandOffs : latest
 }

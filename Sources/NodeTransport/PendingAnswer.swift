@@ -1,14 +1,14 @@
-// How one thread answers another that does not wait: an event loop, or the pages for operators.
+// Asynchronous replies to a thread that must not block, such as an event loop or the admin server.
 package import Synchronization
 
-/// A question for another thread, and its answer once it is there.
+/// A request to another thread, with a slot for its reply.
 package final class PendingAnswer<Question: Sendable, Answer: Sendable>: Sendable {
     package let question: Question
-    /// The loop that is rung when the answer is there; nil where nobody waits, or `then` is told.
+    /// The event loop to wake when the reply is ready, or nil if no loop is waiting.
     package let loop: Int?
     private let then: (@Sendable (Answer) -> Void)?
     private let answer = Mutex<Answer?>(nil)
-    /// Its number for the thread that answers; 0 until that has given one.
+    /// The ID that the replying thread assigned to this request, or 0 until it has assigned one.
     package let ticket = Atomic<UInt64>(0)
 
     package init(_ question: Question, loop: Int?) {
@@ -17,19 +17,19 @@ package final class PendingAnswer<Question: Sendable, Answer: Sendable>: Sendabl
         then = nil
     }
 
-    /// A question whose answer `then` is given, on the thread that answers.
+    /// Creates a request whose reply is passed to `then`, on the replying thread.
     package init(_ question: Question, then: @escaping @Sendable (Answer) -> Void) {
         self.question = question
         self.then = then
         loop = nil
     }
 
-    /// Leaves the answer for whoever has asked.
+    /// Delivers the reply to the requester.
     package func complete(_ answer: Answer) {
         if let then { return then(answer) }
         self.answer.withLock { $0 = answer }
     }
 
-    /// The answer, once; nil where it has not come yet.
+    /// Removes and returns the reply, or returns nil if it has not arrived.
     package func take() -> Answer? { answer.withLock { $0.take() } }
 }

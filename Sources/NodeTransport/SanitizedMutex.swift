@@ -1,14 +1,14 @@
-// A lock that the thread sanitizer understands, in its builds only (`make tsan`).
+// A lock that the thread sanitizer understands, used only in sanitizer builds (`make tsan`).
 #if KILN_THREAD_SANITIZER
     internal import CLinux
     internal import Glibc
 
-    /// Stands in for the `Mutex` of Synchronization.
+    /// A replacement for Synchronization's `Mutex`, built on a pthread mutex.
     ///
-    /// The sanitizer does not see that one's futex, and takes everything under such a lock for a
-    /// race. A pthread mutex it knows.
+    /// The sanitizer does not recognize the futex in the standard `Mutex`, and reports every access
+    /// under that lock as a race.
     ///
-    /// `@unchecked Sendable`: the value is only reached under the lock.
+    /// `@unchecked Sendable`: the value is accessed only under the lock.
     package struct SanitizedMutex<Value: ~Copyable>: ~Copyable, @unchecked Sendable {
         private let lock: UnsafeMutablePointer<pthread_mutex_t>
         private let value: UnsafeMutablePointer<Value>

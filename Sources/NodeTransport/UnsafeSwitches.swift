@@ -1,4 +1,5 @@
-// Rules that tests turn off, to see that they notice: `make torture` has to fail with each.
+// Switches that disable safety rules, to verify that the tests detect the resulting bugs: `make
+// torture` must fail with each rule disabled.
 internal import Coherence
 package import ControlPlane
 internal import Glibc
@@ -7,43 +8,42 @@ package import Placement
 internal import Primitives
 internal import SWIM
 
-/// Promises that this node does not keep, for a test's sake.
+/// The guarantees that this node deliberately breaks for a test.
 ///
-/// Only builds for tests have them (`KILN_TEST_SWITCHES` in Package.swift). ``variable`` is no
-/// setting: no file and no option knows of it, and a node that is told to says so in its log. Each
-/// switch is asked about where the rule is, off the path of most requests.
+/// Only test builds have these switches (`KILN_TEST_SWITCHES` in Package.swift). They can be set
+/// only through ``variable``, not through a file or an option, and the node logs that they are set.
+/// Each switch is checked where its rule is enforced, off the path of most requests.
 package struct UnsafeSwitches: OptionSet, Sendable {
-    /// The environment's word for them: names, with commas between them.
+    /// The environment variable that holds a comma-separated list of switch names.
     package static let variable = "UNSAFE_FOR_TESTS_ONLY_KILN"
 
     package let rawValue: UInt16
 
     package init(rawValue: UInt16) { self.rawValue = rawValue }
 
-    /// Keys are served whether or not the node has a lease, or the change that gave it the keys is
-    /// settled.
+    /// Serve keys without a valid serve lease, and before a change of ownership has settled.
     static let servesWithoutLease = UnsafeSwitches(rawValue: 1)
-    /// A write is answered while other nodes may still serve copies of the old value.
+    /// Acknowledge a write while other nodes may still serve copies of the old value.
     package static let answersBeforeRound = UnsafeSwitches(rawValue: 2)
-    /// Copies are served when their session is over.
+    /// Serve copies after their session has ended.
     package static let servesOldCopies = UnsafeSwitches(rawValue: 4)
-    /// Items of an earlier epoch are served in a later one.
+    /// Serve items from an earlier epoch.
     static let ignoresEpochs = UnsafeSwitches(rawValue: 8)
-    /// Requests of other nodes are executed however late they are.
+    /// Execute forwarded requests after their deadline.
     package static let ignoresDeadlines = UnsafeSwitches(rawValue: 16)
-    /// Writes with a former holder's token are stored.
+    /// Accept writes with an outdated fencing token.
     package static let ignoresFences = UnsafeSwitches(rawValue: 32)
 
-    /// Nodes that come and go are taken back at once, and not watched for longer each time.
+    /// Readmit flapping nodes quickly, without lengthening their probation each time.
     ///
-    /// A long run would soon be one of few owners. Those that were late with an answer also get
-    /// copies again at once.
+    /// Without this, a long test would soon have few owners left. Holders that acknowledged late
+    /// also get copies again almost immediately.
     static let forgivesAtOnce = UnsafeSwitches(rawValue: 64)
 
-    /// The node speaks to others as the release before this one does.
+    /// Use the peer protocol of an older release.
     static let speaksFormerProtocol = UnsafeSwitches(rawValue: 128)
 
-    /// Shards begin each epoch near the end of its versions.
+    /// Start each epoch with the shards' version counters nearly exhausted.
     static let hasFewVersions = UnsafeSwitches(rawValue: 256)
 
     #if KILN_TEST_SWITCHES
@@ -64,12 +64,13 @@ package struct UnsafeSwitches: OptionSet, Sendable {
             }
         }()
     #else
-        /// No switches: this build keeps its promises.
+        /// No switches are available in this build.
         package static var active: UnsafeSwitches { [] }
     #endif
 
-    /// Checks that a node is not told to break promises that this build can only keep: whoever
-    /// tests that would find nothing, for the wrong reason.
+    /// Throws if switches are requested from a build that does not support them.
+    ///
+    /// Otherwise a test that relies on a switch would silently run without it.
     ///
     /// - Throws: ``NodeError/noTestSwitches(variable:)``.
     package static func check() throws(NodeError) {
@@ -78,7 +79,7 @@ package struct UnsafeSwitches: OptionSet, Sendable {
         #endif
     }
 
-    /// Says in the log that nothing of this node is to be relied on.
+    /// Logs a warning that this node is unsafe, if any switch is set.
     package func announce(to logger: Logger) {
         guard !isEmpty else { return }
         logger.critical(
@@ -91,18 +92,18 @@ package struct UnsafeSwitches: OptionSet, Sendable {
     /// The first value of a shard's counter in each epoch.
     package var firstCounter: UInt64 { contains(.hasFewVersions) ? Version.counterLimit - 100 : 0 }
 
-    /// The shortest and the longest time without copies for a node that writes had to wait for.
+    /// The shortest and longest ban from getting copies for a holder that delayed writes.
     package var bans: ClosedRange<Int64> {
         contains(.forgivesAtOnce) ? 200_000_000...400_000_000 : ReadSessions.usualBans
     }
 
-    /// A lease as the node takes it.
+    /// Returns the serve lease to use, which is unlimited with `servesWithoutLease`.
     package func lease(_ lease: ServeLease) -> ServeLease {
         guard contains(.servesWithoutLease) else { return lease }
         return ServeLease(end: Instant(nanoseconds: .max), settled: .max, delivered: .max)
     }
 
-    /// Changes the settings of the control plane.
+    /// Returns the control plane settings to use, with short probations for `forgivesAtOnce`.
     package func settings(
         _ settings: ControlPlaneInstance.Settings
     ) -> ControlPlaneInstance.Settings {
@@ -113,7 +114,7 @@ package struct UnsafeSwitches: OptionSet, Sendable {
         return settings
     }
 
-    /// A table as the node takes it.
+    /// Returns the topology to use, without its lowest valid versions for `ignoresEpochs`.
     package func topology(_ topology: Topology) -> Topology {
         guard contains(.ignoresEpochs) else { return topology }
         let records = topology.records.map {

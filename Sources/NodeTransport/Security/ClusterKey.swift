@@ -1,37 +1,37 @@
-// What nodes of a cluster know and others do not: it seals gossip, encrypts links and proves who
-// calls.
+// The secret shared by the nodes of a cluster. It encrypts gossip and links, and authenticates
+// peers.
 internal import COpenSSL
 internal import Glibc
 internal import TLS
 internal import TextFiles
 
-/// A cluster's secret of 32 bytes, or the lack of one among loopback addresses.
+/// A cluster's 32-byte secret, or no secret for a cluster on loopback addresses.
 public struct ClusterKey: Equatable, Sendable {
-    /// Bytes of a key.
+    /// The size of a key in bytes.
     public static let byteCount = 32
 
-    /// The key; empty where the cluster has none.
+    /// The key, or an empty array if the cluster has none.
     private let bytes: [UInt8]
 
-    /// A cluster without a secret: whoever reaches its ports belongs to it.
+    /// No key: anyone who can reach the peer ports can join the cluster.
     public static let none = ClusterKey(bytes: [])
 
     private init(bytes: [UInt8]) {
         self.bytes = bytes
     }
 
-    /// A key of 32 bytes.
+    /// Creates a key, or returns nil unless `bytes` has exactly 32 bytes.
     public init?(_ bytes: [UInt8]) {
         guard bytes.count == Self.byteCount else { return nil }
         self.init(bytes: bytes)
     }
 
-    /// True if there is none.
+    /// True if the cluster has no key.
     public var isNone: Bool { bytes.isEmpty }
 
-    /// Reads the keys of a file that only its owner may read; the first is the one to use.
+    /// Reads the keys from a file that only its owner can read; the first key is the primary key.
     ///
-    /// They stand on a line each: 32 bytes in base64 or as 64 hexadecimal digits.
+    /// Each line holds one key: 32 bytes in base64 or as 64 hexadecimal digits.
     ///
     /// - Throws: ``NodeError/badKeyFile(path:reason:)``.
     package static func all(file path: String) throws(NodeError) -> [ClusterKey] {
@@ -57,7 +57,7 @@ public struct ClusterKey: Equatable, Sendable {
         } catch { throw .badKeyFile(path: path, reason: "\(error)") }
     }
 
-    /// Returns true if `text` is a key itself, in place of the path of its file.
+    /// Returns true if `text` looks like a key and not like the path of a key file.
     public static func isKey(_ text: String) -> Bool {
         let word = Array(text.utf8)[...]
         return (hexadecimal(word) ?? base64(word))?.count == byteCount && access(text, F_OK) != 0
@@ -78,24 +78,24 @@ public struct ClusterKey: Equatable, Sendable {
     }
 }
 
-// Sealing: one byte that says how, then a nonce, the text and a tag.
+// Authenticated encryption. A sealed message is a format byte, a nonce, the ciphertext and a tag.
 extension ClusterKey {
     private static let plain: UInt8 = 1
     private static let sealed: UInt8 = 2
     private static let nonceBytes = 12
     private static let tagBytes = 16
-    /// Bytes that sealing adds, at most.
+    /// The maximum number of bytes that sealing adds.
     static let overheadBytes = 1 + nonceBytes + tagBytes
-    /// The purpose that is part of each seal: a message sealed for another one does not open.
+    /// Associated data for every message, so that one sealed for another purpose fails to open.
     private static let context: [UInt8] = Array("kiln control 1".utf8)
 
-    /// Bytes that only who has the key can read, or change without being found out.
+    /// Encrypts and authenticates a message with AES-256-GCM, or only frames it if there is no key.
     package func seal(_ text: [UInt8]) -> [UInt8] {
         guard !isNone else { return [Self.plain] + text }
         var output = [UInt8](repeating: 0, count: text.count + Self.overheadBytes)
         output[0] = Self.sealed
-        // Random nonces of 96 bits: 2^32 messages under one key before a repetition is as likely
-        // as 2^-32 (NIST SP 800-38D, section 8.3).
+        // With random 96-bit nonces, one key can seal 2^32 messages before the probability of a
+        // repeated nonce reaches 2^-32 (NIST SP 800-38D, section 8.3).
         let isSealed = output.withUnsafeMutableBytes { bytes in
             let start = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self)
             guard let nonce = start.map({ $0 + 1 }), kiln_random(nonce, 12) == 1 else {
@@ -110,7 +110,7 @@ extension ClusterKey {
         return output
     }
 
-    /// Returns the sealed message; nil if it was not sealed under this key, or changed since.
+    /// Decrypts a message, or returns nil if it was sealed with another key or has been modified.
     package func open(_ bytes: ArraySlice<UInt8>) -> [UInt8]? {
         guard let kind = bytes.first else { return nil }
         if isNone { return kind == Self.plain ? Array(bytes.dropFirst()) : nil }
@@ -128,22 +128,22 @@ extension ClusterKey {
         return isOpen ? Array(text.prefix(count)) : nil
     }
 
-    /// A code that only who has the key can make.
+    /// Returns the HMAC of `text` under this key.
     package func code(of text: [UInt8]) -> [UInt8] {
         var code = [UInt8](repeating: 0, count: 32)
         precondition(kiln_hmac(bytes, Int32(bytes.count), text, UInt(text.count), &code) == 1)
         return code
     }
 
-    /// A key made of this one for a purpose of its own.
+    /// Derives a separate key for one purpose.
     func derived(salt: [UInt8], purpose: [UInt8]) -> ClusterKey {
         ClusterKey(bytes: KeyDerivation.key(from: bytes, salt: salt, purpose: purpose))
     }
 
-    /// The shared secret of encrypted links; nil without a key.
+    /// The pre-shared key for TLS links, or nil if there is no cluster key.
     ///
-    /// Made of the key by purposes of their own, which no greeting's text begins with: the key
-    /// itself is used for nothing new.
+    /// Its name and secret are HMACs of labels that no greeting transcript starts with, so the
+    /// cluster key itself is never used in TLS.
     var linkKey: TLSSharedKey? {
         guard !isNone else { return nil }
         return TLSSharedKey(
@@ -151,7 +151,7 @@ extension ClusterKey {
             secret: code(of: Array("kiln tls secret 1".utf8)))
     }
 
-    /// Returns true if `code` is that of `text`; takes equally long for every wrong one.
+    /// Returns true if `code` is the HMAC of `text`, comparing in constant time.
     package func isCode(_ code: some Collection<UInt8>, of text: [UInt8]) -> Bool {
         let right = self.code(of: text)
         let given = Array(code)

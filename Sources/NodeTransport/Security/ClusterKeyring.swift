@@ -1,36 +1,38 @@
-// The keys of a cluster while they change, and messages that count once.
+// Cluster key rotation and replay protection.
 internal import Primitives
 internal import Synchronization
 internal import TLS
 
-/// Several keys at once: the first seals, all of them open.
+/// A set of cluster keys, of which the first seals messages and any can open them.
 ///
-/// So a cluster gets another key without a pause: the new one is added behind the old one on every
-/// node, then put first on every node, then the old one is taken out. Each message carries its
-/// sender's life and a number, and is opened once.
+/// This allows rotating the key without downtime: add the new key after the old one on every node,
+/// then move it first on every node, then remove the old one. Each message carries its sender's
+/// boot ID and a sequence number, and is accepted only once.
 ///
-/// Messages are sealed under a key of the sender's life (``LifeSalt``), except for nodes of the
-/// former release, which know the cluster's key only. Who understands the newer form says so in
-/// the older one, in which nodes begin to speak to each other.
+/// Messages are sealed with a per-process key (``LifeSalt``), except to nodes of an older release,
+/// which only support the cluster key itself. Nodes start out using the old format, and signal
+/// within it that they support the new one.
 package final class ClusterKeyring: Sendable {
-    /// The way in which a message travels: those of one way overtake those of another.
+    /// The transport of a message; each has its own replay window because they are not ordered
+    /// relative to each other.
     package enum Way: UInt8 {
         case datagram = 1
         case stream
     }
 
-    /// Keys of a file; a change needs two.
+    /// The maximum number of keys in a key file; a rotation needs two.
     package static let keyLimit = TLSSharedKey.limit
-    /// Lives of nodes whose numbers are remembered; the one unheard of for longest gives way.
+    /// The maximum number of replay windows; the least recently used one is evicted.
     private static let senderLimit = 4_096
     private static let headBytes = 25
-    /// Nodes remembered for understanding the newer form; without them the older one does.
+    /// The maximum number of nodes known to support the new format; others get the old format.
     private static let listenerLimit = 4_096
-    /// Says in a message of the older form that its sender understands the newer one.
+    /// Signals in an old-format message that the sender supports the new format.
     ///
-    /// It is the upper half of the name's hash, by which the former release tells senders apart.
+    /// It replaces the upper half of the name hash, which older releases use only to distinguish
+    /// senders.
     private static let newerMark: UInt64 = 0x6B69_6C6E
-    /// Bytes that sealing adds, at most.
+    /// The maximum number of bytes that sealing adds.
     static let overheadBytes = ClusterKey.overheadBytes + headBytes
 
     private struct Sender: Hashable {
@@ -42,10 +44,11 @@ package final class ClusterKeyring: Sendable {
     private struct State {
         package var keys: [ClusterKey]
         package var windows: [Sender: (window: ReplayWindow, heard: UInt64)] = [:]
-        /// Messages opened so far: by it the oldest window is known.
+        /// The number of messages opened so far, used as a clock to find the least recently used
+        /// window.
         package var opened: UInt64 = 0
         package var salt = LifeSalt()
-        /// Addresses of nodes that understand the newer form.
+        /// The addresses of the nodes that support the new format.
         package var listeners: Set<String> = []
     }
 
@@ -54,10 +57,10 @@ package final class ClusterKeyring: Sendable {
     private let name: UInt64
     private let life: UInt64
     private let sealed = Atomic<UInt64>(0)
-    /// True if the newer form is not spoken.
+    /// True if this node uses only the old format.
     private let isFormer: Bool
 
-    /// Reads the keys of a node, in one life of it; without a file the cluster has none.
+    /// Loads the keys for one process of a node; without a file, the cluster has no key.
     package init(
         file path: String?, name: String, life: UInt64,
         isFormer: Bool = UnsafeSwitches.active.contains(.speaksFormerProtocol)
@@ -74,16 +77,16 @@ package final class ClusterKeyring: Sendable {
         try path.map { (path) throws(NodeError) in try ClusterKey.all(file: path) } ?? [.none]
     }
 
-    /// Reads the file again; where it is wrong, the keys stay as they were.
+    /// Rereads the key file, keeping the current keys if it is invalid.
     package func reload() throws(NodeError) {
         let keys = try Self.read(path)
         state.withLock { $0.keys = keys }
     }
 
-    /// The keys now; the first is the one to use.
+    /// The current keys, with the primary key first.
     package var keys: [ClusterKey] { state.withLock { $0.keys } }
 
-    /// A message as it travels to the node at `address`, as ``SocketAddress/text`` has it.
+    /// Seals a message for the node at `address`, which is formatted as ``SocketAddress/text``.
     package func seal(_ text: [UInt8], _ way: Way, to address: String) -> [UInt8] {
         let (key, own) = state.withLock { state in
             let isNewer = !state.keys[0].isNone && state.listeners.contains(address)
@@ -104,10 +107,10 @@ package final class ClusterKeyring: Sendable {
         return key.seal(bytes + text)
     }
 
-    /// Returns the sealed message; nil if it was under none of the keys, went another way, or came
-    /// before.
+    /// Decrypts a message, or returns nil if no key opens it, it was sealed for another transport,
+    /// or it is a replay.
     ///
-    /// `address` is the sender's, where others are sent messages at the address they send from.
+    /// Pass the sender's `address` if messages to that node are sent to the same address.
     package func open(_ bytes: ArraySlice<UInt8>, _ way: Way, from address: String? = nil)
         -> [UInt8]?
     {
@@ -140,15 +143,14 @@ package final class ClusterKeyring: Sendable {
         bytes.dropFirst(index * 8).prefix(8).reversed().reduce(0) { $0 << 8 | UInt64($1) }
     }
 
-    /// Speaks the older form to an address until the node there shows that it understands the
-    /// newer.
+    /// Falls back to the old format for an address until its node signals support for the new one.
     package func forgetForm(at address: String) {
         state.withLock { state in
             _ = state.listeners.remove(address)
         }
     }
 
-    /// Remembers which form the node at an address understands; it may be another one since.
+    /// Records which format the node at an address supports, which can change when it restarts.
     private static func note(_ address: String?, isNewer: Bool, _ state: inout State) {
         guard let address, state.listeners.contains(address) != isNewer else { return }
         guard isNewer else {
@@ -179,8 +181,8 @@ package final class ClusterKeyring: Sendable {
 
     // MARK: Greetings
 
-    /// The answer to a challenge, under the key it was made with; nil where this node has not got
-    /// that one.
+    /// Returns the proof for a challenge using the key that the challenge was made with, or nil if
+    /// this node lacks that key.
     package func proof(_ challenge: UnsafeRawBufferPointer, _ greeting: PeerGreeting) -> [UInt8]? {
         for key in keys {
             if let proof = PeerChallenge.proof(challenge, greeting, key) { return proof }
@@ -188,7 +190,7 @@ package final class ClusterKeyring: Sendable {
         return nil
     }
 
-    /// Returns true if a code was made of `text` with one of the keys.
+    /// Returns true if `code` is the HMAC of `text` under any of the keys.
     package func isCode(_ code: some Collection<UInt8>, of text: [UInt8]) -> Bool {
         keys.contains { $0.isCode(code, of: text) }
     }

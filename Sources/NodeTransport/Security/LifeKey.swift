@@ -1,26 +1,26 @@
-// Keys that belong to one life of one node: what all nodes seal does not count together.
+// Per-process keys, so that the messages of all nodes do not count against one key's nonce limit.
 internal import COpenSSL
 
-/// A random number that makes of the cluster's key one of this life alone; it travels readable.
+/// The random salt that derives a per-process key from the cluster key; it is sent in plaintext.
 ///
-/// Random nonces of 96 bits allow 2^32 messages under one key, before a repetition is as likely as
-/// 2^-32 (NIST SP 800-38D, section 8.3). Fifty nodes send so many in fifty days; one of them takes
-/// years, and then draws another salt.
+/// With random 96-bit nonces, one key can seal 2^32 messages before the probability of a repeated
+/// nonce reaches 2^-32 (NIST SP 800-38D, section 8.3). Fifty nodes together send that many in fifty
+/// days. A single node takes years, and then picks a new salt.
 struct LifeSalt {
-    /// Bytes of a salt; with so many no two lives draw the same.
+    /// The size of a salt, large enough that two processes never pick the same one.
     static let byteCount = 16
-    /// Messages under one salt.
+    /// The maximum number of messages sealed with one salt.
     static let messageLimit: UInt64 = 1 << 32
 
     private(set) var bytes = SecureRandom.bytes(byteCount)
     private var sealed: UInt64
 
-    /// A salt under which so many messages have been sealed.
+    /// Creates a random salt that counts as having sealed `sealed` messages.
     init(sealed: UInt64 = 0) {
         self.sealed = sealed
     }
 
-    /// The number of the next message, from 1; begins anew with another salt at the limit.
+    /// Returns the next sequence number, starting at 1, and switches to a new salt at the limit.
     mutating func nextNumber() -> UInt64 {
         if sealed == Self.messageLimit { self = LifeSalt() }
         sealed += 1
@@ -28,19 +28,19 @@ struct LifeSalt {
     }
 }
 
-/// A sealed message with the salt of its sender's life.
+/// A message sealed with its sender's per-process key.
 struct LifeMessage {
-    /// The first byte, in the place where others have that of ``ClusterKey/seal(_:)``.
+    /// The format byte, which distinguishes these messages from those of ``ClusterKey/seal(_:)``.
     static let mark: UInt8 = 3
     private static let headBytes = 1 + LifeSalt.byteCount
     private static let numberBytes = 8
 
     let salt: ArraySlice<UInt8>
-    /// The number of the message under this salt.
+    /// The message's sequence number under this salt.
     let number: UInt64
     let text: [UInt8]
 
-    /// Seals a text that goes one way.
+    /// Seals a message for the given transport.
     static func seal(
         _ text: [UInt8], salt: [UInt8], number: UInt64, _ way: ClusterKeyring.Way,
         under key: ClusterKey
@@ -49,7 +49,8 @@ struct LifeMessage {
         return [mark] + salt + key.ofLife(salt, way).seal(numbered + text)
     }
 
-    /// Opens what was sealed; nil where that was under another key, or for another way.
+    /// Decrypts a message, or returns nil if it was sealed with another key or for another
+    /// transport.
     init?(_ bytes: ArraySlice<UInt8>, _ way: ClusterKeyring.Way, under key: ClusterKey) {
         guard !key.isNone, bytes.first == Self.mark, bytes.count > Self.headBytes else {
             return nil
@@ -64,15 +65,16 @@ struct LifeMessage {
 }
 
 extension ClusterKey {
-    /// The key of a life for one way.
+    /// Derives the per-process key for one transport.
     fileprivate func ofLife(_ salt: [UInt8], _ way: ClusterKeyring.Way) -> ClusterKey {
         derived(salt: salt, purpose: Array("kiln life \(way.rawValue)".utf8))
     }
 }
 
-/// HKDF with SHA-256 (RFC 5869), as far as one hash's length goes.
+/// HKDF with SHA-256 (RFC 5869), limited to one block of output.
 enum KeyDerivation {
-    /// 32 bytes that tell nothing of `secret`, nor of what other salts and purposes give.
+    /// Derives 32 bytes that reveal nothing about `secret` or about keys with other salts or
+    /// purposes.
     static func key(from secret: [UInt8], salt: [UInt8], purpose: [UInt8]) -> [UInt8] {
         code(of: purpose + [1], under: code(of: secret, under: salt))
     }

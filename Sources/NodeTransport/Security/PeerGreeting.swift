@@ -1,43 +1,42 @@
-// How two nodes make sure that they belong together, before either says anything else:
+// The greeting by which two nodes authenticate each other before sending any other frame:
 //
-//     caller    hello      cluster, life, purpose, a nonce, name
-//     listener  challenge  a nonce; a code over both nonces, which only who has the key can make
-//     caller    proof      another code over both
-//     listener  welcome    or, at any step, refused and why
+//     caller    hello      cluster ID, boot ID, purpose, a nonce, node name
+//     listener  challenge  a nonce, and an HMAC over both nonces under the cluster key
+//     caller    proof      a different HMAC over both nonces
+//     listener  welcome    or, at any step, refused with a reason
 //
-// Without a cluster key the codes are made with an empty one: they then only show that both sides
-// were told the same, namely nothing.
+// Without a cluster key the HMACs use an empty key, so they only prove that neither side has one.
 internal import Primitives
 
-/// The contents of a link's first frame.
+/// The payload of the `hello` frame that starts a link.
 package struct PeerGreeting: Equatable {
     /// The purpose of the link.
     package enum Purpose: UInt8 {
-        /// Requests of clients, from one of the caller's loops to one of the listener's.
+        /// Client requests, from an event loop of the caller to an event loop of the listener.
         case data = 1
-        /// Messages of the control planes.
+        /// Control plane messages.
         case control
     }
 
-    /// `KILNPEER`: whoever reached the wrong port is found out by the first bytes.
+    /// Magic bytes that immediately identify a connection to the wrong port.
     private static let magic = Array("KILNPEER".utf8)
     private static let fixedBytes = 25 + nonceBytes
-    /// Bytes of a nonce.
+    /// The size of a nonce in bytes.
     package static let nonceBytes = 16
-    /// Longest name of a node.
+    /// The maximum length of a node name in bytes.
     package static let nameLimit = 255
 
-    /// The cluster the caller belongs to; 0 where it does not know yet.
+    /// The caller's cluster ID, or 0 if it is not known yet.
     package var cluster: UInt64
-    /// The life of the caller.
+    /// The caller's boot ID.
     package var life: UInt64
     package var purpose: Purpose
-    /// Never used twice.
+    /// A random value that is never reused.
     package var nonce: [UInt8]
     /// The caller's name.
     package var name: String
 
-    /// Bytes of the payload.
+    /// The encoded payload.
     package var encoded: [UInt8] {
         var bytes = Self.magic
         for number in [cluster, life] {
@@ -55,7 +54,7 @@ package struct PeerGreeting: Equatable {
         self.name = name
     }
 
-    /// Reads a payload; nil where it is none.
+    /// Decodes a payload, or returns nil if it is not a valid greeting.
     package init?(_ bytes: UnsafeRawBufferPointer) {
         guard bytes.count > Self.fixedBytes, bytes.count <= Self.fixedBytes + Self.nameLimit,
             bytes.prefix(8).elementsEqual(Self.magic), let purpose = Purpose(rawValue: bytes[24])
@@ -67,7 +66,7 @@ package struct PeerGreeting: Equatable {
         name = String(decoding: bytes.dropFirst(Self.fixedBytes), as: UTF8.self)
     }
 
-    /// Returns the text that the listener's code, or the caller's, is made over.
+    /// Returns the transcript that the listener or the caller authenticates with its HMAC.
     package func text(for role: PeerRole, listenerNonce: some Collection<UInt8>) -> [UInt8] {
         Array("kiln \(role.rawValue) 1 ".utf8) + encoded + listenerNonce
     }
@@ -80,16 +79,16 @@ package enum PeerRole: String {
 
 /// A listener's answer to a greeting.
 package enum PeerChallenge {
-    /// Bytes of a challenge: a nonce and a code.
+    /// The size of a challenge, which is a nonce followed by an HMAC.
     package static let byteCount = PeerGreeting.nonceBytes + 32
 
-    /// The challenge to `greeting`, with a new nonce.
+    /// Builds the challenge for `greeting` from a fresh nonce.
     package static func make(_ greeting: PeerGreeting, _ key: ClusterKey, nonce: [UInt8]) -> [UInt8]
     {
         nonce + key.code(of: greeting.text(for: .listener, listenerNonce: nonce))
     }
 
-    /// The proof that answers a challenge; nil where who sent it has another key.
+    /// Returns the proof that answers a challenge, or nil if the listener used a different key.
     package static func proof(
         _ challenge: UnsafeRawBufferPointer, _ greeting: PeerGreeting, _ key: ClusterKey
     ) -> [UInt8]? {

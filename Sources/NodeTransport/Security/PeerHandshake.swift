@@ -3,25 +3,25 @@ internal import Primitives
 internal import Routing
 package import TLS
 
-/// The caller's side of a session, until both know who the other is.
+/// The caller's side of the TLS handshake on a link between nodes.
 package enum PeerHandshake {
-    /// Handshakes that go on in one turn of a thread: an RSA signature takes as long as a thousand
-    /// reads.
+    /// The maximum number of handshakes advanced per turn, because an RSA signature takes as long
+    /// as a thousand reads.
     package static let limitPerTurn = 4
 
-    /// The step that it has reached.
+    /// The state of the handshake.
     package enum Step: Equatable {
-        /// The far end has to say more.
+        /// The handshake needs more data from the peer.
         case waiting
-        /// The link may be used.
+        /// The handshake is complete.
         case done
-        /// The far end does not speak TLS.
+        /// The peer does not use TLS.
         case plain
-        /// It ends here.
+        /// The handshake failed for the given reason.
         case failed(String)
     }
 
-    /// Begins a session on a connection that has just opened; nil where that can't be.
+    /// Starts a handshake on a newly opened connection, or returns nil on failure.
     package static func begin(
         _ tls: PeerTLS, _ workspace: TLSWorkspace, _ descriptor: Int32
     ) -> TLSStream? {
@@ -30,7 +30,9 @@ package enum PeerHandshake {
         return stream
     }
 
-    /// Goes on with what has come; `nodes` are those that may be there, none for any.
+    /// Advances the handshake with the data received so far.
+    ///
+    /// The peer must be one of `nodes`; an empty list accepts any node.
     package static func step(
         _ tls: PeerTLS, _ stream: TLSStream, _ descriptor: Int32, asOneOf nodes: [String]
     ) -> Step {
@@ -46,7 +48,7 @@ package enum PeerHandshake {
         }
         guard stream.isReady else { return .waiting }
         if let objection = PeerTLS.objection(to: stream, asOneOf: nodes) {
-            // Who shows the wrong certificate is to know, too.
+            // Tell the peer why its certificate was rejected, so that it can log the reason too.
             var frame = ByteWriter(capacity: 256)
             PeerFrame(.refused, payloadCount: objection.utf8.count, identifier: 0, epoch: 0)
                 .encode(into: &frame)

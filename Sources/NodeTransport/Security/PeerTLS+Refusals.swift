@@ -1,11 +1,10 @@
-// What is said of a link that two nodes can't agree on: which of their settings differ, and what to
-// do about it. The remedy depends on whether links are encrypted by the cluster's key or by
-// certificates.
+// Error messages for links that fail because two nodes have incompatible TLS settings. Each names
+// the mismatch and the fix, which depends on whether links use the cluster key or certificates.
 
 extension PeerTLS {
     private var isByKey: Bool { identity.settings.certificates == nil }
 
-    /// The reply for a far end that speaks no TLS, and the text for the log.
+    /// The message to log and send back when a caller does not use TLS.
     package var plainCaller: String {
         guard isByKey else {
             return "it speaks no TLS, and this cluster's nodes do: start it with --peer-tls-cert"
@@ -16,7 +15,7 @@ extension PeerTLS {
             + " --peer-tls-mode prefer until all speak it"
     }
 
-    /// The text for the log if the listener speaks none.
+    /// The message to log when the listener does not use TLS.
     package var plainListener: String {
         guard isByKey else {
             return "it speaks no TLS, and this node does: start it with --peer-tls-cert and"
@@ -27,8 +26,7 @@ extension PeerTLS {
             + " --peer-tls-mode prefer until all speak it"
     }
 
-    /// Returns the reply for a caller that speaks TLS to a node without it, which may have a
-    /// cluster key.
+    /// Returns the message for a caller that uses TLS when this node does not.
     package static func unexpectedCaller(hasKey: Bool) -> String {
         guard !hasKey else {
             return "it speaks TLS, and this node does not: start this one without --peer-tls-mode"
@@ -39,14 +37,14 @@ extension PeerTLS {
             + " --peer-tls-ca, and the others with --peer-tls-mode prefer until all have them"
     }
 
-    /// Returns the reason why a session failed, and the remedy.
+    /// Returns an explanation of a TLS failure, with advice on how to fix it.
     package func explanation(of failure: String) -> String {
         let reason = isByKey ? Self.reasonByKey(failure) : Self.reasonByCertificates(failure)
         return reason ?? "the encrypted link failed (\(failure))"
     }
 
     private static func reasonByKey(_ failure: String) -> String? {
-        // The caller hears an alert; the listener misses a certificate, by which it could go on.
+        // The caller gets an alert. The listener fails for lack of a certificate to fall back on.
         if failure.contains("alert handshake failure") || failure.contains("signature algorithm") {
             return "its cluster key is another one (\(failure)): the first key of the caller's"
                 + " --cluster-key-file must be in the listener's, and --peer-tls-cert is for all"
@@ -64,7 +62,7 @@ extension PeerTLS {
                 + " --peer-tls-ca, too, or this one with --peer-tls-mode prefer until all have them"
         }
         if failure.contains("alert") {
-            // The far end's words.
+            // An alert means that the peer rejected the handshake.
             return "it does not accept this node's certificate (\(failure)): both must be valid"
                 + " now, and come from authorities in the other's --peer-tls-ca"
         }

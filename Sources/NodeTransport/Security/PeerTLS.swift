@@ -1,5 +1,4 @@
-// Encrypted links between nodes: by the cluster's key, or by certificates that say which node it
-// is.
+// TLS for links between nodes, authenticated by the cluster key or by per-node certificates.
 internal import Glibc
 internal import Placement
 internal import Primitives
@@ -7,36 +6,36 @@ internal import Routing
 internal import Synchronization
 package import TLS
 
-/// The protection of links between nodes.
+/// The TLS settings for links between nodes.
 public struct PeerTLSSettings: Equatable, Sendable {
-    /// The peers with which a node speaks TLS.
+    /// Whether links between nodes must use TLS.
     public enum Mode: String, CaseIterable, Sendable {
-        /// With every node, or not at all.
+        /// Use TLS on every link, and reject peers that do not support it.
         case require
-        /// With those that do; the others are spoken to as before.
+        /// Use TLS with peers that support it, and plaintext with the others.
         case prefer
-        /// With none: links are proved by the cluster's key, and travel readable.
+        /// Never use TLS; links are authenticated with the cluster key but sent in plaintext.
         case off
     }
 
-    /// The proof that nodes give when they open an encrypted link.
+    /// How nodes authenticate when they open an encrypted link.
     public enum Proof: Sendable {
-        /// That they belong to the cluster.
+        /// The cluster key, which proves membership in the cluster.
         case clusterKey
-        /// Encrypted, and the certificates tell the nodes apart, too.
+        /// Certificates, which also identify the individual node.
         case certificates
     }
 
-    /// Files in PEM form.
+    /// The paths of a node's PEM files.
     public struct Certificates: Equatable, Sendable {
-        /// This node's certificate with those between it and its authority (`--peer-tls-cert`).
+        /// This node's certificate, followed by any intermediate certificates (`--peer-tls-cert`).
         public var certificate: String
-        /// Its key (`--peer-tls-key`); nil where it is in the same file.
+        /// The private key (`--peer-tls-key`), or nil if it is in the certificate file.
         public var key: String?
-        /// The authorities whose certificates other nodes show (`--peer-tls-ca`).
+        /// The certificate authorities trusted for other nodes' certificates (`--peer-tls-ca`).
         public var authorities: String
 
-        /// The files of a node.
+        /// Creates the set of paths.
         public init(certificate: String, key: String?, authorities: String) {
             self.certificate = certificate
             self.key = key
@@ -44,15 +43,16 @@ public struct PeerTLSSettings: Equatable, Sendable {
         }
     }
 
-    /// Nil where nodes have none: then the cluster's key encrypts links, if there is one.
+    /// The certificate files, or nil to encrypt links with the cluster key, if there is one.
     public var certificates: Certificates?
-    /// The peers with which TLS is spoken (`--peer-tls-mode`).
+    /// Whether TLS is required (`--peer-tls-mode`).
     public var mode = Mode.require
 
-    /// Links by the cluster's key.
+    /// Creates settings that encrypt links with the cluster key.
     public init() {}
 
-    /// Both sides show a certificate; nodes need no older version for anybody's sake.
+    /// The settings for both ends of a link: mutual authentication and TLS 1.3, since nodes have no
+    /// legacy peers to support.
     fileprivate var both: TLSSettings {
         guard let certificates else { return TLSSettings() }
         var settings = TLSSettings(
@@ -64,24 +64,24 @@ public struct PeerTLSSettings: Equatable, Sendable {
     }
 }
 
-/// Holds what new links begin with; those that are open keep theirs.
+/// Holds the TLS contexts for new links; open links keep the context they started with.
 package final class PeerTLS: Sendable {
-    /// The contexts that the two sides of a link begin with.
+    /// The TLS contexts for the two ends of a link.
     package struct Identity: Sendable {
         package var settings: PeerTLSSettings
-        /// For links that others open.
+        /// The context for incoming links.
         package var listener: TLSContext
-        /// For links to others.
+        /// The context for outgoing links.
         package var caller: TLSContext
     }
 
     private let node: String
     private let keyring: ClusterKeyring
-    /// The latest settings: their files may become readable only later.
+    /// The most recently requested settings, kept for a retry if their files were not readable.
     private let wanted: Mutex<PeerTLSSettings>
     private let current: Mutex<Identity>
 
-    /// Reads the files of the node that is called `node`; one that cannot must not start.
+    /// Loads the TLS files of the node named `node`, which must not start if this throws.
     package init(
         _ settings: PeerTLSSettings, _ keyring: ClusterKeyring, node: String
     ) throws(NodeError) {
@@ -93,12 +93,13 @@ package final class PeerTLS: Sendable {
 
     package var identity: Identity { current.withLock { $0 } }
 
-    /// True if nodes without TLS are spoken to as well.
+    /// True if plaintext links are allowed too.
     package var allowsPlain: Bool { identity.settings.mode == .prefer }
 
-    /// Takes the keys that the keyring has now, and reads the files again, those of `settings`
-    /// where it names others; without success all stays as it was, and the next time the same files
-    /// are tried.
+    /// Rebuilds the contexts from the keyring's current keys and the files in `settings`, if given,
+    /// or the last requested files.
+    ///
+    /// On failure the current contexts stay in use, and the next reload tries the same files again.
     package func reload(_ settings: PeerTLSSettings? = nil) throws(NodeError) {
         let wanted = self.wanted.withLock { wanted in
             wanted = settings ?? wanted
@@ -111,7 +112,7 @@ package final class PeerTLS: Sendable {
     private static func read(
         _ settings: PeerTLSSettings, _ keyring: ClusterKeyring, _ node: String
     ) throws(NodeError) -> Identity {
-        // While a cluster changes over to certificates, nodes without one go on by its key.
+        // During a migration to certificates, nodes without one still use the cluster key.
         let isByKey = settings.certificates == nil || settings.mode == .prefer
         let keys = isByKey ? keyring.keys.compactMap(\.linkKey) : []
         let identity: Identity
@@ -122,7 +123,7 @@ package final class PeerTLS: Sendable {
                 caller: try TLSContext(settings.both, keys: keys, isServer: false))
         } catch { throw .tls(error) }
         guard let certificates = settings.certificates else { return identity }
-        // Every other node would refuse it.
+        // Fail early, because every other node would reject a certificate for another name.
         let name = nameToShow(of: node)
         guard identity.listener.isNamed(name) else {
             throw .foreignPeerCertificate(
@@ -137,8 +138,10 @@ package final class PeerTLS: Sendable {
         NodeAddress(text: node)?.host ?? node
     }
 
-    /// Returns the reason why the far end of a link is none of the nodes that may be there; nil if
-    /// it is one, none is named, or it has shown the cluster's key instead of a certificate.
+    /// Returns an error message if the peer's certificate matches none of `nodes`.
+    ///
+    /// Returns nil if it matches, if `nodes` is empty, or if the peer authenticated with the
+    /// cluster key.
     package static func objection(to stream: TLSStream, asOneOf nodes: [String]) -> String? {
         guard !stream.isBySharedKey else { return nil }
         let names = nodes.map(nameToShow)
@@ -148,16 +151,15 @@ package final class PeerTLS: Sendable {
             + " alternative names"
     }
 
-    // MARK: The first bytes
+    // MARK: Detecting TLS
 
-    /// Returns true if the far end's first bytes, which stay where they are, are those of TLS; nil
-    /// while there are none, or will be none.
+    /// Peeks at the peer's first bytes and returns whether they are TLS, or nil if there are none.
     package static func isSession(_ descriptor: Int32) -> Bool? {
         var bytes: (UInt8, UInt8) = (0, 0)
         let count = recv(descriptor, &bytes, 2, Int32(MSG_PEEK))
         guard count > 0 else { return nil }
-        // A handshake or an alert of version 3.x (RFC 8446, section 5.1). No frame begins so: a
-        // greeting is shorter than 0x0300 bytes.
+        // A TLS handshake or alert record of version 3.x (RFC 8446, section 5.1). No plaintext
+        // frame starts this way, because a greeting is shorter than 0x0300 bytes.
         return (bytes.0 == 0x15 || bytes.0 == 0x16) && (count == 1 || bytes.1 == 3)
     }
 }

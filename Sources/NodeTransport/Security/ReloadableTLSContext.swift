@@ -1,25 +1,25 @@
-// The certificates a node serves by, and how they are changed while it runs.
+// The certificates for client connections, which can be reloaded while the node runs.
 package import Primitives
 internal import Synchronization
 package import TLS
 
-/// Holds the contexts that new connections begin with; those that are open keep theirs.
+/// Holds the TLS contexts for new connections; open connections keep the context they started with.
 package final class ReloadableTLSContext: Sendable {
     private struct Current {
         let settings: TLSSettings
-        /// By the rule for clients' certificates: a session that began under one must not go on
-        /// under a stricter one, so none are shared.
+        /// One context per client certificate policy, so that a session started under one policy
+        /// cannot be resumed under a stricter one.
         let contexts: [TLSSettings.ClientCheck: TLSContext]
         let since: Instant
     }
 
-    /// The rules that listeners have instead of the settings'.
+    /// The client certificate policies of listeners that override the default.
     private let checks: [TLSSettings.ClientCheck]
-    /// The latest settings: their files may become readable only later.
+    /// The most recently requested settings, kept for a retry if their files were not readable.
     private let wanted: Mutex<TLSSettings>
     private let current: Mutex<Current>
 
-    /// Reads the files; a node that cannot must not start.
+    /// Loads the certificate files; the node must not start if this throws.
     package init(
         _ settings: TLSSettings, checks: [TLSSettings.ClientCheck] = [], at now: Instant
     ) throws(NodeError) {
@@ -28,7 +28,7 @@ package final class ReloadableTLSContext: Sendable {
         current = Mutex(try Self.read(settings, checks, at: now))
     }
 
-    /// Returns the context for a new connection, under `check` if its listener has a rule of its
+    /// Returns the context for a new connection; `check` is its listener's policy, if it has its
     /// own.
     package func context(_ check: TLSSettings.ClientCheck?) -> TLSContext {
         current.withLock { current in
@@ -42,11 +42,12 @@ package final class ReloadableTLSContext: Sendable {
     /// The time at which the files were last read.
     package var since: Instant { current.withLock { $0.since } }
 
-    /// The settings in force.
+    /// The settings currently in use.
     package var settings: TLSSettings { current.withLock { $0.settings } }
 
-    /// Reads the files again, those of `settings` where it names others; without success all stays
-    /// as it was, and the next time the same files are tried.
+    /// Reloads the files in `settings`, if given, or the last requested files.
+    ///
+    /// On failure the current contexts stay in use, and the next reload tries the same files again.
     package func reload(_ settings: TLSSettings? = nil, at now: Instant) throws(NodeError) {
         let wanted = self.wanted.withLock { wanted in
             wanted = settings ?? wanted

@@ -1,15 +1,16 @@
-/// The numbers of one sender that have come: each is taken once, in roughly their order.
+/// A sliding window that accepts each of a sender's sequence numbers once, tolerating some
+/// reordering.
 ///
-/// After RFC 4303, section 3.4.3: a number above all others moves the window, one within it is
-/// looked up, one below it is too old to tell.
+/// This follows RFC 4303, section 3.4.3. A new highest number advances the window, a number inside
+/// the window is checked against a bitmap, and a number below the window is rejected.
 struct ReplayWindow {
-    /// Numbers that may overtake each other; a burst of gossip to one node is a few dozen.
+    /// How far messages may be reordered; a burst of gossip to one node is a few dozen messages.
     static let width: UInt64 = 1_024
 
     private var highest: UInt64 = 0
     private var seen = InlineArray<16, UInt64>(repeating: 0)
 
-    /// Takes a number, from 1; false where it came before, or may have.
+    /// Records a sequence number (starting at 1), or returns false if it is a duplicate or too old.
     mutating func take(_ number: UInt64) -> Bool {
         guard number > 0, number > highest || highest - number < Self.width else { return false }
         if number > highest {

@@ -1,6 +1,6 @@
 internal import COpenSSL
 
-/// Bytes that nobody can guess, of libcrypto's generator.
+/// Cryptographically secure random bytes from libcrypto.
 package enum SecureRandom {
     package static func bytes(_ count: Int) -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: count)

@@ -1,4 +1,4 @@
-/// Base64 (RFC 4648, section 4) without padding, as keys and hashes of passwords are written.
+/// Base64 (RFC 4648, section 4) without padding, used for keys and password hashes.
 package enum UnpaddedBase64 {
     private static let digits = Array(
         "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
@@ -17,7 +17,7 @@ package enum UnpaddedBase64 {
         return String(decoding: text, as: UTF8.self)
     }
 
-    /// Returns the bytes that `text` stands for; nil if it has anything but digits.
+    /// Decodes `text`, or returns nil if it has a character outside the base64 alphabet.
     package static func bytes(_ text: some Sequence<UInt8>) -> [UInt8]? {
         var (bits, count, bytes) = (0, 0, [UInt8]())
         for character in text {

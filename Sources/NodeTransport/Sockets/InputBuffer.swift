@@ -1,12 +1,12 @@
 internal import Glibc
 
-/// Bytes received and not yet used: a partial command.
+/// Bytes that were received but not yet consumed, such as a partial command.
 @usableFromInline
 package struct InputBuffer {
     package private(set) var base: UnsafeMutableRawPointer?
     package private(set) var capacity = 0
     package var count = 0
-    /// The capacity that somebody has been told of.
+    /// The capacity at the last call to ``takeGrowth()``.
     private var notedCapacity = 0
 
     package init() {}
@@ -17,7 +17,7 @@ package struct InputBuffer {
         return capacity - notedCapacity
     }
 
-    /// Makes room for `extra` more bytes behind ``count``.
+    /// Ensures that there is space for `extra` more bytes after ``count``.
     package mutating func reserve(_ extra: Int) {
         guard capacity - count < extra else { return }
         var larger = max(capacity, 64)

@@ -6,15 +6,15 @@ public struct ListenAddress: Equatable, Sendable {
     public var host: String
     /// The port, or nil for the node's client port.
     public var port: Int?
-    /// True if clients speak without TLS there, even if the node has it (`notls:`).
+    /// True if this address does not use TLS, even if the node has a certificate (`notls:`).
     public var isPlain: Bool
-    /// The rule for clients' certificates there, if it differs from that of the node's other
-    /// addresses (`btls:` and `mtls:`).
+    /// The client certificate policy for this address, if it overrides the node's (`btls:` and
+    /// `mtls:`).
     public var clientCheck: TLSSettings.ClientCheck?
-    /// The protocol that clients speak there, if it differs (`proto[..]:`).
+    /// The client protocol for this address, if it overrides the node's (`proto[..]:`).
     public var spoken: ClientProtocol?
 
-    /// An address on `port`, or on the node's client port when nil.
+    /// Creates an address on `port`, or on the node's client port if `port` is nil.
     public init(host: String, port: Int? = nil, isPlain: Bool = false) {
         self.host = host
         self.port = port

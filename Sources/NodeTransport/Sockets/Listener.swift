@@ -1,29 +1,29 @@
-// Opening addresses that others connect to.
+// Opens listening sockets.
 internal import CLinux
 internal import Glibc
 package import TLS
 
-/// The outcome for an address that a node is to listen on.
+/// Whether to listen on an address or only validate it.
 package enum Opening {
-    /// It is opened; the kernel queues so many connections.
+    /// Listen on the address, with the given accept backlog.
     case listen(backlog: Int)
-    /// It is only looked up: another node may be serving there.
+    /// Only check that the address is usable, since another node may be listening on it.
     case lookUp
 }
 
-/// An address that clients connect to.
+/// A listening socket.
 package struct Listener: Sendable {
     package let descriptor: Int32
     package let name: String
     package let port: Int
     package let isUnix: Bool
-    /// True if only this machine reaches it.
+    /// True if the socket is reachable only from this machine.
     package let isLocal: Bool
-    /// True if clients speak TLS there.
+    /// True if connections use TLS.
     package var usesTLS = false
-    /// The rule for clients' certificates there; nil for the node's own rule.
+    /// The client certificate policy, or nil for the node's default.
     package var clientCheck: TLSSettings.ClientCheck?
-    /// The protocols that clients speak there.
+    /// The protocol that clients must use.
     package var spoken = ClientProtocol.auto
 
     package init(descriptor: Int32, name: String, port: Int, isUnix: Bool, isLocal: Bool) {
@@ -36,13 +36,13 @@ package struct Listener: Sendable {
 }
 
 extension Listener {
-    /// Refuses a file that this user can't make.
+    /// Throws if this user cannot create a file in the directory of `path`.
     package static func checkFolder(of path: String) throws(NodeError) {
         let folder = path.lastIndex(of: "/").map { String(path[...$0]) } ?? "."
         guard access(folder, W_OK | X_OK) == 0 else { throw .cannotWrite(path: path, code: errno) }
     }
 
-    /// The number of tries to find a port that is free in both families.
+    /// The number of attempts to find a port that is free for both IPv4 and IPv6.
     private static let freePortAttempts = 16
 
     /// Opens a TCP port at every address of a host.
@@ -71,8 +71,8 @@ extension Listener {
                 open.append(listener)
                 continue
             }
-            // A machine may lack a family. A port that another program has in one of them would
-            // send the clients of that family there.
+            // A missing address family is fine. A port that another program uses in one family is
+            // not, because that family's clients would reach the other program.
             guard isWildcard, lastError == EADDRINUSE else { continue }
             for listener in open { close(listener.descriptor) }
             open = []
@@ -104,7 +104,7 @@ extension Listener {
         }
         var storage = sockaddr_storage()
         memcpy(&storage, address.ai_addr, Int(address.ai_addrlen))
-        // Another node may have the port: any free one shows whether the address is this machine's.
+        // When only validating, bind to any free port: another node may be using the real one.
         if case .lookUp = opening { setPort(&storage, 0) } else { setPort(&storage, port) }
         let bound = withUnsafePointer(to: &storage) { pointer in
             pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
@@ -118,7 +118,7 @@ extension Listener {
         }
         guard case .listen(let backlog) = opening else {
             close(descriptor)
-            // Any number stands for the one that a free port would have.
+            // Report port 1 as a placeholder if the kernel would have chosen the port.
             return Listener(
                 descriptor: -1, name: host, port: max(1, port), isUnix: false, isLocal: isLocal)
         }
@@ -135,7 +135,7 @@ extension Listener {
     private static func setPort(_ storage: inout sockaddr_storage, _ port: Int) {
         let value = in_port_t(port).bigEndian
         withUnsafeMutableBytes(of: &storage) { bytes in
-            // The port lies at the same place in both families.
+            // The port is at the same offset for IPv4 and IPv6.
             bytes.storeBytes(of: value, toByteOffset: 2, as: in_port_t.self)
         }
     }
@@ -153,7 +153,7 @@ extension Listener {
         }
     }
 
-    /// Returns true if a program listens on a unix socket; one whose queue is full does, too.
+    /// Returns true if a program is listening on a Unix socket, even if its backlog is full.
     private static func isServed(_ address: sockaddr_un) -> Bool {
         let caller = socket(
             AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue), 0
@@ -169,7 +169,7 @@ extension Listener {
         return failure == 0 || errno == EAGAIN || errno == EACCES
     }
 
-    /// Opens a unix socket whose file has the mode `mask`.
+    /// Opens a Unix socket whose file has the mode `mask`.
     package static func openUnix(
         _ path: String, mask: Int, backlog: Int
     ) throws(NodeError) -> Listener {
@@ -181,8 +181,8 @@ extension Listener {
         address.sun_family = sa_family_t(AF_UNIX)
         withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: Array(path.utf8)) }
         var status = stat()
-        // A socket left by an earlier run is replaced; that of a living program is not ours to
-        // remove, nor is anything else of that name.
+        // Replace a stale socket from an earlier run. Never remove a socket that is in use, or a
+        // file that is not a socket.
         if lstat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFSOCK {
             guard !isServed(address) else {
                 close(descriptor)
@@ -190,7 +190,7 @@ extension Listener {
             }
             unlink(path)
         }
-        // The mode is right from the first moment: no other user gets in between bind and chmod.
+        // Set the mode with umask, so that no other user can connect between a bind and a chmod.
         let oldMask = umask(mode_t(0o777 & ~mask))
         let bound = withUnsafePointer(to: &address) { pointer in
             pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {

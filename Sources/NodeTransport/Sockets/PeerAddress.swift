@@ -1,4 +1,4 @@
-// Where a socket's end is, in 20 bytes.
+// A compact, 20-byte representation of a socket address.
 internal import CLinux
 internal import Glibc
 
@@ -9,18 +9,18 @@ package struct PeerAddress: Sendable {
     }
 
     private var family = Family.unknown
-    /// The port, 0 where there is none.
+    /// The port, or 0 if there is none.
     package private(set) var port: UInt16 = 0
     private var words: (UInt64, UInt64) = (0, 0)
 
     private init() {}
 
-    /// The far end of a socket.
+    /// Reads the remote address of a socket.
     package init(farEndOf descriptor: Int32) {
         self.init(descriptor, getpeername)
     }
 
-    /// The near end of a socket.
+    /// Reads the local address of a socket.
     package init(nearEndOf descriptor: Int32) {
         self.init(descriptor, getsockname)
     }
@@ -58,28 +58,28 @@ package struct PeerAddress: Sendable {
 
     package var isUnix: Bool { family == .unix }
 
-    /// A client, as far as its address tells.
+    /// Identifies a client machine by its address.
     package struct Host: Hashable, Sendable {
         fileprivate var first: UInt64
         fileprivate var second: UInt64
     }
 
-    /// The machine at this end; nil on a unix socket.
+    /// The machine that has this address, or nil for a Unix socket.
     ///
-    /// Of an IPv6 address the first half counts: a machine has all of the other one to itself.
+    /// Only the first 64 bits of an IPv6 address are used, because one machine can own a whole /64.
     package var host: Host? {
         switch family {
         case .ipv4: Host(first: 0, second: words.0)
-        // `::ffff:1.2.3.4` and the loopback address have their client in the second half.
+        // For `::ffff:1.2.3.4` and `::1`, the last 64 bits identify the client.
         case .ipv6: Host(first: words.0, second: words.0 == 0 ? words.1 : 0)
         case .unix, .unknown: nil
         }
     }
 
-    /// The client at an address that is given in numbers; nil where it is none.
+    /// Returns the host for a numeric IP address, or nil if `text` is not one.
     package static func host(_ text: String) -> Host? { PeerAddress(numbers: text).host }
 
-    /// Reads an address that is given in numbers; what is none is of no family.
+    /// Parses a numeric IP address; invalid text gives an address of unknown family.
     package init(numbers text: String) {
         var address = PeerAddress()
         if inet_pton(AF_INET, text, &address.words) == 1 {
@@ -90,7 +90,7 @@ package struct PeerAddress: Sendable {
         self = address
     }
 
-    /// True if the far end is on this machine for certain: a unix socket or a loopback address.
+    /// True if the address is certainly on this machine: a Unix socket or a loopback address.
     package var isOfThisMachine: Bool {
         switch family {
         case .unix: true
@@ -100,12 +100,12 @@ package struct PeerAddress: Sendable {
         }
     }
 
-    /// True if it stands for every address of a machine.
+    /// True for the wildcard address, `0.0.0.0` or `::`.
     package var isWildcard: Bool {
         (family == .ipv4 || family == .ipv6) && words.0 == 0 && words.1 == 0
     }
 
-    /// The address alone, as numbers.
+    /// The numeric IP address, without the port.
     package var hostText: String {
         guard family == .ipv4 || family == .ipv6 else { return "unknown" }
         var words = words
@@ -115,7 +115,7 @@ package struct PeerAddress: Sendable {
             decoding: text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }
 
-    /// As `stats conns` shows it: a client on a unix socket has no address of its own.
+    /// The address as `stats conns` shows it; a client on a Unix socket has no address.
     package var connectionText: String {
         switch family {
         case .ipv4: "tcp:\(hostText):\(port)"

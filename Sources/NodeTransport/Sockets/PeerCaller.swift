@@ -1,4 +1,4 @@
-// The settings of connections to other nodes, which a thread has once.
+// Per-thread settings for outgoing connections to other nodes.
 package import TLS
 
 /// The settings that all connections of one thread to other nodes share.
@@ -11,21 +11,21 @@ package final class PeerCaller {
     let tls: PeerTLS?
     let workspace: TLSWorkspace?
     let resolver: Resolver
-    /// Returns the number of this node's cluster; 0 where it does not know it yet.
+    /// Returns this node's cluster ID, or 0 if it is not known yet.
     let cluster: () -> UInt64
 
-    /// Describes the caller.
+    /// Creates the settings for one thread.
     ///
     /// - Parameters:
-    ///   - epoll: Tells the thread of what its connections can do.
-    ///   - purpose: What it opens them for.
-    ///   - life: The life of this node.
-    ///   - name: Its name.
-    ///   - keyring: The keys of its cluster.
-    ///   - tls: What encrypted links begin with; nil where they travel as they are.
-    ///   - workspace: The thread's memory for their sessions.
-    ///   - resolver: Finds the addresses of names.
-    ///   - cluster: Returns the number of its cluster.
+    ///   - epoll: The thread's epoll descriptor, with which connections are registered.
+    ///   - purpose: What the connections are used for.
+    ///   - life: This node's boot ID.
+    ///   - name: This node's name.
+    ///   - keyring: The cluster keys.
+    ///   - tls: The TLS contexts for new links, or nil if links are not encrypted.
+    ///   - workspace: The thread's buffers for TLS sessions.
+    ///   - resolver: Resolves host names.
+    ///   - cluster: Returns the cluster ID.
     package init(
         epoll: Int32, for purpose: PeerGreeting.Purpose, life: UInt64, name: String,
         keyring: ClusterKeyring, tls: PeerTLS?, workspace: TLSWorkspace?, resolver: Resolver,

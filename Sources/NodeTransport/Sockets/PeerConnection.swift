@@ -1,8 +1,7 @@
-// Connections that this node opens to others: for its clients' requests, and for the messages of
-// control planes.
+// Outgoing connections to other nodes, for forwarded requests and for control plane messages.
 //
-//     open ─▶ connecting ─▶ securing, where links are encrypted ─▶ greeting ─▶ proving ─▶ open
-//        any of them ─▶ reset: the next attempt is due after a pause, longer each time
+//     open ─▶ connecting ─▶ securing (only with TLS) ─▶ greeting ─▶ proving ─▶ open
+//        any state ─▶ reset, then retry with exponential backoff
 internal import CLinux
 internal import Glibc
 package import Placement
@@ -10,20 +9,21 @@ public import Primitives
 public import Routing
 package import TLS
 
-/// The reason why a connection has ended, or could not be opened.
+/// The reason why a connection closed or could not be opened.
 package struct PeerFailure: Error {
     /// The reason, for the log.
     package let reason: String
 
-    /// Notes a reason.
+    /// Creates a failure with the given reason.
     package init(_ reason: String) { self.reason = reason }
 
     fileprivate init(code: Int32) { reason = NodeError.text(code) }
 }
 
-/// A connection that a thread opens to another node, again and again.
+/// An outgoing connection to another node, which is reopened after each failure.
 ///
-/// It is open for the threads' own kinds of it; all else is the package's.
+/// The class is `open` only so that other modules can subclass it. All its members have at most
+/// package access.
 open class PeerConnection {
     /// The state of a connection.
     @usableFromInline
@@ -34,26 +34,27 @@ open class PeerConnection {
     /// The outcome of an event.
     package enum Progress {
         case waiting
-        /// The greeting is over; the far end's last frame tells the version and its clock.
+        /// The greeting is complete; the peer's last frame carries its protocol version and clock.
         case opened(PeerFrame)
-        /// Something can be received.
+        /// Data is available to read.
         case readable
     }
 
     private static let greetingTime: Duration = .seconds(2)
-    /// More than a session gives at once.
+    /// The receive buffer size during the greeting, more than a TLS session returns in one call.
     private static let greetingRoom = 64 << 10
     private static let (shortestRetry, longestRetry): (Int64, Int64) = (10_000_000, 1_000_000_000)
-    /// A name that is looked up for the first time has no address for a moment.
+    /// How long an unresolved name is not logged, because its first lookup takes a moment.
     private static let resolvingTime: Duration = .seconds(3)
-    /// Milliseconds after which messages that nobody confirms end a connection of control planes.
+    /// How long sent data may stay unacknowledged before a control connection is closed.
     private static let silenceMilliseconds: Int32 = 1_500
-    /// Sent bytes are cut off when they are so many, and half of all.
+    /// The output buffer is compacted once this many bytes, and at least half of it, have been
+    /// sent.
     private static let cuttingBytes = 1 << 20
-    /// A larger buffer is given back when it is empty.
+    /// An output buffer larger than this is freed when it becomes empty.
     private static let keptBytes = 4 << 20
 
-    /// The state and the input, which other rooms use for each request.
+    /// The state and the input buffer, which other modules access on every request.
     @usableFromInline
     struct Flow: ~Copyable {
         @usableFromInline var state = State.down
@@ -63,33 +64,33 @@ open class PeerConnection {
     @exclusivity(unchecked) @usableFromInline final var flow = Flow()
     @usableFromInline final let outgoing: SendBuffer
     private let caller: PeerCaller
-    /// The address by which the node is to be reached.
+    /// The address of the peer.
     package final let place: NodeAddress
-    /// The number by which epoll tells of the connection; nil for that of its descriptor.
+    /// The connection's epoll identifier, or nil to use its descriptor.
     private let number: UInt64?
-    /// The address of the name that was tried last.
+    /// The resolved address used in the latest attempt.
     package final private(set) var target: SocketAddress?
     @exclusivity(unchecked) package final private(set) var descriptor: Int32 = -1
-    /// The session that its bytes come and go by; nil where they travel as they are.
+    /// The TLS session, or nil if the link is not encrypted.
     @exclusivity(unchecked) package final private(set) var tls: TLSStream?
-    /// True if the node has answered that it does not speak TLS, for this attempt.
+    /// True if this attempt has fallen back to plaintext because the peer does not use TLS.
     private var isPlain = false
-    /// True while epoll tells when the kernel takes more; it does so for a connection that opens.
+    /// True while epoll watches for writability, as it does while connecting.
     @exclusivity(unchecked) private var watchesOutput = true
-    /// The caller's greeting, until the exchange is over.
+    /// This node's greeting, kept until the exchange is complete.
     private var greeting: PeerGreeting?
-    /// The time by which the greeting has to be over, or at which the next attempt is due.
+    /// The deadline for the greeting or, if the connection is down, the time of the next attempt.
     package final private(set) var due = Instant(nanoseconds: 0)
-    /// Attempts that failed in a row.
+    /// The number of consecutive failed attempts.
     private var failures = 0
-    /// The time since which its name has no address.
+    /// The time since which the peer's host name has failed to resolve.
     private var unresolvedSince: Instant?
-    /// The reason of its last failure; empty while it is open.
+    /// The reason for the last failure, or an empty string while the connection is open.
     package final private(set) var lastFailure = ""
     /// The reason that was logged last.
     private var loggedReason = ""
 
-    /// Describes a connection, which is opened by ``open(at:)``.
+    /// Creates a closed connection; call ``open(at:)`` to connect.
     package init(
         _ caller: PeerCaller, to place: NodeAddress, number: UInt64? = nil,
         _ output: SendBuffer = SendBuffer()
@@ -104,7 +105,7 @@ open class PeerConnection {
 
     // MARK: Opening
 
-    /// Begins to open the connection.
+    /// Starts a nonblocking connection attempt.
     package final func open(at now: Instant) throws(PeerFailure) {
         target = caller.resolver.address(of: place.host, port: place.port)
         guard let target else {
@@ -141,14 +142,15 @@ open class PeerConnection {
         watchesOutput ? EPOLLIN.rawValue | EPOLLOUT.rawValue : EPOLLIN.rawValue
     }
 
-    /// Goes on with what epoll tells.
+    /// Handles epoll events for the connection.
     ///
     /// - Parameters:
-    ///   - events: What it tells.
-    ///   - now: The time.
-    ///   - names: The nodes that may be there; none for any.
-    /// - Returns: What came of it.
-    /// - Throws: The reason why the connection can't go on.
+    ///   - events: The epoll event mask.
+    ///   - now: The current time.
+    ///   - names: Returns the names of the nodes expected at this address; an empty list accepts
+    ///     any node.
+    /// - Returns: Whether the connection has just opened or has data to read.
+    /// - Throws: ``PeerFailure`` if the connection has failed.
     package final func handle(
         _ events: UInt32, at now: Instant, asOneOf names: () -> [String]
     ) throws(PeerFailure) -> Progress {
@@ -168,13 +170,13 @@ open class PeerConnection {
         case .securing: try secure(asOneOf: names(), at: now)
         case .greeting, .proving: return try receiveGreeting()
         case .open where caller.purpose == .data: return .readable
-        // Nothing is asked for over it: the far end may only refuse what comes.
+        // A control link carries no replies, so the peer can only be sending a refusal.
         case .open: return try receiveGreeting()
         }
         return .waiting
     }
 
-    /// Begins to speak: TLS comes first.
+    /// Starts the TLS handshake, or sends the greeting if the link is not encrypted.
     private func begin() throws(PeerFailure) {
         guard let tls = caller.tls, !isPlain else { return sayHello() }
         self.tls = caller.workspace.flatMap { PeerHandshake.begin(tls, $0, descriptor) }
@@ -191,7 +193,8 @@ open class PeerConnection {
             try transmit()
         case .plain:
             guard tls.allowsPlain else { throw PeerFailure(tls.plainListener) }
-            // Still the same attempt: what waits for the connection goes on waiting.
+            // Reconnect in plaintext as part of the same attempt, so that queued requests keep
+            // waiting.
             hangUp()
             isPlain = true
             try open(at: now)
@@ -257,7 +260,7 @@ open class PeerConnection {
         }
     }
 
-    /// The kind of server that answers, where it is no node.
+    /// An error message for a peer that replied with something other than the peer protocol.
     private var stranger: String {
         let start = UnsafeRawBufferPointer(start: input.base, count: input.count)
         let isClientPort = ["ERROR", "CLIENT_ERROR", "SERVER_ERROR"].contains { word in
@@ -268,13 +271,13 @@ open class PeerConnection {
             : "it does not speak the protocol of kiln's nodes"
     }
 
-    /// The advice where a client port may have been called.
+    /// Advice for a user who may have given a client port instead of a peer port.
     package static let portHint =
         "--join takes peer ports: client ports + 10000, unless --peer-listen says otherwise"
 
     // MARK: Sending and receiving
 
-    /// Sends what the kernel takes.
+    /// Sends as much pending output as the kernel accepts.
     package final func transmit() throws(PeerFailure) {
         guard state != .down else { return }
         let bytes = output.unsafeBytes
@@ -295,11 +298,11 @@ open class PeerConnection {
         _ = kiln_epoll_modify(caller.epoll, descriptor, interest, identifier)
     }
 
-    /// Receives what has come, with room for so many bytes at least; returns false if that is
-    /// nothing yet.
+    /// Reads available data into at least `room` bytes of space, and returns false if there was
+    /// none.
     ///
-    /// There is more room than can come at once through a session: nothing is left behind in it, of
-    /// which the socket would not tell.
+    /// `room` must exceed what a TLS session can return in one call. Otherwise decrypted data could
+    /// be left in the session, and epoll would not report it.
     package final func receive(_ room: Int) throws(PeerFailure) -> Bool {
         input.reserve(room)
         guard let base = input.base else { return false }
@@ -315,7 +318,7 @@ open class PeerConnection {
         return true
     }
 
-    /// The reason of the error that the last call has left.
+    /// The failure that corresponds to the current `errno`.
     private var failure: PeerFailure {
         let code = errno
         guard code == EPROTO, let stream = tls, let tls = caller.tls else {
@@ -324,7 +327,7 @@ open class PeerConnection {
         return PeerFailure(tls.explanation(of: stream.failure))
     }
 
-    /// Lets go of what the kernel has taken: where there is always more, nothing else would.
+    /// Discards the bytes already sent, so that the buffer cannot grow forever if it never drains.
     package final func dropSent() {
         if sent == output.count { return clearOutput() }
         guard sent >= Self.cuttingBytes, sent * 2 >= output.count else { return }
@@ -338,7 +341,7 @@ open class PeerConnection {
         sent = 0
     }
 
-    // MARK: Ends
+    // MARK: Closing
 
     private func hangUp() {
         if descriptor >= 0 { close(descriptor) }
@@ -347,9 +350,9 @@ open class PeerConnection {
         state = .down
     }
 
-    /// Forgets the connection and sets the time of the next attempt.
+    /// Closes the connection and schedules the next attempt with exponential backoff.
     ///
-    /// - Returns: True if the reason is news for the log.
+    /// - Returns: True if the reason is new and should be logged.
     package final func reset(_ reason: String, at now: Instant) -> Bool {
         caller.resolver.doubt(place.host, port: place.port, state == .open ? nil : target)
         hangUp()
@@ -367,8 +370,8 @@ open class PeerConnection {
     }
 }
 
-// Other rooms would have each access to a stored property checked while the program runs: these
-// are inlined there.
+// Inlinable accessors. Direct access to the stored properties from other modules would add a
+// runtime exclusivity check each time.
 extension PeerConnection {
     package internal(set) final var state: State {
         @inlinable get { flow.state }
@@ -382,18 +385,18 @@ extension PeerConnection {
         _modify { yield &outgoing.bytes }
     }
 
-    /// The number of these that the kernel has taken.
+    /// The number of output bytes that the kernel has accepted.
     @inlinable
     package final var sent: Int {
         get { outgoing.sent }
         set { outgoing.sent = newValue }
     }
 
-    /// The number of those that it has not taken yet.
+    /// The number of output bytes not yet sent.
     @inlinable
     package final var unsent: Int { outgoing.unsent }
 
-    /// The bytes that were received and not used yet.
+    /// The bytes received but not yet consumed.
     @inlinable
     package final var input: InputBuffer {
         get { flow.input }

@@ -1,8 +1,8 @@
-// The sockets that other nodes reach a node by: UDP for gossip, TCP for all else, on one port.
+// The sockets on a node's peer port: UDP for gossip and TCP for everything else.
 internal import CLinux
 internal import Glibc
 
-/// A UDP socket, and what kind of address it can send to.
+/// A UDP socket and its address family.
 package struct DatagramSocket {
     package let descriptor: Int32
     package let family: Int32
@@ -13,10 +13,10 @@ package struct PeerSockets {
     package private(set) var listeners: [Listener]
     package private(set) var datagrams: [DatagramSocket] = []
 
-    /// The port that both have.
+    /// The port shared by the TCP and UDP sockets.
     package var port: Int { listeners.first?.port ?? 0 }
 
-    /// Opens `address`; with port 0 a port that is free for both.
+    /// Opens `address`; port 0 picks a port that is free for both TCP and UDP.
     package init(_ address: ListenAddress, port: Int, _ opening: Opening) throws(NodeError) {
         var attempts = port == 0 ? 16 : 1
         while true {
@@ -36,7 +36,7 @@ package struct PeerSockets {
         }
     }
 
-    /// A UDP socket at the address of a listener.
+    /// Opens a UDP socket on the same address as a TCP listener.
     private static func openDatagram(
         _ listener: Listener
     ) throws(NodeError) -> DatagramSocket {
@@ -58,7 +58,7 @@ package struct PeerSockets {
         return DatagramSocket(descriptor: descriptor, family: address.family)
     }
 
-    /// True if all are reached from this machine only.
+    /// True if all sockets are reachable only from this machine.
     package var areLoopback: Bool {
         listeners.allSatisfy(\.isLocal)
     }

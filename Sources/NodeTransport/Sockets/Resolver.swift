@@ -1,15 +1,15 @@
-// Names on their way to addresses.
+// Asynchronous host name resolution with a cache.
 internal import CLinux
 internal import Glibc
 internal import Synchronization
 
-/// Looks names up on a thread of its own: neither gossip nor clients wait for a name server.
+/// Resolves host names on its own thread, so that gossip and clients never wait for DNS.
 package final class Resolver: Sendable {
     private struct Found {
-        /// That which is tried next comes first.
+        /// The addresses, in the order in which to try them.
         var addresses: [SocketAddress]
         var due: Int64
-        /// The time of the look-up.
+        /// The time of the lookup.
         var since: Int64
     }
 
@@ -18,10 +18,9 @@ package final class Resolver: Sendable {
         package var wanted: [String] = []
     }
 
-    /// Names remembered, at most; a cluster has 1,024 members.
+    /// The maximum number of names cached; a cluster has at most 1,024 members.
     private static let limit = 2_048
-    /// Seconds that a found name, and one that was not found or that nobody answers at, are
-    /// remembered.
+    /// How many seconds to cache a resolved name, and a name that failed to resolve or connect.
     private static let (knownSeconds, unknownSeconds): (Int64, Int64) = (5, 1)
 
     private let state = Mutex(State())
@@ -32,19 +31,22 @@ package final class Resolver: Sendable {
         pthread_detach(try NodeThread.start("kiln-names") { self.run() })
     }
 
-    /// The address of a host, if it is numeric or known; else it is being looked up.
+    /// Returns a host's address if it is numeric or cached; otherwise starts a lookup and returns
+    /// nil.
     package func address(of host: String, port: Int) -> SocketAddress? {
         addresses(of: host, port: port).first
     }
 
-    /// A connection to a host has ended: its name is looked up again, as it may have moved.
+    /// Expires a host's cache entry early after a connection closed, because the host may have
+    /// moved.
     ///
-    /// Where nobody has answered at `address`, others are tried first; nil says that somebody had.
+    /// Pass the `address` that failed to connect, so that the others are tried first, or nil if the
+    /// connection had been open.
     package func doubt(_ host: String, port: Int, _ address: SocketAddress?) {
         state.withLock { state in
             let name = "\(host) \(port)"
             guard var known = state.found[name] else { return }
-            // All loops may say so of one.
+            // Rotate only once, even if every event loop reports the same address.
             if let address, known.addresses.first?.text == address.text {
                 known.addresses.append(known.addresses.removeFirst())
             }
@@ -53,7 +55,8 @@ package final class Resolver: Sendable {
         }
     }
 
-    /// All addresses of a host that are known, that which is to be tried first.
+    /// Returns all cached addresses of a host in the order to try them, and refreshes them if
+    /// needed.
     package func addresses(of host: String, port: Int) -> [SocketAddress] {
         if let numeric = SocketAddress(numeric: host, port: port) { return [numeric] }
         let name = "\(host) \(port)"
@@ -72,8 +75,8 @@ package final class Resolver: Sendable {
         return addresses
     }
 
-    /// Returns the addresses that a name had at its last look-up, and starts another one; nil
-    /// before the first answer.
+    /// Returns the result of a name's last lookup, or nil before the first result, and refreshes it
+    /// if needed.
     package func lastAnswer(for host: String, port: Int) -> [SocketAddress]? {
         _ = addresses(of: host, port: port)
         return state.withLock { $0.found["\(host) \(port)"]?.addresses }
@@ -97,11 +100,11 @@ package final class Resolver: Sendable {
                 state.withLock { state in
                     state.wanted.removeAll { $0 == name }
                     if state.found.count >= Self.limit { state.found.removeAll() }
-                    // A name server that fails does not take away what was known.
+                    // If the lookup failed, keep the previous addresses.
                     var found = Found(addresses: addresses, due: now + life, since: now)
                     let last = state.found[name]?.addresses ?? []
                     if addresses.isEmpty { found.addresses = last }
-                    // Those that did not answer stay behind.
+                    // If the addresses are unchanged, keep their order, with failed ones last.
                     if Set(addresses.map(\.text)) == Set(last.map(\.text)) {
                         found.addresses = last
                     }

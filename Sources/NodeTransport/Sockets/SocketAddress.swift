@@ -1,4 +1,4 @@
-// Addresses as the kernel wants them.
+// Socket addresses in the kernel's format.
 internal import CLinux
 package import Glibc
 internal import Placement
@@ -12,18 +12,18 @@ package struct SocketAddress: Sendable {
 
     package init() { length = socklen_t(MemoryLayout<sockaddr_storage>.size) }
 
-    /// Copies an address that the resolver has found.
+    /// Copies an address returned by `getaddrinfo`.
     package init(_ found: addrinfo) {
         length = found.ai_addrlen
         memcpy(&storage, found.ai_addr, Int(length))
     }
 
-    /// Reads a numeric host; nil where it is a name.
+    /// Parses a numeric host, or returns nil if it is a name.
     package init?(numeric host: String, port: Int) {
         self.init(host, port, flags: AI_NUMERICHOST | AI_NUMERICSERV)
     }
 
-    /// All addresses of a name; takes as long as the resolver does.
+    /// Resolves a name to all its addresses, blocking until the lookup finishes.
     package static func all(of host: String, port: Int) -> [SocketAddress] {
         find(host, port, flags: AI_NUMERICSERV)
     }
@@ -50,7 +50,7 @@ package struct SocketAddress: Sendable {
         return addresses
     }
 
-    /// Addresses of one name that are tried.
+    /// The maximum number of addresses used for one name.
     private static let addressLimit = 16
 
     package func withPointer<R>(_ body: (UnsafePointer<sockaddr>, socklen_t) -> R) -> R {
@@ -67,10 +67,10 @@ package struct SocketAddress: Sendable {
         }
     }
 
-    /// `HOST:PORT` in numbers.
+    /// The numeric `HOST:PORT`.
     package var text: String { parts.text }
 
-    /// The host in numbers.
+    /// The numeric host.
     package var host: String { parts.host }
 
     private var parts: NodeAddress {
@@ -89,7 +89,7 @@ package struct SocketAddress: Sendable {
         return NodeAddress(host: name, port: Int(number) ?? 0)
     }
 
-    /// True if it can be reached from this machine only.
+    /// True for a loopback address.
     var isLoopback: Bool {
         withUnsafeBytes(of: storage) { bytes in
             switch family {
