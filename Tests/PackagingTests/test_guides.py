@@ -39,7 +39,7 @@ def test_the_alerts_for_the_prometheus_operator_are_those_of_the_rules_file(tmp_
     kubectl.chmod(0o755)
     environment = {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"}
     done = subprocess.run(
-        ["sh", "-c", example("operators.md", "sh")],
+        ["sh", "-c", example("service-reference.md", "sh")],
         cwd=REPOSITORY, env=environment, capture_output=True, text=True, check=True, timeout=20,
     )  # fmt: skip
     resource = yaml.safe_load(done.stdout)
@@ -80,6 +80,31 @@ def test_links_lead_somewhere(page: Path) -> None:
         target = page.parent / name if name else page
         assert target.exists(), link
         assert not anchor or anchor in anchors(target), link
+
+
+def test_pages_that_other_files_mention_exist() -> None:
+    """Help texts, logs, alerts and comments name pages by their path, with or without a heading."""
+    folders = [".ci", "Benchmarks", "Sources", "Tests", "clients", "docker", "docs", "packaging", "proto", "scripts"]
+    files = [*REPOSITORY.glob("*"), *(file for folder in folders for file in (REPOSITORY / folder).rglob("*"))]
+    invented = REPOSITORY / "Tests/TidyTests/Samples.swift"  # Its file names are sample input.
+    mentions = {
+        (str(file.relative_to(REPOSITORY)), name, anchor)
+        for file in files
+        if file.is_file() and file != invented and "__pycache__" not in file.parts
+        for name, anchor in re.findall(r"\b(docs/[\w-]+\.md)(?:#([\w-]+))?", file.read_text(errors="replace"))
+    }
+    assert {file.partition("/")[0] for file, _, _ in mentions} >= {"README.md", "Sources", "docker"}
+    broken = [
+        (file, name, anchor)
+        for file, name, anchor in sorted(mentions)
+        if not (REPOSITORY / name).exists() or (anchor and anchor not in anchors(REPOSITORY / name))
+    ]
+    assert broken == []
+
+
+def test_the_index_lists_every_page() -> None:
+    listed = set(re.findall(r"\]\(([\w-]+\.md)\)", (REPOSITORY / "docs/README.md").read_text()))
+    assert {page.name for page in (REPOSITORY / "docs").glob("*.md")} - listed == {"README.md"}
 
 
 def test_the_map_names_files_that_exist() -> None:

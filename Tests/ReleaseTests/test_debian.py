@@ -72,7 +72,7 @@ def test_an_administrators_own_user_stays(debian: Debian, package: Path) -> None
 
 def first_screen() -> str:
     text = (REPOSITORY / "README.md").read_text()
-    return text[text.index("## Install it, run it") : text.index("## What it does")]
+    return text[text.index("## Quick start") : text.index("## Results")]
 
 
 def test_the_readmes_first_screen_works_as_written(debian: Debian, tmp_path: Path) -> None:
@@ -84,14 +84,17 @@ def test_the_readmes_first_screen_works_as_written(debian: Debian, tmp_path: Pat
     (clone / "dist/kiln_0.0.1_all.deb").touch()
     environment = {name: value for name, value in os.environ.items() if not name.startswith("KILN_")}
     rows = re.findall(r"(?m)^\| `(.*?)` \|", first_screen())
-    assert [row.split()[0] for row in rows] == ["make", "apt", "make", "make"] and rows.pop() == "make test"
-    for row in rows:
+    assert rows == ["make demo", "make test"]
+    guide = (REPOSITORY / "docs/getting-started.md").read_text()
+    installing = re.findall(r"```\n(.*?)```", guide, re.DOTALL)[0].splitlines()
+    assert [line.split()[0] for line in installing] == ["make", "apt"]
+    for row in [rows[0], *installing]:
         if row.startswith("apt "):
             shutil.copytree(clone / "dist", debian.root / "root/dist")
             debian.run(f"cd && {row}")
         else:
             subprocess.run(row.split(), cwd=clone, env=environment, stdin=subprocess.DEVNULL, check=True, timeout=3000)
-    cluster, commands = re.findall(r"```\n(.*?)```", first_screen(), re.DOTALL)
+    cluster, commands = re.findall(r"```sh\n(.*?)```", first_screen(), re.DOTALL)
     assert len(cluster.splitlines()) == 3
     # A reader needs longer to the second block than three nodes to share the keys.
     ready = """
