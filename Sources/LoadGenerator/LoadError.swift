@@ -1,4 +1,4 @@
-// All errors that can end a benchmark early, with texts for its user.
+// The errors that can end a benchmark early, with their messages.
 
 /// The reason why a benchmark could not start, or ended early.
 public enum LoadError: Error, Equatable, Sendable {
@@ -8,7 +8,7 @@ public enum LoadError: Error, Equatable, Sendable {
     case contradiction(String)
     /// A trace can't be read; `line` counts from 1, or is 0 for the whole file.
     case unreadableTrace(file: String, line: Int, reason: String)
-    /// A server could not be reached; `reason` is the system's text.
+    /// A server could not be reached; `reason` is the system's error message.
     case cannotConnect(server: String, reason: String)
     /// A server does not know the user, or the password is wrong.
     case loginRefused(server: String, user: String)
@@ -20,14 +20,14 @@ public enum LoadError: Error, Equatable, Sendable {
     case unexpectedReply(server: String, reply: String)
     /// A server refused to store while the keys were loaded.
     case cannotStore(server: String, reply: String)
-    /// No answer within the time-out.
+    /// No answer within the timeout.
     case timedOut(server: String, seconds: Int)
-    /// No rate meets the objective; the text says which objective.
+    /// No rate meets the latency objective, which the string describes.
     case objectiveMissed(String)
-    /// A system call failed; `reason` is the system's text.
+    /// A system call failed; `reason` is the system's error message.
     case system(call: String, reason: String)
 
-    /// The process's exit code: 1 check failed, 64 usage, 69 cannot connect, 75 time-out.
+    /// The process's exit code: 1 check failed, 64 usage, 69 cannot connect, 75 timeout.
     public var exitCode: Int32 {
         switch self {
         case .malformed, .contradiction, .unreadableTrace: 64
@@ -39,14 +39,14 @@ public enum LoadError: Error, Equatable, Sendable {
 }
 
 extension LoadError: ConnectionError {
-    /// A server whose name can't be resolved could not be reached.
+    /// Reports a name that cannot be resolved as a failure to connect.
     public static func unknownHost(server: String, reason: String) -> LoadError {
         .cannotConnect(server: server, reason: reason)
     }
 }
 
 extension LoadError: CustomStringConvertible {
-    /// The event and its remedy, in one line.
+    /// A one-line message that says what happened and how to fix it.
     public var description: String {
         switch self {
         case .malformed(let setting, let text, let expected):

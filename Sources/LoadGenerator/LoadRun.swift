@@ -1,4 +1,4 @@
-// A run from its first connection to its result.
+// Runs a benchmark, from opening the connections to computing the results.
 import CLinux
 import Glibc
 import Synchronization
@@ -9,8 +9,8 @@ public struct LoadRun: Sendable {
 
     /// The longest interval at which the main thread checks the others, in nanoseconds.
     private static let lookNanoseconds: Int64 = 100_000_000
-    /// The time between a run's last preparation and its start, by which every thread must be
-    /// waiting.
+    /// The delay between the last thread becoming ready and the start, so that all threads start
+    /// together.
     private static let leadNanoseconds: Int64 = 5_000_000
 
     /// Prepares a run of `settings`; its servers must be reachable.
@@ -19,7 +19,7 @@ public struct LoadRun: Sendable {
             settings, phases: [LoadPhase(settings: settings, length: settings.length)])
     }
 
-    /// Prepares a run of several phases with the same load, each with its seconds.
+    /// Prepares a run of several phases with the same load, each with its own duration.
     public init(
         _ settings: LoadSettings, phases: [(name: String, seconds: Double)]
     ) throws(LoadError) {
@@ -108,8 +108,8 @@ public struct LoadRun: Sendable {
         return outcome
     }
 
-    /// Returns the actual cause of an error: a server that demands a login closes the connection of
-    /// a client without one.
+    /// Returns the real cause of an error, since a server that requires a login closes the
+    /// connection of a client that has none.
     private func explained(_ error: LoadError) -> LoadError {
         switch error {
         case .connectionLost(let name, _), .cannotStore(let name, _), .unexpectedReply(let name, _):

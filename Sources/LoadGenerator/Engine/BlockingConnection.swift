@@ -1,18 +1,20 @@
-// The blocking connection of all commands and of the scenarios that check the values they read.
+// The blocking connection used by the `kiln` subcommands and by the scenarios that verify the
+// values they read.
 import Glibc
 import MemcacheProtocol
 
-/// An error that a ``BlockingConnection`` throws: each of its users has texts of its own.
+/// The errors that a ``BlockingConnection`` throws; each caller supplies its own type with its own
+/// messages.
 public protocol ConnectionError: Error {
-    /// The server's name can't be resolved; `reason` is the resolver's text.
+    /// The server's name cannot be resolved; `reason` is the resolver's error message.
     static func unknownHost(server: String, reason: String) -> Self
-    /// No server accepted the connection; `reason` is the system's text.
+    /// No server accepted the connection; `reason` is the system's error message.
     static func cannotConnect(server: String, reason: String) -> Self
     /// The server does not know the user, or the password is wrong.
     static func loginRefused(server: String, user: String) -> Self
     /// The connection ended or failed.
     static func connectionLost(server: String, reason: String) -> Self
-    /// No byte arrived within the time-out.
+    /// No byte arrived within the timeout.
     static func timedOut(server: String, seconds: Int) -> Self
     /// The server has answered with one of the protocol's error lines.
     static func refused(server: String, reply: String) -> Self
@@ -21,7 +23,7 @@ public protocol ConnectionError: Error {
 }
 
 extension ConnectionError {
-    /// The error for a server that doesn't take a client with this `security`.
+    /// Returns the error for a server that rejected a client with these `security` settings.
     static func refusal(
         _ refusal: ClientChannel.Refusal, of security: ClientSecurity, at server: String
     ) -> Self {
@@ -43,11 +45,10 @@ public struct FetchedItem: Equatable, Sendable {
     public var value: [UInt8]
 }
 
-/// One blocking connection that sends bytes and reads lines and blocks, with a time-out on every
+/// A blocking connection that sends bytes and reads lines and data blocks, with a timeout on every
 /// wait.
 ///
-/// All requests are sent before their answers are read, so bytes that were read ahead belong to the
-/// next answer.
+/// Callers may pipeline requests, so bytes that were read ahead are kept for the next reply.
 public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
     private let channel: ClientChannel
     private let server: String
@@ -58,7 +59,7 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
     private static var lineLimit: Int { 64 << 10 }
     /// The maximum size of a value on any server: memcached's largest `-I`.
     private static var valueLimit: Int { 1 << 30 }
-    /// The maximum length of a refusal in the binary protocol.
+    /// The maximum length of an error message in the binary protocol.
     private static var refusalLimit: Int { 2_048 }
     /// The maximum number of bytes per receive.
     private static var chunkBytes: Int { 64 << 10 }
@@ -67,7 +68,7 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
     ///
     /// - Parameters:
     ///   - target: The server.
-    ///   - milliseconds: The time-out of each wait, including that for the connection.
+    ///   - milliseconds: The timeout of each wait, including that for the connection.
     /// - Throws: `Failure` if no server answers there, or it refuses this client.
     public init(to target: ServerTarget, within milliseconds: Int) throws(Failure) {
         server = target.name
@@ -86,7 +87,7 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
         }
     }
 
-    /// Speaks over a channel that is open.
+    /// Wraps a channel that is already open.
     init(_ channel: ClientChannel, to server: String) {
         self.channel = channel
         self.server = server
@@ -95,7 +96,7 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
     /// True unless the server is known to have closed the connection.
     var isOpen: Bool { channel.isOpen }
 
-    /// Sets the time-out of all further waits.
+    /// Sets the timeout of all further waits.
     public func limitWaits(milliseconds: Int) {
         ResolvedAddress.limitWaits(of: channel.descriptor, milliseconds: milliseconds)
     }
@@ -151,7 +152,7 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
         return block
     }
 
-    /// Sends a command of the text protocol: its line, and its value behind it.
+    /// Sends a text protocol command line followed by its value.
     public func send(_ line: String, value: [UInt8]) throws(Failure) {
         try send(Array("\(line)\r\n".utf8) + value + [13, 10])
     }
@@ -164,7 +165,7 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
         return line
     }
 
-    /// Returns the item of `key` by the text protocol; nil for a miss.
+    /// Gets the item for `key` using the text protocol, or returns nil for a miss.
     public mutating func fetch(_ key: String) throws(Failure) -> FetchedItem? {
         try send("gets \(key)\r\n")
         let line = try readReply()
@@ -215,7 +216,8 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
         }
     }
 
-    /// Returns the error of a send or a receive that moved no bytes; nil if it should be repeated.
+    /// Returns the error for a send or receive that transferred no bytes, or nil if the call should
+    /// be retried.
     private func explain(_ count: Int) -> Failure? {
         let code = errno
         if count == 0 { return .connectionLost(server: server, reason: "the server closed it") }
@@ -228,17 +230,17 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
 }
 
 extension LoadError {
-    /// A benchmark expects no error line.
+    /// Treats an error line as an unexpected reply, since a benchmark should get none.
     public static func refused(server: String, reply: String) -> LoadError {
         .unexpectedReply(server: server, reply: reply)
     }
 }
 
-/// A connection of a benchmark.
+/// The blocking connection type that benchmarks use.
 typealias LineConnection = BlockingConnection<LoadError>
 
 extension LineConnection {
-    /// Connects; ``ServerEndpoint/connectSeconds`` is the time-out of every wait.
+    /// Connects; ``ServerEndpoint/connectSeconds`` is the timeout of every wait.
     init(to server: ServerEndpoint, for wire: WireProtocol = .text) throws(LoadError) {
         self.init(try server.connect(for: wire), to: server.name)
     }

@@ -1,4 +1,4 @@
-// Access to protected servers: TLS, and a login.
+// Connects to servers that require TLS or a login.
 import Glibc
 import MemcacheProtocol
 import Primitives
@@ -23,7 +23,7 @@ public struct ClientSecurity: Equatable, Sendable {
     /// The user of the login.
     var user: String { String(decoding: login.prefix { $0 != UInt8(ascii: " ") }, as: UTF8.self) }
 
-    /// Returns true if both have the same login, and contexts from the same reading of the files.
+    /// Returns true if both have the same login and the same TLS context object.
     public static func == (left: ClientSecurity, right: ClientSecurity) -> Bool {
         left.tls === right.tls && left.login == right.login
     }
@@ -38,7 +38,7 @@ public final class ClientChannel {
 
     /// The reason why a connection was refused.
     public struct Refusal: Error {
-        /// The reason as text for a person.
+        /// A human-readable explanation.
         public let reason: String
         /// True if the server refused the user or the password.
         public var isLogin = false
@@ -47,7 +47,7 @@ public final class ClientChannel {
     /// Performs the handshake and the login on a blocking socket, which is closed if they fail.
     ///
     /// - Parameters:
-    ///   - descriptor: A connected socket whose time-outs are set.
+    ///   - descriptor: A connected socket whose timeouts are set.
     ///   - host: The name or address that the server's certificate must have; nil for a unix
     ///     socket, which never uses TLS.
     ///   - security: The client's credentials.
@@ -77,20 +77,20 @@ public final class ClientChannel {
         close(descriptor)
     }
 
-    /// True unless the far end is known to have closed the connection.
+    /// True unless the peer is known to have closed the connection.
     public var isOpen: Bool {
         var byte: UInt8 = 0
         let count = recv(descriptor, &byte, 1, Int32(MSG_PEEK) | Int32(MSG_DONTWAIT))
         return count > 0 || count < 0 && (errno == EAGAIN || errno == EINTR)
     }
 
-    /// Receives like `recv`; after `EINTR` it has to be called again.
+    /// Receives like `recv`; the caller must retry after `EINTR`.
     public func receive(into room: UnsafeMutableRawBufferPointer) -> Int {
         guard let tls else { return recv(descriptor, room.baseAddress, room.count, 0) }
         return tls.receive(descriptor, into: room)
     }
 
-    /// Sends like `send`; bytes that were not sent must be offered again.
+    /// Sends like `send`; the caller must resend any bytes that were not accepted.
     public func send(_ bytes: UnsafeRawBufferPointer) -> Int {
         guard let tls else {
             return Glibc.send(descriptor, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL))
@@ -98,7 +98,7 @@ public final class ClientChannel {
         return tls.send(descriptor, bytes)
     }
 
-    /// The text for the last failed call.
+    /// The error message for the last failed call.
     public var reason: String {
         let code = errno
         guard code == EPROTO, let tls, !tls.failure.isEmpty else { return systemText(code) }
@@ -118,7 +118,8 @@ public final class ClientChannel {
         }
     }
 
-    /// Logs in with SASL's PLAIN: `user password` becomes two words, each after a zero byte.
+    /// Logs in with SASL PLAIN, in which the user and the password are each preceded by a zero
+    /// byte.
     private func logInByBinary(_ login: [UInt8]) throws(Refusal) {
         let words = login.split(separator: 32, maxSplits: 1, omittingEmptySubsequences: false)
         let mechanism = Array("PLAIN".utf8)

@@ -1,12 +1,12 @@
 import Glibc
 
-/// Returns the generator's time: nanoseconds of the monotonic clock.
+/// Returns the monotonic clock's time in nanoseconds.
 @inline(__always)
 public func monotonicNanoseconds() -> Int64 {
     nanoseconds(of: CLOCK_MONOTONIC)
 }
 
-/// Returns the processor time of the calling thread in nanoseconds.
+/// Returns the CPU time of the calling thread in nanoseconds.
 func threadProcessorNanoseconds() -> Int64 {
     nanoseconds(of: CLOCK_THREAD_CPUTIME_ID)
 }

@@ -1,12 +1,12 @@
-// The servers that own keys, for clients that send each request directly to the owner.
+// Finds the server that owns a key, for clients that send each request directly to the owner.
 import Placement
 import Primitives
 
 /// Maps each key to its owner, as an index into `--server`.
 enum KeyOwners: Sendable {
-    /// Uses libmemcached's ring of the servers themselves.
+    /// Uses libmemcached's ketama ring, built from the server list.
     case ring(KetamaRing)
-    /// Uses a cluster's table, with the index of each member's server.
+    /// Uses a cluster's routing table; `servers` maps each member to its index in `--server`.
     case table(RoutingTable, servers: [Int])
 
     /// The maximum size of a table, in bytes.
@@ -30,7 +30,7 @@ enum KeyOwners: Sendable {
         try self.init(topology: bytes, targets)
     }
 
-    /// Parses the table from a member of a cluster.
+    /// Decodes a topology received from a cluster member.
     init(topology bytes: [UInt8], _ targets: [ServerTarget]) throws(LoadError) {
         let table: RoutingTable
         do throws(PlacementError) {

@@ -1,18 +1,18 @@
 import Synchronization
 
-/// The sums of a thread since its start.
+/// A thread's running totals since it started.
 struct LiveSums: Sendable {
     var requests: UInt64 = 0
     var keysRead: UInt64 = 0
     var hits: UInt64 = 0
     var errors: UInt64 = 0
-    /// All latencies in nanoseconds; the sum may wrap around.
+    /// The sum of all latencies in nanoseconds, which may wrap around.
     var latencies: UInt64 = 0
     /// The number of keys stored before the run.
     var loaded: UInt64 = 0
 }
 
-/// The sums that one thread shows to the main thread.
+/// The totals that a worker thread publishes to the main thread.
 final class LiveCounters: Sendable {
     private let shown = Mutex(LiveSums())
 

@@ -6,12 +6,12 @@ import TLS
 struct LoadConnection: ~Copyable {
     /// The socket; -1 while it is broken.
     var descriptor: Int32
-    /// Closes the socket, and encrypts if TLS is used; nil for an unencrypted connection that was
+    /// Owns the socket and its TLS session, if any; nil for an unencrypted connection that was
     /// reopened during the run.
     var channel: ClientChannel?
-    /// The number of its client on this thread.
+    /// The index of the connection's client within this thread.
     let client: Int
-    /// The index of its server in `--server`.
+    /// The index of the connection's server in `--server`.
     let server: Int
     /// Requests that the kernel has not accepted yet.
     var output = ByteWriter(capacity: 512)
@@ -21,7 +21,7 @@ struct LoadConnection: ~Copyable {
     var awaitsRoom = false
     /// True while the connection is being reopened.
     var isConnecting = false
-    /// Commands in flight, in the order of their replies; it has room for all of them.
+    /// The commands in flight, in reply order; preallocated for the maximum number.
     var pending: Deque<PendingCommand>
     /// The parser for the replies, with its position.
     var replies = ReplyReader()
@@ -40,6 +40,6 @@ struct LoadConnection: ~Copyable {
 struct VirtualClient {
     /// The number of commands in flight over all its connections.
     var outstanding = 0
-    /// True while it pauses because no connection was available.
+    /// True while the client is paused because it has no open connection.
     var isParked = false
 }

@@ -1,18 +1,19 @@
 import Placement
 
-/// A part of a run with its own load, and its own results if they are reported.
+/// A phase of a run, with its own load settings and optionally its own results.
 struct LoadPhase: Sendable {
-    /// Its name in the results.
+    /// The phase's name in the results.
     var name = ""
-    /// The load.
+    /// The phase's load settings.
     ///
-    /// Servers, clients, threads and the kind of loop come from the plan instead.
+    /// The servers, clients, threads and the choice of open or closed loop come from the plan
+    /// instead.
     var settings: LoadSettings
-    /// The end of the phase.
+    /// When the phase ends.
     ///
     /// Only the last phase may end after a number of requests.
     var length: RunLength
-    /// True if its results are reported; false for a warm-up.
+    /// True if the phase's results are reported; false for a warm-up.
     var isReported = true
 }
 
@@ -20,7 +21,7 @@ struct LoadPhase: Sendable {
 struct LoadPlan: Sendable {
     let settings: LoadSettings
     let servers: [ServerEndpoint]
-    /// The processes of each server on this machine, to read their processor time.
+    /// The local process IDs of each server, used to read its CPU time.
     let processes: [[Int32]]
     /// The owner of each key; nil if clients choose servers in another way.
     let owners: KeyOwners?
@@ -70,7 +71,7 @@ struct LoadPlan: Sendable {
         return processes
     }
 
-    /// True if operations are sent by a schedule.
+    /// True if operations are sent on a fixed schedule, without waiting for replies.
     var isOpenLoop: Bool { settings.rate != nil }
 
     /// The number of connections per client.

@@ -1,4 +1,4 @@
-// Receives answers, records them, and lets their clients continue.
+// Receives replies, records them, and lets their clients send the next requests.
 import DequeModule
 import Glibc
 import TLS
@@ -23,8 +23,7 @@ extension LoadWorker {
         }
     }
 
-    /// Handles the replies in `bytes`; records replies to requests that were sent together as a
-    /// group.
+    /// Handles the replies in `bytes`, recording requests that were sent together as one batch.
     private mutating func consume(
         _ bytes: UnsafeRawBufferPointer, on index: Int
     ) throws(LoadError) {

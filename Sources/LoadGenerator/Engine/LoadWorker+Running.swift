@@ -1,4 +1,4 @@
-// The main loop of a worker: wait, handle answers, send further requests, until all phases have
+// A worker's main loop, which waits, handles replies and sends more requests until all phases have
 // ended.
 import CLinux
 import DequeModule
@@ -126,18 +126,18 @@ extension LoadWorker {
     }
 }
 
-/// The processor time of the calling thread since this value was created.
+/// The CPU time of the calling thread since this value was created.
 struct ThreadUse {
     private let processor = threadProcessorNanoseconds()
     private let waited = ThreadUse.waitedNanoseconds()
 
-    /// Returns the processor time, and the time spent ready to run without a processor, in
+    /// Returns the thread's CPU time and the time it spent runnable but waiting for a CPU, in
     /// nanoseconds.
     func soFar() -> (processor: Int64, waited: Int64) {
         (threadProcessorNanoseconds() - processor, Self.waitedNanoseconds() - waited)
     }
 
-    /// Returns the kernel's counter for the calling thread; 0 if the kernel has none.
+    /// Returns the calling thread's total run queue wait, or 0 if the kernel does not report it.
     private static func waitedNanoseconds() -> Int64 {
         let words = (readSmallFile("/proc/thread-self/schedstat") ?? "").split(separator: " ")
         return words.count >= 2 ? Int64(words[1]) ?? 0 : 0

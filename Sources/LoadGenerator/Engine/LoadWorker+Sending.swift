@@ -1,4 +1,4 @@
-// Composes requests and sends them.
+// Builds requests and sends them.
 import CLinux
 import DequeModule
 import Glibc
@@ -18,8 +18,8 @@ extension LoadWorker {
         if clients[client].outstanding == 0 { park(client) }
     }
 
-    /// In an open loop, sends all due operations as long as clients are free; returns the time at
-    /// the end.
+    /// In an open loop, sends all due operations for which a client is free, and returns the
+    /// current time.
     mutating func sendDue(until now: Int64, phaseEnd: Int64) throws(LoadError) -> Int64 {
         guard var schedule else { return now }
         defer { self.schedule = schedule }
@@ -84,7 +84,8 @@ extension LoadWorker {
                 operation: operation(draw, keysPerGet), key: draw.key), on: index)
     }
 
-    /// Returns the next operation; values that the origin has returned are stored first.
+    /// Returns the next operation, giving priority to storing values that the simulated origin has
+    /// returned.
     @inline(__always)
     private mutating func nextDraw(at now: Int64) -> RequestSource.Draw {
         if missed.count > 0, let key = missed.popFirst(at: now) { return source.write(of: key) }
@@ -109,8 +110,8 @@ extension LoadWorker {
         for part in parts { groups.addPart(group, keys: part.keys.count) }
         for part in parts {
             guard connections[part.index].descriptor >= 0 else {
-                // The connection is broken, so this part fails at once, and the read with its last
-                // part.
+                // The connection is broken, so this part fails immediately. The whole read fails
+                // once its last part has finished.
                 if groups.finishPart(group, hits: 0, failed: true) != nil {
                     fail(.multiGet, client: client, at: sent)
                 }
@@ -235,7 +236,7 @@ extension LoadWorker {
         connections[index].flushed = 0
     }
 
-    /// Continues to send an output once the socket is writable again.
+    /// Sends the remaining output once the socket is writable again.
     mutating func flushRest(_ index: Int) throws(LoadError) {
         guard try finishConnecting(index) else { return }
         awaitRoom(index, false)

@@ -14,8 +14,8 @@ import TLS
 /// client that has been free longest. If all clients are busy it waits, and its latency counts from
 /// the time at which it was due.
 struct LoadWorker: ~Copyable {
-    // The first field, because the thread sanitizer confuses writes to its memory with writes to
-    // the memory of whatever field is first, which must therefore not be shared between threads.
+    // This field must come first. Thread Sanitizer attributes writes to the connections' memory to
+    // the memory of the first field, so that field must not be shared between threads.
     let connections: UnsafeMutablePointer<LoadConnection>
     let plan: LoadPlan
     let thread: Int
@@ -35,22 +35,22 @@ struct LoadWorker: ~Copyable {
     var wire: WireProtocol
     var recording: Recording
     var schedule: ArrivalSchedule?
-    /// In an open loop, the free clients, the one that has been free longest first.
+    /// In an open loop, the free clients, longest idle first.
     var freeSlots: Deque<FreeSlot>
     var groups = SplitReads()
-    /// Missed keys that the origin is being asked for.
+    /// The missed keys that are waiting for the simulated origin.
     var missed: MissedKeys
     /// Chooses servers for ``Routing/any``, independently of the keys.
     var serverRandom: SeededGenerator
-    /// The number of operations that this thread may still send in the present phase.
+    /// The number of operations that this thread may still send in the current phase.
     var allowance = UInt64.max
     /// True while new operations are sent; false while the last answers are awaited.
     var isSending = false
     /// The number of commands in flight, over all clients.
     var outstanding = 0
-    /// The time of the last answer, or at which no command was in flight, in nanoseconds.
+    /// When the last reply arrived or nothing was in flight, whichever is later, in nanoseconds.
     var lastHeard: Int64 = 0
-    /// Broken connections, and clients that pause because of them.
+    /// The broken connections, and the clients that are paused because of them.
     var broken: [Int] = []
     var parked: [Int] = []
     /// In an open loop, the clients whose connections have output; kept to reuse its memory.
@@ -64,10 +64,10 @@ struct LoadWorker: ~Copyable {
     static let eventLimit = 512
     /// The longest wait in nanoseconds, so that a stop is noticed.
     static let longestWait: Int64 = 50_000_000
-    /// In an open loop, the number of operations composed before they are sent and the clock is
-    /// read again.
+    /// In an open loop, how many operations are built before they are sent and the clock is read
+    /// again.
     static let dueLimit = 64
-    /// In an open loop, the highest count of operations that were due and not sent.
+    /// In an open loop, the cap on the count of operations that were due but never sent.
     static let unsentLimit: UInt64 = 1 << 26
     /// The time without any answer, in seconds, after which the servers count as dead.
     static let silenceSeconds = 10

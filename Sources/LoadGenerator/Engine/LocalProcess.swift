@@ -3,7 +3,7 @@ import Glibc
 
 /// Finds servers among the processes of this machine.
 enum LocalProcess {
-    /// Returns the processes that listen on TCP `port`, as far as this user may see them.
+    /// Returns the processes that listen on TCP `port`, among those visible to this user.
     static func identifiers(listeningOn port: Int) -> [Int32] {
         let sockets = ["/proc/net/tcp", "/proc/net/tcp6"].flatMap { path in
             listeningSockets(in: readSmallFile(path) ?? "", port: port)

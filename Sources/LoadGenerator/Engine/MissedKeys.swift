@@ -1,6 +1,6 @@
 import DequeModule
 
-/// Missed keys that the simulated origin is being asked for, in the order of its answers.
+/// The missed keys that are waiting for the simulated origin, in the order in which it will answer.
 struct MissedKeys {
     /// The maximum number of keys in flight.
     ///
@@ -9,7 +9,7 @@ struct MissedKeys {
 
     private var keys: Deque<(key: UInt64, due: Int64)>
 
-    /// Makes room for all keys if there is an origin.
+    /// Preallocates space for `limit` keys if an origin is simulated.
     init(isUsed: Bool = true) { keys = Deque(minimumCapacity: isUsed ? Self.limit : 0) }
 
     /// The number of keys in flight.

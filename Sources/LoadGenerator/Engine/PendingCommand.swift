@@ -1,14 +1,14 @@
 /// A command in flight.
 struct PendingCommand {
-    /// The time at which it was due, in nanoseconds.
+    /// When the command was due, in nanoseconds.
     var intended: Int64
-    /// The time at which it was sent, in nanoseconds.
+    /// When the command was sent, in nanoseconds.
     var sent: Int64
-    /// The split read that it belongs to, or -1.
+    /// The split read that the command belongs to, or -1.
     var group: Int32
-    /// The number of keys that it reads or writes.
+    /// The number of keys that the command reads or writes.
     var keys: Int32
-    /// The form of its reply.
+    /// The form of the expected reply.
     var form: ReplyForm
     /// The kind of operation.
     var operation: OperationKind

@@ -10,8 +10,8 @@ struct Preloader {
     let thread: Int
     let live: LiveCounters
 
-    /// The maximum numbers of commands and bytes sent before their answers are read: the answers
-    /// must fit into the socket's buffer meanwhile.
+    /// The maximum number of commands and bytes sent before reading replies, which must fit in the
+    /// socket buffer until then.
     private static let commandLimit = 512
     private static let byteLimit = 256 << 10
 
@@ -24,7 +24,7 @@ struct Preloader {
         defer { values.release() }
         var writer = ByteWriter(capacity: 64 << 10)
         var loaded: UInt64 = 0
-        // One node of a cluster accepts all keys.
+        // In a cluster, any one node accepts all keys.
         let isOneEnough = settings.isOneCluster && owners == nil
         for (index, server) in plan.servers.prefix(isOneEnough ? 1 : .max).enumerated() {
             var connection = try LineConnection(to: server, for: settings.wire)

@@ -32,9 +32,9 @@ public func names(inFolder path: String) -> [String] {
     return names
 }
 
-/// The processor time of the threads of local processes at one moment.
+/// The CPU time of the threads of local processes at one moment.
 struct ProcessorTime: Equatable {
-    /// The processor time of each thread since its start, in nanoseconds.
+    /// The CPU time of each thread since its start, in nanoseconds.
     private var threads: [Int32: Int64] = [:]
 
     /// Reads the times of all threads of `processes`; nil if there are none, or they belong to

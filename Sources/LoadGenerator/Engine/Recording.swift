@@ -2,7 +2,7 @@
 struct Recording: Sendable {
     /// The results by ``OperationKind``'s raw value.
     var operations = OperationKind.allCases.map { OperationResult(kind: $0) }
-    /// A sample for each second that has begun.
+    /// One sample for each second of the phase so far.
     var samples: [SecondSample] = [SecondSample(second: 0)]
     /// The number of commands sent to each server.
     var serverRequests: [UInt64]
@@ -12,8 +12,7 @@ struct Recording: Sendable {
     var unanswered: UInt64 = 0
     /// The number of operations that were due and found no free client by the end.
     var unsent: UInt64 = 0
-    /// The thread's processor time, and the time it was ready to run without a processor, in
-    /// nanoseconds.
+    /// The thread's CPU time, and the time it spent runnable but waiting for a CPU, in nanoseconds.
     var processorNanoseconds: Int64 = 0
     var waitedNanoseconds: Int64 = 0
     /// The time of the last answer, in nanoseconds.
@@ -29,7 +28,7 @@ struct Recording: Sendable {
     /// The latencies in the last sample.
     private var secondLatency = LatencyHistogram()
 
-    /// The maximum number of samples: a day of seconds, which is the longest run.
+    /// The maximum number of samples: one per second for a day, which is the longest run.
     static let sampleLimit = 86_400
 
     init(start: Int64, servers: Int) {

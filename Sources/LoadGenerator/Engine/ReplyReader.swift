@@ -1,4 +1,4 @@
-// Parses replies only as far as a client needs: their ends, and hits or misses.
+// Parses just enough of each reply to find its end and to count hits and misses.
 import CIntrinsics
 import MemcacheProtocol
 
@@ -14,15 +14,15 @@ enum ReplyForm: UInt8 {
     case stored
     /// One response of the binary protocol.
     case binary
-    /// Any number of binary responses, and a final one to a no-op.
+    /// Any number of binary responses, ending with the response to a no-op.
     case binaryBatch
 }
 
-/// Finds the ends of replies in a stream that may be cut anywhere, and skips values.
+/// Finds the ends of replies in a stream that may be split at any byte, skipping the values.
 struct ReplyReader {
     /// The result of one command.
     enum Outcome: Equatable {
-        /// It was answered, with this number of its keys found; writes count no hits.
+        /// The command was answered with this many hits; writes have no hits.
         case answered(hits: Int)
         /// The server sent this error line.
         case failed(String)
@@ -260,7 +260,7 @@ struct ReplyReader {
         return String(text.prefix { $0 != "\r" && $0 != "\n" && $0 != "\r\n" })
     }
 
-    /// The first bytes of reply lines, lowest first.
+    /// The first bytes of reply lines, as little-endian integers.
     private enum Word {
         static let value: UInt32 = 0x554C_4156  // "VALU"
         static let end: UInt32 = 0x44_4E45  // "END"

@@ -1,15 +1,15 @@
-// Sockets to a server, from the look-up of its name on.
+// Resolves a server's name and opens sockets to it.
 import Glibc
 
-/// A server's address in the kernel's form.
+/// A server's address as a `sockaddr`.
 struct ResolvedAddress: Sendable {
-    /// A look-up, or a connection, that failed.
+    /// A failed name lookup or connection attempt.
     struct Problem: Error {
-        /// The system's text.
+        /// The system's error message.
         let reason: String
-        /// True if the process can't have another socket, whatever the address.
+        /// True if this process cannot create another socket, regardless of the address.
         var isOfProcess = false
-        /// True if the server has no address.
+        /// True if the server's name could not be resolved.
         var isOfLookUp = false
     }
 
@@ -87,7 +87,7 @@ struct ResolvedAddress: Sendable {
         }
     }
 
-    /// Opens a blocking connection; `milliseconds` is the time-out of every wait, including this
+    /// Opens a blocking connection; `milliseconds` is the timeout of every wait, including this
     /// one.
     func open(within milliseconds: Int) throws(Problem) -> Int32 {
         let descriptor = try socket()
@@ -95,7 +95,7 @@ struct ResolvedAddress: Sendable {
         guard connect(descriptor) == 0 else {
             let code = errno
             close(descriptor)
-            // On Linux the time-out of sends also ends `connect`, with this code.
+            // On Linux the send timeout also applies to `connect`, which then fails with this code.
             guard code == EINPROGRESS else { throw Problem(reason: systemText(code)) }
             let tenths = milliseconds / 100
             let seconds = tenths % 10 == 0 ? "\(tenths / 10)" : "\(tenths / 10).\(tenths % 10)"
@@ -139,7 +139,7 @@ struct ResolvedAddress: Sendable {
         }
     }
 
-    /// Sets the time-out of all further waits on a blocking socket.
+    /// Sets the timeout of all further waits on a blocking socket.
     static func limitWaits(of descriptor: Int32, milliseconds: Int) {
         let milliseconds = max(1, milliseconds)
         var limit = timeval(tv_sec: milliseconds / 1_000, tv_usec: milliseconds % 1_000 * 1_000)

@@ -6,7 +6,7 @@ final class RunState: Sendable {
     struct Outcome: Sendable {
         /// A recording for each phase that the thread has reached.
         var recordings: [Recording]
-        /// The error that ended it early; nil if there was none.
+        /// The error that ended the thread early, or nil if there was none.
         var error: LoadError?
     }
 
@@ -18,7 +18,7 @@ final class RunState: Sendable {
     let start = Atomic<Int64>(0)
     /// True if all threads have to stop.
     let stops = Atomic<Bool>(false)
-    /// The results of the threads, by their numbers.
+    /// The results, indexed by thread number.
     let outcomes: Mutex<[Outcome?]>
     /// The live counters of each thread.
     let live: [LiveCounters]

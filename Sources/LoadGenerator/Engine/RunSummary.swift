@@ -1,7 +1,7 @@
 /// Computes results from the threads' recordings.
 struct RunSummary {
     let plan: LoadPlan
-    /// The processor time by phase and server, from ``RunWatch/processor``.
+    /// The CPU time by phase and server, from ``RunWatch/processor``.
     let processor: [[RunWatch.ServerUse?]]
 
     /// Returns a result for each reported phase that any thread has reached.

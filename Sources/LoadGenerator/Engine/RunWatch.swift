@@ -1,12 +1,12 @@
 import Synchronization
 
-/// The main thread's measurements during a run: progress, and the servers' processor time in each
+/// The main thread's measurements during a run: progress, and the servers' CPU time in each
 /// phase.
 struct RunWatch {
-    /// The processor time of each server by phase, in seconds; nil if unknown.
+    /// The CPU time of each server by phase, in seconds; nil if unknown.
     private(set) var processor: [[ServerUse?]]
 
-    /// The processor time in seconds of all threads, and of the busiest one.
+    /// The CPU time in seconds of all threads, and of the busiest one.
     typealias ServerUse = (all: Double, busiest: Double)
 
     private let plan: LoadPlan
@@ -30,7 +30,7 @@ struct RunWatch {
             repeating: Array(repeating: nil, count: plan.servers.count), count: plan.phases.count)
     }
 
-    /// Checks the run; returns the time until the next check is due, in nanoseconds.
+    /// Samples the run's progress, and returns the nanoseconds until the next check is due.
     mutating func look(at now: Int64, _ onProgress: (ProgressSnapshot) -> Void) -> Int64 {
         let start = state.start.load(ordering: .relaxed)
         if start > 0 { enterPhases(at: now, start: start) }
@@ -65,7 +65,7 @@ struct RunWatch {
         }
     }
 
-    /// Returns the processor time of each server so far.
+    /// Returns the CPU time of each server so far.
     private func processorTimes() -> [ProcessorTime?] {
         plan.processes.map { ProcessorTime(ofProcesses: $0) }
     }

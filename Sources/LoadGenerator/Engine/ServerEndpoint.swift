@@ -1,4 +1,4 @@
-// The servers of a benchmark, found once and connected to many times.
+// A benchmark's servers, resolved once and connected to many times.
 import Glibc
 import TLS
 
@@ -11,10 +11,10 @@ struct ServerEndpoint: Sendable {
     let security: ClientSecurity
     private let address: ResolvedAddress
 
-    /// The time-out for opening a connection, in seconds.
+    /// The timeout for opening a connection, in seconds.
     static let connectSeconds = 5
 
-    /// Resolves `target`, and checks by a connection that one of its addresses answers.
+    /// Resolves `target` and makes a test connection to find an address that works.
     init(resolving target: ServerTarget) throws(LoadError) {
         name = target.name
         security = target.security
@@ -27,7 +27,7 @@ struct ServerEndpoint: Sendable {
         } catch { throw LoadError(error, at: target.name) }
     }
 
-    /// Resolves `targets` in their order, and checks each by a connection.
+    /// Resolves `targets` in order, making a test connection to each.
     static func resolving(_ targets: [ServerTarget]) throws(LoadError) -> [ServerEndpoint] {
         var endpoints: [ServerEndpoint] = []
         for target in targets { endpoints.append(try ServerEndpoint(resolving: target)) }
@@ -37,7 +37,7 @@ struct ServerEndpoint: Sendable {
     /// The port if the address is a loopback address of this machine; nil for any other.
     var loopbackPort: Int? { address.loopbackPort }
 
-    /// Opens a blocking connection, with time-outs for connecting, sending and receiving.
+    /// Opens a blocking connection, with timeouts for connecting, sending and receiving.
     func connect(
         _ workspace: TLSWorkspace? = nil, for wire: WireProtocol = .text
     ) throws(LoadError) -> ClientChannel {
@@ -53,10 +53,10 @@ struct ServerEndpoint: Sendable {
         }
     }
 
-    /// True if the server demands a login that this client does not have.
+    /// True if the server requires a login and this client has none.
     ///
-    /// Such a server closes the connection of a client that goes on without a login, which looks
-    /// like a crash.
+    /// Such a server closes the connection if the client keeps sending commands, which looks like a
+    /// crash.
     var wantsLogin: Bool {
         guard security.login.isEmpty, var connection = try? LineConnection(to: self),
             (try? connection.send("version\r\n")) != nil

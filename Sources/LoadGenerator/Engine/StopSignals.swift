@@ -7,7 +7,7 @@ struct StopSignals: ~Copyable {
     private var signals = sigset_t()
     private var before = sigset_t()
 
-    /// Blocks the signals, in threads that are started later, too.
+    /// Blocks the signals in this thread and in threads that are started later.
     init() {
         sigemptyset(&signals)
         sigaddset(&signals, SIGINT)

@@ -1,15 +1,15 @@
 /// Decides whether a run's numbers were limited by the generator instead of the servers.
 struct VerdictRule {
-    /// True if operations were sent by a schedule.
+    /// True if operations were sent on a fixed schedule, without waiting for replies.
     let isOpenLoop: Bool
 
-    /// The share of a processor from which a sending thread counts as saturated.
+    /// The CPU utilization at which a thread counts as saturated.
     static let fullThread = 0.95
-    /// In an open loop, the lag at the 99th percentile from which the results are affected, in
-    /// nanoseconds, if it is also above ``lagShare`` of the latency at that percentile.
+    /// In an open loop, the results are invalid if the p99 send lag exceeds both this many
+    /// nanoseconds and ``lagShare`` of the p99 latency.
     static let lagNanoseconds: UInt64 = 1_000_000
     static let lagShare = 0.1
-    /// The share of a thread's time spent waiting for a processor from which there is a warning.
+    /// A warning is given if threads spend more than this fraction of their time waiting for a CPU.
     static let waitedShare = 0.1
 
     /// Returns the verdict on `result`; `firstError` is the first error line from a server.
@@ -31,7 +31,8 @@ struct VerdictRule {
         return verdict
     }
 
-    /// A saturated thread limits the rate, unless a server is saturated, too.
+    /// Reports a saturated generator thread as the bottleneck, unless a server thread is saturated
+    /// too.
     private func judgeProcessor(_ result: RunResult, _ verdict: inout Verdict) {
         guard result.generator.busiestThreadShare >= Self.fullThread else { return }
         let share = percent(result.generator.busiestThreadShare)

@@ -1,4 +1,4 @@
-// Small parts of a worker, each with memory of its own.
+// Small helper types of a worker, each of which owns its memory.
 import Placement
 import Primitives
 
@@ -32,14 +32,14 @@ struct ValueBlock {
     }
 }
 
-/// A cache of the keys' owners: a ketama position takes an MD5, which costs more than sending the
+/// Caches the owner of each key, because the MD5 for a ketama position costs more than sending the
 /// key.
 final class KeyServers {
     private let owners: KeyOwners
     private var known: [UInt16]
     private var scratch = ByteWriter(capacity: 512)
 
-    /// The maximum number of keys in the cache; the servers of others are computed each time.
+    /// The maximum number of cached keys; the owners of other keys are computed every time.
     private static let limit: UInt64 = 16 << 20
 
     init(_ owners: KeyOwners, keyCount: UInt64) {
@@ -60,13 +60,13 @@ final class KeyServers {
     }
 }
 
-/// A client that may send one more request, and the time since which it may, in nanoseconds.
+/// A client that may send one more request, and when it became free, in nanoseconds.
 struct FreeSlot {
     var client: Int
     var since: Int64
 }
 
-/// Reads of several keys with parts for several servers; a read ends with its last part.
+/// Tracks multi-key reads that are split across servers; a read completes when its last part does.
 struct SplitReads {
     /// A read in flight.
     struct Read {

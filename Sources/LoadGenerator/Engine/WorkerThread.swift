@@ -35,7 +35,7 @@ public struct WorkerThread: Sendable {
         identifier = thread
     }
 
-    /// Does the same, but throws the reason.
+    /// Starts a thread, throwing an error if that fails.
     static func start(
         _ name: String, _ body: @escaping @Sendable () -> Void
     ) throws(LoadError) -> WorkerThread {

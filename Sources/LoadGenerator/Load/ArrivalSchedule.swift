@@ -11,7 +11,7 @@ struct ArrivalSchedule: Sendable {
     private var random: SeededGenerator
     private var due: Double
 
-    /// Creates a schedule of `rate` operations a second from `start` (nanoseconds) on.
+    /// Creates a schedule of `rate` operations per second from `start` (nanoseconds) on.
     ///
     /// With uniform spacing, the threads' operations are interleaved.
     init(

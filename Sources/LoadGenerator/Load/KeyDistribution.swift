@@ -2,17 +2,17 @@
 
 /// A distribution from which keys are drawn.
 public enum KeyDistribution: Equatable, Sendable {
-    /// All keys with the same frequency.
+    /// All keys are equally likely.
     case uniform
     /// Rank r with a frequency proportional to r^-exponent.
     case zipf(exponent: Double)
     /// `count` keys together receive `share` (0 through 1) of the requests, the others the rest.
     case hotspot(count: UInt64, share: Double)
-    /// Zipf 0.99 with other keys in the hot ranks every `seconds`, so that the hot set moves.
+    /// Zipf 0.99, with a different set of hot keys every `seconds`.
     case shift(seconds: Double)
     /// All keys in order, repeatedly.
     case sequential
-    /// The newest keys most often (Zipf 0.99 by age); every write adds a key.
+    /// The newest keys are requested most often (Zipf 0.99 by age), and every write adds a key.
     case latest
     /// The operations of a recorded trace.
     case trace(TraceFile)

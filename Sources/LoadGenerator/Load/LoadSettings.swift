@@ -1,7 +1,7 @@
 // The settings of a load, from the options of `kiln bench`.
 import Placement
 
-/// A server to load.
+/// A server to send load to.
 public struct ServerTarget: Equatable, Sendable {
     /// The address of a server.
     public enum Location: Equatable, Sendable {
@@ -30,15 +30,15 @@ public struct ServerTarget: Equatable, Sendable {
     }
 }
 
-/// The way in which a client chooses the server for a request.
+/// How a client chooses the server for a request.
 public enum Routing: String, CaseIterable, Sendable {
-    /// A random server for each batch of a client.
+    /// A random server for each batch of requests.
     case any
     /// One server per client, assigned in turn.
     case sticky
     /// The server that owns the key on libmemcached's weighted ketama ring.
     case ketama
-    /// The member of Kiln's cluster that owns the key, according to the table at the start.
+    /// The Kiln node that owns the key, according to the routing table at the start of the run.
     case owner
 }
 
@@ -52,7 +52,7 @@ public enum WireProtocol: String, CaseIterable, Sendable {
     case binary
 }
 
-/// The end of a run.
+/// When a run ends.
 public enum RunLength: Equatable, Sendable {
     /// After this number of seconds.
     case seconds(Double)
@@ -72,7 +72,7 @@ public enum Arrivals: String, CaseIterable, Sendable {
 public struct LoadSettings: Sendable {
     /// The servers, in the order given.
     public var servers: [ServerTarget]
-    /// The way in which a client chooses a server.
+    /// How a client chooses a server.
     public var routing = Routing.sticky
     /// The protocol.
     public var wire = WireProtocol.text
@@ -101,16 +101,19 @@ public struct LoadSettings: Sendable {
     public var keyBytes = 0
     /// The distribution of requests over keys.
     public var keys = KeyDistribution.uniform
-    /// The share of all requests, 0 through 1, that a crowd on one key adds to ``keys``.
+    /// The fraction of requests, 0 through 1, that go to a single hot key instead of following
+    /// ``keys``.
     public var crowdShare = 0.0
     /// The duration of the warm-up with the same load, in seconds.
     public var warmupSeconds = 0.5
     /// True to store every key once before the run.
     public var preloads = false
-    /// The end of the measured part.
+    /// When the measured part of the run ends.
     public var length = RunLength.seconds(5)
-    /// The rate of an open loop, in operations a second, whether or not earlier ones were answered;
-    /// nil for a closed loop, in which the next operation follows the answer.
+    /// The rate of an open loop in operations per second, or nil for a closed loop.
+    ///
+    /// An open loop sends at this rate whether or not earlier operations were answered. A closed
+    /// loop waits for the replies before sending more.
     public var rate: Double?
     /// The spacing of operations in an open loop.
     public var arrivals = Arrivals.poisson
@@ -118,14 +121,15 @@ public struct LoadSettings: Sendable {
     public var seed: UInt64 = 1
     /// True to reopen lost connections and count their requests as errors.
     public var continuesOnError = false
-    /// The time in seconds that a simulated origin takes for each missed read of one key; the value
-    /// is then stored, as an application would do.
+    /// The simulated origin's latency in seconds, or nil if no origin is simulated.
     ///
-    /// Nil for no origin.
+    /// After a single-key read misses, the client waits this long and then stores the value, as an
+    /// application would.
     public var originSeconds: Double?
-    /// True if the servers are nodes of one cluster, so that all have what one of them was given.
+    /// True if the servers are nodes of one cluster, so a key stored through one is readable
+    /// through all.
     public var isOneCluster = false
-    /// The processes of the servers on this machine, to read their processor time.
+    /// The process IDs of the local servers, used to read their CPU time.
     public var serverProcesses: [Int32] = []
 
     /// Creates default settings for a load on `servers`.

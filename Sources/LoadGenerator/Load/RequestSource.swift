@@ -18,7 +18,8 @@ struct RequestSource {
         var valueBytes: Int
     }
 
-    /// ``KeyDistribution`` without its numbers, as a single byte for a fast switch.
+    /// The case of ``KeyDistribution`` without its parameters, stored in one byte for a fast
+    /// switch.
     private enum Law {
         case uniform, zipf, hotspot, shift, sequential, latest, trace
     }
@@ -79,11 +80,11 @@ struct RequestSource {
         return mixer.next()
     }
 
-    /// Moves the hot set of ``KeyDistribution/shift(seconds:)`` to its place `elapsed` seconds
-    /// after the start.
+    /// Moves the hot set of ``KeyDistribution/shift(seconds:)`` to where it should be `elapsed`
+    /// seconds into the run.
     mutating func turn(elapsedSeconds elapsed: Double) {
         guard law == .shift else { return }
-        // Successive sets must not overlap, so the step is the golden section of the key space.
+        // Step by the golden ratio of the key space, so that successive hot sets do not overlap.
         let step = UInt64(Double(count) * 0.618_033_988_75)
         rotation = (UInt64(max(elapsed, 0) / shiftSeconds) &* max(step, 1)) % count
     }
@@ -110,7 +111,7 @@ struct RequestSource {
     /// Returns the next key of the distribution, also for reads of several keys.
     @inline(__always)
     mutating func nextKey() -> UInt64 {
-        // The crowd's key is the last one, which has no special role in any distribution.
+        // The hot key is the last key, which has no special role in any distribution.
         if crowdShare > 0, random.unit() < crowdShare { return count - 1 }
         switch law {
         case .uniform: return random.below(count)

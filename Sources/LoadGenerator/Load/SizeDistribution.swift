@@ -6,9 +6,9 @@ import Primitives
 public enum SizeDistribution: Equatable, Sendable {
     /// A single size.
     case fixed(Int)
-    /// All sizes of a range with the same frequency.
+    /// Sizes drawn uniformly from a range.
     case range(ClosedRange<Int>)
-    /// Several sizes by weight, each with the sum of all weights up to it, normalised to 1.
+    /// A weighted list of sizes, each with its cumulative share of the total weight.
     case list([Choice])
     /// Facebook's ETC pool: a generalised Pareto distribution (Atikoglu et al., SIGMETRICS 2012,
     /// section 5: location 0, scale 214.476, shape 0.348238), cut off at 1 MiB less 1 KiB.

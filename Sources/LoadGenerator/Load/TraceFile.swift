@@ -42,7 +42,7 @@ public struct TraceFile: Equatable, Sendable {
         var table: TraceTable?
         for line in file.lines where !line.trimmed.isEmpty {
             if table == nil {
-                // Excel writes this line; the next line shows the separator, too.
+                // Skip Excel's `sep=` line; the separator is detected from the next line.
                 if String(decoding: line.bytes, as: UTF8.self).lowercased().hasPrefix("sep=") {
                     continue
                 }
@@ -55,7 +55,7 @@ public struct TraceFile: Equatable, Sendable {
                 throw line.problem("more than \(Self.operationLimit) operations: cut the file")
             }
             let row = try table.row(line)
-            // Spreadsheets write such rows for empty cells.
+            // Spreadsheets export empty rows as lines that have only separators.
             if row.operation.isEmpty && row.key.isEmpty && row.size.isEmpty { continue }
             try append(row, line)
         }
@@ -106,7 +106,7 @@ public struct TraceFile: Equatable, Sendable {
     var largestValue: Int { operations.reduce(0) { max($0, Int($1.valueBytes)) } }
 }
 
-/// Returns the system's text for an error number.
+/// Returns the system's message for an error number.
 func systemText(_ code: Int32) -> String {
     String(cString: strerror(code))
 }

@@ -1,4 +1,4 @@
-// Traces from spreadsheets, with other separators, orders and quotation marks.
+// Parses CSV traces from spreadsheets, which vary in separator, column order and quoting.
 import TextFiles
 
 /// The columns and the separator of a trace, detected from its first line.
@@ -38,10 +38,10 @@ struct TraceTable {
         }
     }
 
-    /// Returns the fields of a line; without a header there must be no others.
+    /// Returns the fields of a line; if the file has no header, extra fields are an error.
     func row(_ line: TextFile.Line) throws(TextProblem) -> Row {
         var fields = try Self.fields(line, separator)
-        // Empty columns at the end of a spreadsheet.
+        // Drop the trailing empty columns that spreadsheets export.
         while fields.count > 2, fields.last?.isEmpty == true { fields.removeLast() }
         guard fields.count >= 2, hasHeader || fields.count <= 3 else {
             throw line.problem("expected op,key,size, found \(fields.count) fields")
@@ -74,7 +74,7 @@ struct TraceTable {
                     }
                     field += rest[..<end]
                     rest = rest[(end + 1)...]
-                    // Two marks stand for one.
+                    // A doubled quotation mark is a literal one.
                     guard rest.first == mark else { break }
                     field.append(mark)
                     rest = rest.dropFirst()

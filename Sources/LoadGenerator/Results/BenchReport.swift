@@ -16,7 +16,7 @@ public struct MachineDescription: Decodable, Equatable, Sendable {
 public struct BenchReport: Sendable {
     /// The scenario's name, such as `load` or `hotspot`.
     public var scenario: String
-    /// The settings needed to repeat it, by the names of their options.
+    /// The settings needed to repeat the benchmark, keyed by option name.
     public var settings: [(name: String, value: String)]
     /// The start, in seconds since 1970.
     public var startedUnixSeconds: Int64
@@ -26,7 +26,8 @@ public struct BenchReport: Sendable {
     ///
     /// For a scenario with phases, these are the phases of one run.
     public var runs: [RunResult] = []
-    /// The balance of the servers' load while a crowd came and went; nil if it was not measured.
+    /// How evenly the servers were loaded before, during and after a hot-key burst; nil if not
+    /// measured.
     public var balance: LoadBalance?
     /// The error that ended the last run early; nil if there was none.
     public var error: LoadError?

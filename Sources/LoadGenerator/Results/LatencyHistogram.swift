@@ -1,4 +1,5 @@
-// Latencies with all counts: percentiles of merged runs must come from counts, never from averages.
+// Latency histograms. Percentiles of merged runs must be computed from the full counts, never by
+// averaging percentiles.
 public import Histogram
 
 /// A high-dynamic-range histogram of latencies in nanoseconds, three significant digits, up to
@@ -51,7 +52,7 @@ public struct LatencyHistogram: Sendable {
 }
 
 extension LatencyHistogram: Decodable {
-    /// The maximum count of a report: 100 million operations a second for a year.
+    /// The maximum count of a report: 100 million operations per second for a year.
     private static let countLimit = 0x1p52
 
     /// Reads the member `histogram` of a report: latencies with their counts.

@@ -1,4 +1,4 @@
-/// A kind of operation with latencies of its own.
+/// A kind of operation whose latencies are recorded separately.
 public enum OperationKind: Int, CaseIterable, Sendable {
     /// A read of one key.
     case get
@@ -18,7 +18,7 @@ public enum OperationKind: Int, CaseIterable, Sendable {
 }
 
 extension OperationKind: Decodable {
-    /// Reads a name.
+    /// Decodes an operation from its name.
     public init(from decoder: any Decoder) throws {
         let json = try decoder.singleValueContainer()
         let name = try json.decode(String.self)
@@ -44,9 +44,9 @@ public struct OperationResult: Decodable, Sendable {
     public var hits: UInt64 = 0
     /// The number of operations that were answered with an error line, or lost their connection.
     public var errors: UInt64 = 0
-    /// Latencies from the time at which an operation was due, as a user sees them.
+    /// Latencies measured from when each operation was due, which is what a user would see.
     public var latency = LatencyHistogram()
-    /// Latencies from the time at which an operation was sent, as the server causes them.
+    /// Latencies measured from when each operation was sent, which is what the server contributes.
     public var serviceTime = LatencyHistogram()
 
     private enum CodingKeys: String, CodingKey {

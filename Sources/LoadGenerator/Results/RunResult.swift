@@ -1,21 +1,21 @@
-// Reports are read with names in snake case turned into those of Swift: `cpu_s` arrives as `cpuS`.
+// Reports are decoded with snake_case keys converted to camelCase, so `cpu_s` becomes `cpuS`.
 
 /// The measurements of one second of a run.
 public struct SecondSample: Equatable, Sendable {
     /// The start of the second, in seconds after the start of the measured part.
     public var second: Int
-    /// The number of operations answered in it.
+    /// The number of operations answered in this second.
     public var requests: UInt64 = 0
-    /// The number of errors in it.
+    /// The number of errors in this second.
     public var errors: UInt64 = 0
-    /// Their longest latency from the due time, in nanoseconds.
+    /// The longest latency in this second, measured from the due time, in nanoseconds.
     public var longestNanoseconds: UInt64 = 0
-    /// Their latency at the 99th percentile, in nanoseconds; the highest of the generator's
-    /// threads.
+    /// The p99 latency in this second, in nanoseconds, taken from the generator thread for which it
+    /// was highest.
     public var p99Nanoseconds: UInt64 = 0
-    /// The number of keys read in it.
+    /// The number of keys read in this second.
     public var keysRead: UInt64 = 0
-    /// The number of these keys that were found.
+    /// The number of keys that were read and found in this second.
     public var hits: UInt64 = 0
 
     /// The share of read keys that were found, 0 through 1; nil without reads.
@@ -30,7 +30,7 @@ extension SecondSample: Decodable {
         case second, requests, errors, maxNs, p99Ns, keysRead, hits
     }
 
-    /// Reads a sample of a report; those of earlier releases lack the last three members.
+    /// Decodes a sample from a report; reports of earlier releases lack the last three members.
     public init(from decoder: any Decoder) throws {
         let json = try decoder.container(keyedBy: CodingKeys.self)
         second = try json.decode(Int.self, forKey: .second)
@@ -43,16 +43,16 @@ extension SecondSample: Decodable {
     }
 }
 
-/// The part of one server in a run.
+/// One server's share of a run's load.
 public struct ServerShare: Decodable, Equatable, Sendable {
     /// The server as `--server` named it.
     public var name: String
-    /// The number of commands sent to it; a multi-get that is split counts once for each server.
+    /// The number of commands sent to the server; a split multi-get counts once for each server.
     public var requests: UInt64 = 0
-    /// Its processor time during the measured part, in seconds; nil if its process is unknown.
+    /// The server's CPU time during the measured part, in seconds; nil if its process is unknown.
     public var processorSeconds: Double?
 
-    /// The share of a processor that its busiest thread used, 0 through 1; nil if its process is
+    /// The CPU utilization of the server's busiest thread, 0 through 1; nil if its process is
     /// unknown.
     public var busiestThreadShare: Double?
 
@@ -67,11 +67,11 @@ public struct ServerShare: Decodable, Equatable, Sendable {
 public struct GeneratorUse: Decodable, Equatable, Sendable {
     /// The number of threads that sent load.
     public var threads = 0
-    /// Their processor time in the measured part, in seconds.
+    /// The CPU time of the sending threads during the measured part, in seconds.
     public var processorSeconds = 0.0
-    /// The share of a processor that the busiest thread used, 0 through 1.
+    /// The CPU utilization of the busiest thread, 0 through 1.
     public var busiestThreadShare = 0.0
-    /// The time for which threads were ready to run and had no processor, in seconds.
+    /// The time that threads spent runnable but waiting for a CPU, in seconds.
     public var waitedSeconds = 0.0
     /// In an open loop, the delay of operations that were sent late although a client was free, in
     /// nanoseconds at the 99th percentile.
@@ -85,10 +85,9 @@ public struct GeneratorUse: Decodable, Equatable, Sendable {
     }
 }
 
-/// The verdict on a run's numbers: whether they describe the servers.
+/// Whether a run's results measure the servers rather than the load generator.
 public struct Verdict: Decodable, Equatable, Sendable {
-    /// The reasons why the generator limited the numbers instead of the servers, with remedies;
-    /// empty if it did not.
+    /// The ways in which the generator was the bottleneck, each with a remedy; empty if it was not.
     public var reasons: [String] = []
     /// Further remarks that do not make the numbers invalid.
     public var warnings: [String] = []
@@ -103,13 +102,13 @@ public struct RunResult: Decodable, Sendable {
     public var phase = ""
     /// The duration of the measured part, in seconds.
     public var seconds = 0.0
-    /// The intended rate in operations a second; nil in a closed loop.
+    /// The intended rate in operations per second; nil in a closed loop.
     public var intendedRate: Double?
     /// The results by kind, in the order of ``OperationKind``; unused kinds are left out.
     public var operations: [OperationResult] = []
     /// A sample per second; the last one may be shorter.
     public var samples: [SecondSample] = []
-    /// The parts of the servers, in the order of `--server`.
+    /// Each server's share of the load, in the order of `--server`.
     public var servers: [ServerShare] = []
     /// The number of operations that were sent and not answered by the end.
     public var unanswered: UInt64 = 0
@@ -133,16 +132,16 @@ public struct RunResult: Decodable, Sendable {
     public var requests: UInt64 { operations.reduce(0) { $0 + $1.requests } }
     /// The number of errors.
     public var errors: UInt64 { operations.reduce(0) { $0 + $1.errors } }
-    /// Answered operations a second.
+    /// Answered operations per second.
     public var rate: Double { seconds > 0 ? Double(requests) / seconds : 0 }
 
-    /// The number of keys a second that were read and not found, which is the load on an origin.
+    /// The number of keys per second that were read and not found, which is the load on an origin.
     public var missRate: Double {
         let total = total
         return seconds > 0 ? Double(total.keys - min(total.hits, total.keys)) / seconds : 0
     }
 
-    /// The results of all kinds together; its keys are only those that were read, so that its hit
+    /// The combined results of all operations; only keys that were read are counted, so the hit
     /// ratio is that of the reads.
     public var total: OperationResult {
         var total = OperationResult(kind: .get)
@@ -153,7 +152,7 @@ public struct RunResult: Decodable, Sendable {
         return total
     }
 
-    /// The servers' processor time per operation, in seconds; nil if no process is known.
+    /// The servers' CPU time per operation, in seconds; nil if no process is known.
     public var serverSecondsPerRequest: Double? {
         let known = servers.compactMap(\.processorSeconds)
         return known.isEmpty || requests == 0 ? nil : known.reduce(0, +) / Double(requests)

@@ -32,8 +32,8 @@ final class BalanceWatch: Sendable {
         let askers = servers.map { Asker(server: $0) }
         var due = monotonicNanoseconds()
         while !stops.load(ordering: .relaxed) {
-            // All servers are asked before the first answer is awaited, so that the counts are from
-            // nearly the same time.
+            // Send to all servers before reading any reply, so that the counts are from nearly the
+            // same time.
             for index in askers.indices { askers[index].ask() }
             var row: [HitCount?] = []
             for index in askers.indices { row.append(askers[index].answer()) }

@@ -1,4 +1,4 @@
-// The few commands that scenarios use, as lines of text or as meta commands.
+// The few commands that scenarios use, sent as classic or meta commands.
 
 /// The scenarios' commands on a ``BlockingConnection``, whose answers are checked.
 struct CacheClient: ~Copyable {

@@ -1,14 +1,14 @@
-/// A sudden crowd on one key: constant load, then a share of all requests on one key, then constant
-/// load again.
+/// Simulates a burst on one hot key: a steady load, then a phase in which a share of all requests
+/// go to one key, then the steady load again.
 public struct HotspotScenario: Sendable {
-    /// The load without the crowd.
+    /// The load outside the burst.
     public var settings: LoadSettings
-    /// The share of requests for the crowd's key, above 0 and below 1.
+    /// The share of requests that go to the hot key, above 0 and below 1.
     public var share = 0.6
-    /// The seconds before, during and after the crowd.
+    /// The durations in seconds of the phases before, during and after the burst.
     public var seconds = (before: 5.0, during: 10.0, after: 5.0)
 
-    /// Creates a scenario with a crowd in addition to `settings`.
+    /// Creates a scenario that adds a hot-key burst to the load in `settings`.
     public init(_ settings: LoadSettings) {
         self.settings = settings
     }

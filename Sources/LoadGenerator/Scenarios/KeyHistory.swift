@@ -1,13 +1,13 @@
 // The known writes of one key, and the reads that they rule out.
 
-/// The writes of one key, in the order that follows from their times.
+/// The writes of one key, partially ordered by their timestamps.
 ///
-/// A write takes effect between the time it was sent and the time it is known to have happened,
-/// which is that of its acknowledgement or of the first read that returned it. So write B certainly
-/// came after write A if B was sent after A was known, and a read certainly came after B if it was
-/// sent after B was known. If such a read returns A, that is a violation: A is older than the
-/// latest acknowledged write. A write without an answer may or may not have happened; it rules out
-/// nothing until a read returns it. A miss is always allowed, because a cache may forget.
+/// A write takes effect between when it was sent and when it is confirmed, either by its
+/// acknowledgement or by the first read that returns it. Write B is definitely after write A if B
+/// was sent after A was confirmed. A read is definitely after B if it was sent after B was
+/// confirmed. If such a read returns A, that is a violation, because A is older than the latest
+/// acknowledged write. A write without a reply may or may not have happened, so it rules out
+/// nothing until a read returns it. A miss is always allowed, because a cache may drop items.
 struct KeyHistory: Sendable {
     /// A client's operation on the key, for the report.
     struct Event: Equatable, Sendable {
@@ -30,13 +30,13 @@ struct KeyHistory: Sendable {
     static let eventLimit = 24
     /// The maximum number of writes kept.
     ///
-    /// A read that returns an older one is a violation, unless no later write is known to have
-    /// happened.
+    /// A read that returns a write that is no longer kept is a violation if any later write is
+    /// confirmed.
     static let writeLimit = 4_096
 
     private var writes: [Write] = []
     private var firstWrite = 0
-    /// The latest start among writes known to have happened, with the number of that write.
+    /// The start time and number of the most recently started write that is confirmed.
     private(set) var floor = (start: Int64.min, write: -1)
     private(set) var events: [Event] = []
 
@@ -59,8 +59,8 @@ struct KeyHistory: Sendable {
         if writes[index].start > floor.start { floor = (writes[index].start, number) }
     }
 
-    /// Checks a read that was sent when the floor was `floor` and returned write `number`; returns
-    /// the violation, or nil.
+    /// Checks a read that returned write `number`, and returns a description of the violation or
+    /// nil; `floor` is the value of that property when the read was sent.
     mutating func check(
         read number: Int, cas: UInt64, floor: (start: Int64, write: Int), at now: Int64
     ) -> String? {
@@ -87,8 +87,8 @@ struct KeyHistory: Sendable {
         return nil
     }
 
-    /// Checks a conditional write that was based on write `number`, was sent when the floor was
-    /// `floor`, and succeeded; returns the violation, or nil.
+    /// Checks a successful `cas` that was based on write `number`, and returns a description of the
+    /// violation or nil; `floor` is the value of that property when the `cas` was sent.
     func check(
         conditionOn number: Int, floor: (start: Int64, write: Int)
     ) -> String? {

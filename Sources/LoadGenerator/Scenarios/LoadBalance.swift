@@ -1,4 +1,5 @@
-// The balance of the servers' load, and the time after which it is reached when a crowd comes.
+// Measures how evenly the servers are loaded, and how quickly the load evens out after a hot-key
+// burst starts.
 
 /// A server's counter at one moment.
 struct HitCount: Equatable, Sendable {
@@ -9,13 +10,14 @@ struct HitCount: Equatable, Sendable {
     var hits: UInt64
 }
 
-/// The balance of load before, during and after a crowd.
+/// How evenly the servers were loaded before, during and after a hot-key burst.
 public struct LoadBalance: Equatable, Sendable {
-    /// The result for the time of the crowd.
+    /// Whether the load became balanced during the burst.
     public enum Verdict: Equatable, Sendable {
-        /// The load became balanced: this many seconds after the crowd began, the first of three
-        /// successive windows ended in which no server had more than ``LoadBalance/limit`` of the
-        /// mean.
+        /// The load became balanced this many seconds into the burst.
+        ///
+        /// That is the end of the first of three consecutive windows in which no server exceeded
+        /// ``LoadBalance/limit`` times the mean.
         case balanced(afterSeconds: Double)
         /// The load did not become balanced.
         case unbalanced
@@ -30,24 +32,25 @@ public struct LoadBalance: Equatable, Sendable {
     public static let windows = 3
     /// The length of a window, in nanoseconds.
     public static let windowNanoseconds: Int64 = 100_000_000
-    /// The longest time between two counts of a server; after a longer one the window is unknown.
+    /// The longest allowed gap between two polls of a server; after a longer gap, the window's
+    /// balance is unknown.
     static let longestWindowNanoseconds: Int64 = 300_000_000
 
     /// The verdict.
     public var verdict: Verdict
-    /// The busiest server's reads divided by the mean, before the crowd; nil if unknown.
+    /// The busiest server's reads divided by the mean, before the burst; nil if unknown.
     public var before: Double?
-    /// The same ratio during the crowd.
+    /// The busiest server's reads divided by the mean, during the burst; nil if unknown.
     public var during: Double?
-    /// The same ratio after the crowd.
+    /// The busiest server's reads divided by the mean, after the burst; nil if unknown.
     public var after: Double?
 
-    /// Computes the balance from counts.
+    /// Computes the balance from the polled counts.
     ///
     /// - Parameters:
-    ///   - counts: The counts in the order in which they were polled; each row has one for each
-    ///     server, nil if it did not answer.
-    ///   - crowd: The time of the crowd, in nanoseconds.
+    ///   - counts: One row per poll, in order, with each server's count or nil if it did not
+    ///     answer.
+    ///   - crowd: The time span of the burst, in nanoseconds.
     init(_ counts: [[HitCount?]], crowd: Range<Int64>) {
         before = Self.ratio(counts) { $0 < crowd.lowerBound }
         during = Self.ratio(counts) { crowd.contains($0) }
@@ -59,7 +62,7 @@ public struct LoadBalance: Equatable, Sendable {
         var (inARow, first) = (0, 0.0)
         var isKnown = true
         for (one, next) in zip(counts, counts.dropFirst()) {
-            // Only windows that lie entirely within the crowd's time, for every server.
+            // Consider only windows that are entirely within the burst, for every server.
             let starts = one.compactMap { $0?.at }
             let ends = next.compactMap { $0?.at }
             guard (starts.min() ?? crowd.lowerBound) >= crowd.lowerBound,
@@ -92,7 +95,8 @@ public struct LoadBalance: Equatable, Sendable {
         return isKnown && !counts.isEmpty ? .unbalanced : .unknown
     }
 
-    /// Returns the ratio between the first and the last count of a time span.
+    /// Returns the busiest server's rate divided by the mean, over the time span that `isIn`
+    /// selects.
     private static func ratio(
         _ counts: [[HitCount?]], _ isIn: (Int64) -> Bool
     ) -> Double? {

@@ -8,10 +8,10 @@ public struct LockScenario: Sendable {
     public struct Result: Sendable {
         /// The number of locks acquired by each client.
         public var turns: [UInt64] = []
-        /// The number of times that a client waited in vain and asked again.
+        /// The number of times that a client's wait for a lock timed out and it retried.
         public var timeouts: UInt64 = 0
-        /// The number of times that a lock was given to two clients at once, or with a token that
-        /// was not higher than the former one; must be 0.
+        /// The number of times that a lock was granted to two clients at once, or with a token no
+        /// higher than the previous one; must be 0.
         public var violations: UInt64 = 0
         /// The time from the request for a lock to the answer, including waiting.
         public var acquiring = LatencyHistogram()
@@ -45,8 +45,8 @@ public struct LockScenario: Sendable {
     /// The duration of the run, in seconds.
     public var seconds = 10.0
 
-    /// The time for which a client waits before it asks again; shorter than its connection's
-    /// time-out.
+    /// How long a client waits for a lock before retrying, which is less than its connection's
+    /// timeout.
     private static let waitMilliseconds = 3_000
 
     /// Creates a scenario for the servers and clients of `settings`.

@@ -7,7 +7,7 @@ public struct MaximumSearch: Sendable {
     public struct Step: Sendable, CustomStringConvertible {
         /// Its number, from 1.
         public var number: Int
-        /// Its rate, in operations a second.
+        /// Its rate, in operations per second.
         public var rate: Double
 
         /// The text for a progress line.
@@ -17,12 +17,12 @@ public struct MaximumSearch: Sendable {
     private let settings: LoadSettings
     private let objective: Objective
 
-    /// The ratio between the lowest rate that missed the objective and the highest that met it, at
-    /// which the search ends.
+    /// The search ends once the lowest failing rate is within this factor of the highest passing
+    /// rate.
     static let precision = 1.03
     /// The maximum number of runs in a search.
     static let stepLimit = 40
-    /// The first rate unless `--rate` is given, in operations a second.
+    /// The first rate unless `--rate` is given, in operations per second.
     static let firstRate = 1_000.0
 
     /// Creates a search with the load of `settings`, which starts at its rate if it has one.
@@ -93,7 +93,7 @@ struct RateWalk {
     private var missed = Double.infinity
     private let descentEnd: Double
 
-    /// The lowest rate that is tried if even the first one misses, as a share of that.
+    /// If the first rate misses the objective, the search goes down to this fraction of it.
     private static let descentLimit = 1 / 1_024.0
 
     init(first: Double) {

@@ -1,11 +1,11 @@
-// Many clients, expiring keys, and a slow origin.
+// Simulates a cache stampede: many clients, expiring keys and a slow origin.
 import Glibc
 import Primitives
 import Synchronization
 
 /// Counts how often the origin is asked when popular keys expire.
 public struct StampedeScenario: Sendable {
-    /// The way in which clients fill a missing key.
+    /// How clients fill a missing key.
     public enum Mode: String, CaseIterable, Sendable {
         /// `get`; after a miss, ask the origin and `set`.
         case plain
@@ -55,7 +55,7 @@ public struct StampedeScenario: Sendable {
     public var ttlSeconds = 1
     /// The time that the origin takes, in seconds.
     public var originSeconds = 0.3
-    /// The time that a winner has before another client is chosen, in whole seconds.
+    /// How long the client with the fill lease has before another client gets it, in whole seconds.
     public var leaseSeconds = 10
     /// The duration of a mode, in seconds.
     public var seconds = 10.0
@@ -65,9 +65,10 @@ public struct StampedeScenario: Sendable {
     /// The time after which a client without the lease retries, in microseconds.
     private static let retryMicroseconds: UInt32 = 10_000
     /// The time for which a client without the lease lets the server delay its answer, in
-    /// milliseconds; far below the clients' time-out.
+    /// milliseconds; far below the clients' timeout.
     private static let waitMilliseconds = 3_000
-    /// The pause of a client after a hit, in microseconds, because this is no load test.
+    /// How long a client pauses after a hit, in microseconds, since this scenario is not a load
+    /// test.
     private static let thinkMicroseconds: UInt32 = 1_000
 
     /// Creates a scenario for the servers of `settings`.

@@ -16,7 +16,7 @@ struct VerifyClient: ~Copyable {
     private var server = 0
     private var failures = 0
     private var sums = VerifyScenario.Result()
-    /// Separate from the sums, because a histogram is too large to be added often.
+    /// Kept separate from `sums`, because histograms are too large to merge often.
     private var (writeLatency, refusalLatency) = (LatencyHistogram(), LatencyHistogram())
 
     /// The number of failed connections in a row after which a client stops.
@@ -66,7 +66,8 @@ struct VerifyClient: ~Copyable {
         }
     }
 
-    /// A server that is down may return; one that uses another protocol will not change.
+    /// Returns true if the server does not speak the protocol; other errors are retried, since a
+    /// server that is down may come back.
     private func isFatal(_ error: LoadError) -> Bool {
         guard case .unexpectedReply(_, let reply) = error else { return false }
         return !reply.hasPrefix("SERVER_ERROR")
@@ -99,7 +100,8 @@ struct VerifyClient: ~Copyable {
     private final class Place {
         var cache: CacheClient?
 
-        /// Detects that the server was stopped meanwhile, before a request is sent.
+        /// False if the server has closed the connection, which is checked before sending a
+        /// request.
         var isOpen: Bool { cache?.isOpen ?? false }
     }
 

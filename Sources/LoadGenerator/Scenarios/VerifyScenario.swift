@@ -55,7 +55,7 @@ public struct VerifyScenario: Sendable {
 
     /// The servers, the protocol, the clients, the seed and the key prefix.
     public var settings: LoadSettings
-    /// The number of keys that all clients share; small, so that the clients meet on them.
+    /// The number of keys that all clients share; kept small so that clients contend for them.
     public var keys = 100
     /// The duration of the check, in seconds.
     public var seconds = 10.0
@@ -100,7 +100,7 @@ public struct VerifyScenario: Sendable {
         return result
     }
 
-    /// The time for which a server may refuse the deletes, in nanoseconds.
+    /// How long to keep retrying the initial deletes if a server refuses them, in nanoseconds.
     private static let patienceNanoseconds: Int64 = 10_000_000_000
 
     /// Deletes the values of earlier runs, which would look like writes that no client made.
@@ -111,7 +111,7 @@ public struct VerifyScenario: Sendable {
             var client = try CacheClient(to: endpoint, wire: settings.wire)
             let end = monotonicNanoseconds() + Self.patienceNanoseconds
             for key in 0..<keys {
-                // The owner of a key may also be unavailable before the check begins.
+                // Retry, since a key's owner may be unavailable even before the check starts.
                 while let refusal = try client.delete(registry.name(key)) {
                     guard refusal.hasPrefix("SERVER_ERROR"), monotonicNanoseconds() < end else {
                         throw .unexpectedReply(server: endpoint.name, reply: refusal)
