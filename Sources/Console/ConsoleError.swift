@@ -96,7 +96,7 @@ extension ConsoleError: CustomStringConvertible {
             "\(printable(server)) did not answer within \(seconds) s: try again, or ask another"
                 + " node with --server"
         case .refused(let server, "CLIENT_ERROR unauthenticated"):
-            "\(printable(server)) refused: CLIENT_ERROR unauthenticated; it wants to know who asks:"
+            "\(printable(server)) refused: CLIENT_ERROR unauthenticated; it requires a login:"
                 + " give --user, and the password in KILN_PASSWORD or --password-file"
         case .refused(let server, let reply):
             "\(printable(server)) refused: \(printable(reply))"

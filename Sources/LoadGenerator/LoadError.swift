@@ -63,13 +63,13 @@ extension LoadError: CustomStringConvertible {
             "\(shown(server)) refused the login of --user: the password is wrong, or there is no"
                 + " such user"
         case .loginWanted(let server):
-            "\(shown(server)) wants to know who asks: give --user, and the password in"
+            "\(shown(server)) requires a login: give --user, and the password in"
                 + " KILN_PASSWORD or --password-file"
         case .connectionLost(let server, let reason):
-            "lost the connection to \(shown(server)) (\(reason)): check its log, or go on past"
-                + " failures with --on-error continue"
+            "lost the connection to \(shown(server)) (\(reason)): check its log, or use"
+                + " --on-error continue to ignore such failures"
         case .unexpectedReply(let server, let reply):
-            "\(shown(server)) does not speak the memcached protocol asked for; it said:"
+            "\(shown(server)) does not speak the selected memcached protocol; it replied:"
                 + " \(shown(reply))"
         case .cannotStore(let server, let reply):
             "\(shown(server)) refused to store a key: \(shown(reply))"

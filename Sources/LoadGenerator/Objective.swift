@@ -12,7 +12,7 @@ public struct Objective: Equatable, Sendable {
             let bound = Self.nanoseconds(parts[1])
         else {
             throw .malformed(
-                setting: "--slo", text: text, expected: "a percentile and a bound, as p99<1ms")
+                setting: "--slo", text: text, expected: "a percentile and a bound, such as p99<1ms")
         }
         self.percentile = percentile
         boundNanoseconds = bound

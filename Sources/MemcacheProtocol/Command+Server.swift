@@ -47,7 +47,7 @@ extension Command {
         appendLine(key: key.span.bytes, to: &line)
         var command = Command(verb: .metaSet, lineCount: 0)
         let status = parser.parse(line.unsafeBytes.bytes, from: 0, into: &command)
-        precondition(status == .complete, "a line of this node's own is refused: \(status)")
+        precondition(status == .complete, "cannot parse a generated command line: \(status)")
         return (command, Array(line.unsafeBytes))
     }
 }

@@ -47,20 +47,20 @@ CONTRADICTIONS = [
     (("--ratio", "1"), "--ratio 1: expected sets:gets"),
     (("--ratio", "0:0"), "--ratio 0:0"),
     (("--threads", "9", "--clients", "3"), "--threads 9 is more than --clients 3"),
-    (("--clients", "0"), "--clients: 1 through"),
+    (("--clients", "0"), "--clients must be between 1 and"),
     (("--rate", "0"), "--rate must be above 0"),
     (("--runs", "0"), "--runs: 1 through"),
     (("--server", "a:b:c:1:x:99999,"), "is not a server"),
     (("--server-pid", "x"), "--server-pid x"),
-    (("--key-prefix", "a b"), "--key-prefix holds a space"),
+    (("--key-prefix", "a b"), "--key-prefix must not contain a space"),
     (("--compare", "/nonexistent"), "cannot use /nonexistent (No such file or directory)"),
     (("--compare", "/etc/passwd"), "cannot use /etc/passwd"),
     (("hotspot", "--share", "100"), "--share must be above 0 and below 100"),
     (("hotspot", "--phases", "1,2"), "--phases 1,2"),
     (("hotspot", "--time", "3"), "use --phases"),
     (("verify", "--sets", "90", "--deletes", "20"), "together 0 through 100"),
-    (("verify", "--key-count", "0"), "--key-count: 1 through"),
-    (("verify", "--clients", "1001"), "--clients: 1 through 1000"),
+    (("verify", "--key-count", "0"), "--key-count must be between 1 and"),
+    (("verify", "--clients", "1001"), "--clients must be between 1 and 1000"),
     (("stampede", "--ttl", "0"), "must be above 0"),
 ]
 
@@ -109,7 +109,7 @@ def test_the_server_answers_garbage_in_the_middle(garbage: bytes) -> None:
         done = bench("-o", "json", "--quiet", "--warmup", "0", "--clients", "2", "--ratio", "0:1", "--server",
                      server.name, "--requests", "100000")  # fmt: skip
     assert done.status == 1
-    assert "does not speak the memcached protocol asked for" in done.complaint_line()
+    assert "does not speak the selected memcached protocol" in done.complaint_line()
     assert 900 <= done.run["requests"] <= 1_010, "what was measured is kept"
 
 

@@ -47,8 +47,8 @@ def test_verify_finds_an_older_value() -> None:
         done = bench("verify", "--server", server.name, "--time", "30", "--clients", "8", "--key-count", "5")
     assert done.status == 1
     first = done.output[done.output.index("VIOLATION") :]
-    assert re.match(r"VIOLATION on \S+verify:\d, client \d: it returned write \d+, which was over before write \d+"
-                    r" was sent, and that one had happened before the read\n  \d", first), first  # fmt: skip
+    assert re.match(r"VIOLATION on \S+verify:\d, client \d: it returned write \d+, which completed before write \d+"
+                    r" was sent, although that newer write completed before the read\n  \d", first), first  # fmt: skip
     assert "set write" in first and "read write" in first, "the history tells how it came about"
     assert "FAILED: " in done.output
 
@@ -58,7 +58,7 @@ def test_verify_finds_a_cas_that_is_not_compared() -> None:
         done = bench("verify", "--server", server.name, "--time", "30", "--clients", "16", "--key-count", "1",
                      "--cas", "50")  # fmt: skip
     assert done.status == 1
-    assert "cas took write" in done.output
+    assert "cas succeeded against write" in done.output
 
 
 def test_verify_outlives_lost_connections() -> None:

@@ -162,4 +162,4 @@ def test_bench_by_the_table_needs_a_cluster() -> None:
     with Server("kiln") as alone:
         done = run_kiln("bench", "load", "--server", alone.name, "--routing", "owner", "--time", "1")
         assert done.returncode == 64
-        assert "tells no table" in done.stderr
+        assert "sent no routing table" in done.stderr

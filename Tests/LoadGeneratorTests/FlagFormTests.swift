@@ -114,7 +114,7 @@ import TextFiles
         ("--mget", settings { $0.keysPerGet = 1_001 }),
         ("--key-count", settings { $0.keyCount = 0 }), ("--ttl", settings { $0.ttlSeconds = -1 }),
         ("share of writes", settings { $0.writeShare = 1.1 }),
-        ("crowd", settings { $0.crowdShare = 1 }),
+        ("hot key's share", settings { $0.crowdShare = 1 }),
         ("--warmup", settings { $0.warmupSeconds = -1 }), ("--rate", settings { $0.rate = 0 }),
         ("--rate", settings { $0.rate = .nan }), ("--rate", settings { $0.rate = 1e9 }),
         ("--time", settings { $0.length = .seconds(0) }),

@@ -39,7 +39,7 @@ def test_who_does_not_log_in_is_told_how(guarded: Server) -> None:
     for words in (("get", "k"), ("stats",), ("hotkeys",), ("bench", "load", "--time", "1", "--load")):
         done = run(*words, *server)
         assert done.returncode != 0
-        assert "wants to know who asks: give --user, and the password in KILN_PASSWORD" in done.stderr, words
+        assert "requires a login: give --user, and the password in KILN_PASSWORD" in done.stderr, words
 
 
 def test_a_wrong_password_is_called_that(guarded: Server) -> None:

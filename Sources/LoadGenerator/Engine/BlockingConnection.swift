@@ -134,7 +134,7 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
                 return String(decoding: line, as: UTF8.self)
             }
             guard buffer.count - position <= Self.lineLimit else {
-                throw .unexpectedReply(server: server, reply: "a line without end")
+                throw .unexpectedReply(server: server, reply: "an overlong line")
             }
             searched = buffer.count - position
             try receive()

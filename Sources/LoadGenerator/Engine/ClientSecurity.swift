@@ -114,7 +114,7 @@ public final class ClientChannel {
             if count > 0 || count < 0 && errno == EINTR { continue }
             throw Refusal(
                 reason: count == 0
-                    ? "the server closed it: does it speak TLS there?" : reason)
+                    ? "the server closed it: is TLS enabled on that port?" : reason)
         }
     }
 
@@ -154,7 +154,7 @@ public final class ClientChannel {
             }
             if part < 0 && errno == EINTR { continue }
             guard part > 0 else {
-                throw Refusal(reason: part == 0 ? "the server closed it at the login" : reason)
+                throw Refusal(reason: part == 0 ? "the server closed it during the login" : reason)
             }
             received += part
         }

@@ -21,11 +21,11 @@ enum KeyOwners: Sendable {
         guard words.count == 4, words[0] == "VALUE", let count = Int(words[3]),
             (0...Self.tableLimit).contains(count)
         else {
-            throw .contradiction("--routing owner: \(server.name) tells no table: \(head)")
+            throw .contradiction("--routing owner: \(server.name) sent no routing table: \(head)")
         }
         let json = try connection.readBlock(count)
         guard let bytes = Self.topology(in: json) else {
-            throw .contradiction("--routing owner: \(server.name) tells a table without an end")
+            throw .contradiction("--routing owner: \(server.name) sent a malformed routing table")
         }
         try self.init(topology: bytes, targets)
     }

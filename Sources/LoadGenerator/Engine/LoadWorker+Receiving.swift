@@ -34,7 +34,7 @@ extension LoadWorker {
         var position = 0
         while position < bytes.count {
             guard let command = connections[index].pending.first else {
-                throw unexpected("a reply nobody asked for", on: index)
+                throw unexpected("a reply without a request", on: index)
             }
             guard
                 let outcome = connections[index].replies.next(

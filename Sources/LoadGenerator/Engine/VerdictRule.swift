@@ -24,9 +24,9 @@ struct VerdictRule {
             > Self.waitedShare * result.seconds * Double(max(result.generator.threads, 1))
         {
             verdict.warnings.append(
-                "the generator waited for a processor for"
+                "the generator waited for a CPU for"
                     + " \(percent(result.generator.waitedSeconds / result.seconds))"
-                    + " of the time: latencies contain that; give it processors of its own")
+                    + " of the time, which inflates the latencies; give it dedicated CPUs")
         }
         return verdict
     }
@@ -39,13 +39,13 @@ struct VerdictRule {
         let busiest = result.servers.compactMap(\.busiestThreadShare).max()
         if let busiest, busiest >= Self.fullThread {
             verdict.warnings.append(
-                "generator and server were both full: a thread of each used \(share) and"
-                    + " \(percent(busiest)) of a processor")
+                "the generator and the server were both saturated: their busiest threads used"
+                    + " \(share) and \(percent(busiest)) of a CPU")
             return
         }
         let known = busiest.map { ", the busiest server thread \(percent($0))" } ?? ""
         verdict.reasons.append(
-            "a generator thread was full (\(share) of a processor\(known)): raise --threads, use"
+            "a generator thread was saturated (\(share) of a CPU\(known)): raise --threads, use"
                 + " more machines, or lower the load")
     }
 
@@ -56,7 +56,7 @@ struct VerdictRule {
         if lag > Self.lagNanoseconds && Double(lag) > Self.lagShare * Double(latency) {
             verdict.reasons.append(
                 "the generator sent late (\(lag / 1_000) us at p99 although clients were free):"
-                    + " raise --threads, lower --rate, or give it processors of its own")
+                    + " raise --threads, lower --rate, or give it dedicated CPUs")
         }
         if result.unsent > 0 {
             verdict.warnings.append(

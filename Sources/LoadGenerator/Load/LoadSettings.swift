@@ -155,29 +155,29 @@ public struct LoadSettings: Sendable {
         try validateServers()
         try validateNumbers()
         if case .trace = keys, preloads {
-            throw .contradiction("--load has no meaning with a trace: it stores its own keys")
+            throw .contradiction("--load cannot be used with a trace, which stores its own keys")
         }
         if case .hotspot(let hot, _) = keys, hot >= keyCount {
-            throw .contradiction("--keys hotspot:\(hot)/..: it must be less than --key-count")
+            throw .contradiction("--keys hotspot:K/P: K (\(hot)) must be less than --key-count")
         }
         let digits = String(keyCount).utf8.count
         guard max(keyBytes, keyPrefix.utf8.count + digits) <= 250 else {
             throw .contradiction("keys would be longer than the protocol's 250 bytes")
         }
         guard keyPrefix.utf8.allSatisfy({ $0 > 0x20 && $0 != 0x7F }) else {
-            throw .contradiction("--key-prefix holds a space or control character")
+            throw .contradiction("--key-prefix must not contain a space or control character")
         }
     }
 
     private func validateServers() throws(LoadError) {
         guard !servers.isEmpty, servers.count <= 1_000 else {
-            throw .contradiction("--server: name 1 through 1,000 servers")
+            throw .contradiction("--server must list between 1 and 1,000 servers")
         }
         guard routing == .ketama else { return }
         for server in servers {
             guard case .unix = server.location else { continue }
             throw .contradiction(
-                "--routing ketama places servers by host and port: no unix sockets")
+                "--routing ketama needs a host and port for each server, not a unix socket")
         }
     }
 
@@ -192,13 +192,13 @@ public struct LoadSettings: Sendable {
         try require(keyCount, "--key-count", atMost: Self.keyCountLimit)
         guard ttlSeconds >= 0 else { throw .contradiction("--ttl must not be negative") }
         guard (0...1).contains(writeShare) else {
-            throw .contradiction("the share of writes must be 0 through 1")
+            throw .contradiction("the share of writes must be between 0 and 1")
         }
         guard (0..<1).contains(crowdShare) else {
-            throw .contradiction("the crowd's share must be at least 0 and below 100 %")
+            throw .contradiction("the hot key's share must be at least 0 and below 100 %")
         }
         guard (0...3_600).contains(warmupSeconds) else {
-            throw .contradiction("--warmup: 0 through 3600 seconds")
+            throw .contradiction("--warmup must be between 0 and 3600 seconds")
         }
         if let rate, !(rate > 0 && rate <= 1e8) {
             throw .contradiction("--rate must be above 0 and at most 100,000,000 a second")
@@ -216,7 +216,7 @@ public struct LoadSettings: Sendable {
         _ number: Number, _ flag: String, atMost limit: Number
     ) throws(LoadError) {
         guard number >= 1, number <= limit else {
-            throw .contradiction("\(flag): 1 through \(limit)")
+            throw .contradiction("\(flag) must be between 1 and \(limit)")
         }
     }
 

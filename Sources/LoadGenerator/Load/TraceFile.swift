@@ -52,14 +52,14 @@ public struct TraceFile: Equatable, Sendable {
             }
             guard let table else { break }
             guard operations.count < Self.operationLimit else {
-                throw line.problem("more than \(Self.operationLimit) operations: cut the file")
+                throw line.problem("more than \(Self.operationLimit) operations: shorten the file")
             }
             let row = try table.row(line)
             // Spreadsheets export empty rows as lines that have only separators.
             if row.operation.isEmpty && row.key.isEmpty && row.size.isEmpty { continue }
             try append(row, line)
         }
-        guard !operations.isEmpty else { throw TextProblem(reason: "no operations in it") }
+        guard !operations.isEmpty else { throw TextProblem(reason: "it contains no operations") }
     }
 
     private mutating func append(
@@ -73,7 +73,7 @@ public struct TraceFile: Equatable, Sendable {
         }
         let key = row.key
         guard (1...250).contains(key.count), key.allSatisfy({ $0 > 0x20 && $0 != 0x7F }) else {
-            throw line.problem("a key has 1 through 250 bytes, no space or control character")
+            throw line.problem("a key must be 1 to 250 bytes, without spaces or control characters")
         }
         // The file's encoding may differ from that of the program that recorded the keys.
         if doubt == nil, key.contains(where: { $0 >= 0x80 }) { doubt = line.doubt?.description }

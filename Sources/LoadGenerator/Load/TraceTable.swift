@@ -81,7 +81,7 @@ struct TraceTable {
                 }
                 fields.append(field[...])
                 guard TextFile.trimmed(rest).isEmpty || TextFile.trimmed(rest).first == separator
-                else { throw line.problem("something follows a closing quotation mark") }
+                else { throw line.problem("unexpected text after a closing quotation mark") }
             } else {
                 fields.append(TextFile.trimmed(rest.prefix { $0 != separator }))
             }

@@ -33,7 +33,7 @@ struct CacheClient: ~Copyable {
     /// Throws if a scenario uses a protocol that this client does not support.
     static func check(_ wire: WireProtocol) throws(LoadError) {
         guard wire == .binary else { return }
-        throw .contradiction("this test speaks text: give --protocol text or meta")
+        throw .contradiction("this scenario requires --protocol text or meta")
     }
 
     /// True unless the server is known to have closed the connection.

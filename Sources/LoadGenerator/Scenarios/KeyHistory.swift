@@ -65,7 +65,7 @@ struct KeyHistory: Sendable {
         read number: Int, cas: UInt64, floor: (start: Int64, write: Int), at now: Int64
     ) -> String? {
         guard number < firstWrite + writes.count else {
-            return "it returned write \(number), which nobody made"
+            return "it returned write \(number), which no client sent"
         }
         guard number >= firstWrite else {
             return floor.write > number
@@ -73,8 +73,8 @@ struct KeyHistory: Sendable {
         }
         let write = writes[number - firstWrite]
         if write.knownAt < floor.start {
-            return "it returned write \(number), which was over before write \(floor.write) was"
-                + " sent, and that one had happened before the read"
+            return "it returned write \(number), which completed before write \(floor.write) was"
+                + " sent, although that newer write completed before the read"
         }
         if let known = write.cas, known != cas {
             return "write \(number) had the CAS unique \(known) before, now it has \(cas)"
@@ -94,8 +94,8 @@ struct KeyHistory: Sendable {
     ) -> String? {
         guard number >= firstWrite, number < firstWrite + writes.count else { return nil }
         return writes[number - firstWrite].knownAt < floor.start
-            ? "cas took write \(number) for the present one, though write \(floor.write) was sent"
-                + " after it was over and had happened before the cas was sent" : nil
+            ? "cas succeeded against write \(number), although the newer write \(floor.write)"
+                + " completed before the cas was sent" : nil
     }
 
     /// Adds an event to the report.

@@ -57,7 +57,7 @@ public struct LockScenario: Sendable {
     /// Runs the scenario.
     public func run(onProgress: (ProgressSnapshot) -> Void) throws(LoadError) -> Result {
         guard locks >= 1, (0...600).contains(holdSeconds), seconds > 0 else {
-            throw .contradiction("--locks and --time must be above 0, and --hold not below")
+            throw .contradiction("--locks and --time must be above 0, and --hold at least 0")
         }
         let endpoints = try ServerEndpoint.resolving(settings.servers)
         let board = Board(locks: locks)

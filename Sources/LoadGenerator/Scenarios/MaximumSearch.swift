@@ -61,7 +61,7 @@ public struct MaximumSearch: Sendable {
             walk.note(isMet: isMet)
         }
         guard var best else {
-            let reason = "no rate from \(Int(walk.lowest)) a second on meets \(objective)"
+            let reason = "no rate down to \(Int(walk.lowest))/s meets \(objective)"
             return LoadRun.Outcome(
                 results: runs, error: .objectiveMissed(reason), wasInterrupted: false)
         }

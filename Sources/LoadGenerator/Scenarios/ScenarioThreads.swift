@@ -26,7 +26,7 @@ enum ScenarioThreads {
         _ body: @escaping @Sendable (_ client: Int, _ control: Control) -> Part
     ) throws(LoadError) -> (parts: [Part], seconds: Double) {
         guard (1...clientLimit).contains(clients) else {
-            throw .contradiction("--clients: 1 through \(clientLimit) in this scenario")
+            throw .contradiction("--clients must be between 1 and \(clientLimit) in this scenario")
         }
         let signals = StopSignals()
         let (control, ended) = (Control(), Ended<Part>())

@@ -176,7 +176,7 @@ struct VerifyClient: ~Copyable {
         }
         sums.hits += 1
         guard let write = Self.writeNumber(found.value, key) else {
-            note(key, "read: \(found.value.count) bytes that nobody wrote", start)
+            note(key, "read: \(found.value.count) bytes that no client wrote", start)
             return registry.report(
                 "the value was never written to this key", key: key, client: number)
         }

@@ -80,7 +80,7 @@ public struct VerifyScenario: Sendable {
     public func run(onProgress: (ProgressSnapshot) -> Void) throws(LoadError) -> Result {
         try CacheClient.check(settings.wire)
         guard keys >= 1, keys <= 1_000_000, seconds > 0 else {
-            throw .contradiction("--key-count: 1 through 1,000,000; --time above 0")
+            throw .contradiction("--key-count must be between 1 and 1,000,000, and --time above 0")
         }
         let endpoints = try ServerEndpoint.resolving(settings.servers)
         let registry = VerifyRegistry(
