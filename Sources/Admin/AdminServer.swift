@@ -15,7 +15,7 @@ public enum AdminServer {
     /// Beyond the limit, the server closes the oldest connection of the address that has the most
     /// connections, so that no client can lock out the others.
     static let connectionLimit = 32
-    /// How long a client may go without sending a request or reading a response before it is
+    /// The idle time after which a client that sends no request or reads no response is
     /// disconnected.
     ///
     /// This is longer than the usual Prometheus scrape interval of 15 s.

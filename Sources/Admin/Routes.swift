@@ -13,7 +13,7 @@ struct Routes: Sendable {
     /// The loop on which requests wait for the node's answers.
     let loop: any EventLoop
 
-    /// How long to wait for the node to answer a query, including any time it spends asking other
+    /// The time to wait for the node to answer a query, including any time it spends asking other
     /// nodes.
     private static let patience = TimeAmount.seconds(3)
 

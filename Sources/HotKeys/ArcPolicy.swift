@@ -19,7 +19,7 @@ public struct ArcSettings: Equatable, Sendable {
     public var ownerHeat = 1.25
     /// The fraction of ``replicateHeat`` below which a hot arc counts as cool.
     public var demoteShare = 0.4
-    /// How long an arc must stay cool before it loses its replicas, in nanoseconds.
+    /// The time for which an arc must stay cool before it loses its replicas, in nanoseconds.
     public var coolNanoseconds: Int64 = 10_000_000_000
     /// The minimum time for which an arc keeps its replicas, in nanoseconds; it doubles each time
     /// the arc flaps.
@@ -36,7 +36,8 @@ public struct ArcSettings: Equatable, Sendable {
     /// Replicas count as useless if they answer less than this fraction of an arc's reads, which
     /// happens when more keys are read than they can hold.
     public var copiedShare = 0.1
-    /// How long an arc whose replicas were useless is barred from replication, in nanoseconds.
+    /// The time for which an arc whose replicas were useless is barred from replication, in
+    /// nanoseconds.
     public var banNanoseconds: Int64 = 600_000_000_000
     /// The minimum time between a node's decisions, in nanoseconds, since each decision creates a
     /// new table for all nodes.

@@ -18,7 +18,8 @@ public struct HotKeyWindow: Sendable {
         public var share: Double
         /// The key's share of all bytes, 0 through 1.
         public var byteShare: Double
-        /// When the key first entered a list of top keys, in nanoseconds on the node's clock.
+        /// The time when the key first entered a list of top keys, in nanoseconds on the node's
+        /// clock.
         public var firstSeen: Int64
 
         /// Creates a key with its rates.
@@ -76,7 +77,8 @@ public struct HotKeyWindow: Sendable {
     /// listed by chance.
     public static let shownShare = 0.0005
 
-    /// How long a loop's last report is reused while its next report is late, in nanoseconds.
+    /// The time for which a loop's last report is reused while its next report is late, in
+    /// nanoseconds.
     private static let silenceNanoseconds: Int64 = 400_000_000
 
     private var closed: [SubWindow] = []

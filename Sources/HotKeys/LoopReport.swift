@@ -8,7 +8,7 @@ public struct LoopReport: Equatable, Sendable {
         public var key: [UInt8]
         /// The key's counts.
         public var counts: KeyCounts
-        /// When the key first entered the loop's list, in nanoseconds on the node's clock.
+        /// The time when the key first entered the loop's list, in nanoseconds on the node's clock.
         public var firstSeen: Int64
 
         /// Creates a key with its counts.

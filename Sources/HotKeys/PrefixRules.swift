@@ -2,7 +2,7 @@
 
 /// The rules that decide, by key prefix, whether a key may be copied.
 public struct PrefixRules: Equatable, Sendable {
-    /// How the keys that match a rule are treated.
+    /// The copying policy for the keys that match a rule.
     public enum Policy: String, CaseIterable, Sendable {
         /// Never copy the key, however hot it is.
         case never
@@ -17,7 +17,7 @@ public struct PrefixRules: Equatable, Sendable {
     public struct Rule: Equatable, Sendable {
         /// The prefix of the keys; empty for all keys.
         public var prefix: [UInt8]
-        /// How the matching keys are treated.
+        /// The copying policy for the matching keys.
         public var policy: Policy
 
         /// Creates a rule.

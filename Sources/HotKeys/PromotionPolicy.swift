@@ -55,13 +55,13 @@ public struct PromotionPolicy: Sendable {
         public var key: [UInt8]
         /// The key's state.
         public var state: State
-        /// When the key entered this state, in nanoseconds on the node's clock.
+        /// The time when the key entered this state, in nanoseconds on the node's clock.
         public var since: Int64
         /// The key's heat in the last sub-window.
         public var heat = 0.0
         /// The number of nodes that should serve the key, including the owner.
         public var copies = 1
-        /// How many times in a row the key was promoted again soon after losing its copies.
+        /// The number of times in a row the key was promoted again soon after losing its copies.
         public var flaps = 0
         /// The number of pinned copies in addition to the owner's item, or nil if the key is not
         /// pinned.
@@ -69,15 +69,16 @@ public struct PromotionPolicy: Sendable {
         /// One bit for each of the last three sub-windows, set if the key was above the thresholds;
         /// bit 0 is the newest.
         var above: UInt8 = 0
-        /// When the key fell below the demotion thresholds, or nil if it is above them.
+        /// The time when the key fell below the demotion thresholds, or nil if it is above them.
         var coolSince: Int64?
-        /// When the key was last demoted.
+        /// The time when the key was last demoted.
         var demotedAt: Int64?
-        /// When the key was last seen.
+        /// The time when the key was last seen.
         var seenAt: Int64
-        /// When the key was last promoted.
+        /// The time when the key was last promoted.
         var promotedAt: Int64 = 0
-        /// When the key's share of writes was last too high for copying; 0 if it never was.
+        /// The time when the key's share of writes was last too high for copying; 0 if it never
+        /// was.
         var writtenAt: Int64 = 0
         /// Recent reads and writes, weighted by age.
         var recent = RecentCounts()

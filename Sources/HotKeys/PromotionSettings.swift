@@ -21,7 +21,7 @@ public struct PromotionSettings: Equatable, Sendable {
     public var urgentHeat = 0.5
     /// The fraction of the promotion thresholds below which a hot key counts as cool.
     public var demoteShare = 0.4
-    /// How long a key must stay cool before it is demoted, in nanoseconds.
+    /// The time for which a key must stay cool before it is demoted, in nanoseconds.
     public var coolNanoseconds: Int64 = 10_000_000_000
     /// The minimum time for which a promoted key stays hot, in nanoseconds.
     public var residencyNanoseconds: Int64 = 10_000_000_000

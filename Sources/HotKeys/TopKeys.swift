@@ -17,10 +17,10 @@ public struct TopKeys: ~Copyable, Sendable {
         var counts = KeyCounts()
         /// A decaying count: half of the previous score plus the last sub-window's operations.
         var score = 0.0
-        /// When the key entered the list, in nanoseconds on the node's clock.
+        /// The time when the key entered the list, in nanoseconds on the node's clock.
         var firstSeen: Int64 = 0
 
-        /// When the list is full, the entry with the lowest weight is replaced.
+        /// The entry's weight; a full list replaces the entry with the lowest weight.
         var weight: Double { score + counts.operations }
     }
 

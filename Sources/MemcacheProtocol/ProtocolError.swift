@@ -4,7 +4,7 @@
 ///
 /// ``reply`` is sent to the client, and ``description`` is written to the log.
 public struct ProtocolError: Error, Equatable, Sendable {
-    /// What is wrong with the line.
+    /// The kind of error in the line.
     public enum Reason: UInt8, Equatable, Sendable, CaseIterable {
         case unknownCommand, emptyLine, wrongWordCount, badFormat, keyTooLong, badNumber, badLength
         case invalidExptime, invalidDelta, valueTooLarge, badDataBlock
@@ -16,7 +16,7 @@ public struct ProtocolError: Error, Equatable, Sendable {
         case forbidden
     }
 
-    /// How the connection finds the next command after an error.
+    /// The strategy for finding the next command after an error.
     public enum Recovery: UInt8, Equatable, Sendable {
         /// The next command starts after ``Command/lineCount`` bytes.
         case skipLine
@@ -26,10 +26,10 @@ public struct ProtocolError: Error, Equatable, Sendable {
         case close
     }
 
-    /// What is wrong with the line.
+    /// The kind of error in the line.
     public let reason: Reason
 
-    /// How the connection finds the next command.
+    /// The strategy for finding the next command.
     public let recovery: Recovery
 
     /// Creates an error; by default, parsing resumes at the next line.

@@ -12,7 +12,8 @@ public struct ProtocolLimits: Equatable, Sendable {
     /// the connection, as in memcached.
     public static let lineBytes = 2_048
 
-    /// How much of a retrieval line is parsed at a time; a longer line is parsed in parts.
+    /// The number of bytes of a retrieval line that are parsed at a time; a longer line is parsed
+    /// in parts.
     ///
     /// A connection's buffer must hold this many bytes, or a long `get` would never make progress.
     public static let retrievalWindowBytes = 8_192

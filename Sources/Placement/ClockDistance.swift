@@ -17,7 +17,7 @@ public import Primitives
 public struct ClockDistance: Equatable, Sendable {
     /// The assumed drift between two clocks, in thousandths: 1 % each, as for serve leases.
     public static let driftPerMille: Int64 = 20
-    /// How old the last reading may get before the peer is asked for a new one.
+    /// The maximum age of the last reading before the peer is asked for a new one.
     ///
     /// By then the clocks may have drifted by 0.1 s, which is a tenth of the request timeout.
     public static let patienceNanoseconds: Int64 = 5_000_000_000

@@ -4,7 +4,7 @@
 ///
 /// They are fixed when the cluster is created and are the same on all its nodes.
 public struct RingSettings: Hashable, Sendable {
-    /// How a key's position is computed.
+    /// The method for computing a key's position.
     public enum Kind: UInt8, CaseIterable, Sendable {
         /// The XXH3 hash of the key, 64 bits, seed 0: the default.
         case xxh3 = 1
@@ -22,7 +22,7 @@ public struct RingSettings: Hashable, Sendable {
     /// The maximum number of points per unit of weight.
     public static let virtualNodeLimit = 1_024
 
-    /// How key positions are computed.
+    /// The method for computing key positions.
     public var kind: Kind
     /// The number of points per unit of weight; ketama has its own rule.
     public var virtualNodes: Int

@@ -45,7 +45,7 @@ public struct RoutingTable: Sendable {
     /// The hot keys, with the members that may have copies.
     public private(set) var hotSet: HotSet
 
-    /// How keys are placed.
+    /// The key placement method.
     public let kind: RingSettings.Kind
     /// One slot per arc, sorted by end position, plus a sentinel for the positions after the last
     /// arc.

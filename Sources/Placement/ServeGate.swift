@@ -7,7 +7,7 @@ public import Primitives
 
 /// An event loop's routing table, with the serve lease as of the start of the current iteration.
 public struct ServeGate: Sendable {
-    /// What to do with a request for a key.
+    /// The action to take on a request for a key.
     public enum Verdict: Equatable, Sendable {
         /// This node owns the key and may serve it; items below `notBefore` are misses.
         case serve(notBefore: Version)
@@ -23,7 +23,7 @@ public struct ServeGate: Sendable {
         case forward(Int)
     }
 
-    /// Why a request forwarded by another node is refused.
+    /// The reason why a request forwarded by another node is refused.
     public enum Refusal: UInt8, Sendable {
         /// The sender has a newer table, which this node must install first.
         case behind = 1

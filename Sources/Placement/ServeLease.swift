@@ -7,7 +7,7 @@ public import Primitives
 /// The node may serve an arc while `now < end`, provided that it got the arc in epoch ``settled``
 /// or earlier. If it got the arc later, the previous owner may still be serving stale values.
 public struct ServeLease: Equatable, Sendable {
-    /// When the lease expires, on this node's clock.
+    /// The time when the lease expires, on this node's clock.
     public var end: Instant
     /// The newest epoch whose ownership changes are complete; arcs acquired up to this epoch may be
     /// served.

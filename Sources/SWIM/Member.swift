@@ -24,7 +24,7 @@ extension SWIMInstance {
         /// It is carried in every message but is not gossiped, because gossiping a constantly
         /// changing number would create traffic in proportion to the cluster's size.
         public internal(set) var stored: UInt32 = 0
-        /// When ``status`` last changed, on the local clock.
+        /// The time when ``status`` last changed, on the local clock.
         public internal(set) var since: Instant
         /// The end of the member's trial period after it returned from being dead, or nil if it is
         /// not on trial.
@@ -33,7 +33,7 @@ extension SWIMInstance {
         /// ``Settings/flapMemoryMinutes`` doubles the period, so that a flapping member changes the
         /// ring only once.
         public internal(set) var trialUntil: Instant?
-        /// How many times the member was recently declared dead.
+        /// The number of times the member was recently declared dead.
         public internal(set) var deaths = 0
 
         /// The total size of the strings in ``metadata``, cached so that filling a datagram does
@@ -42,7 +42,7 @@ extension SWIMInstance {
         /// The incarnation and boot ID that ``metadata`` belongs to; a newer status can arrive
         /// before the matching metadata.
         var metadataClaim: Claim
-        /// Whether datagrams reach the member.
+        /// The state of the datagram path to the member.
         var datagrams = DatagramPath()
         /// The evidence against the member; non-nil exactly when its status is suspect.
         var suspicion: Suspicion?

@@ -1,8 +1,8 @@
 // The metadata that a member publishes about itself.
 
 extension SWIMInstance {
-    /// What other members need to know about a member; it changes only together with the member's
-    /// incarnation.
+    /// The information that a member publishes to the others; it changes only together with the
+    /// member's incarnation.
     public struct Metadata: Hashable, Sendable {
         /// The maximum total size of all strings, chosen so that one metadata update, one
         /// accusation and a message header fit in a datagram.

@@ -11,7 +11,7 @@ import Primitives
 struct NewsQueue: Sendable {
     struct Entry: Equatable, Sendable {
         let id: NodeID
-        /// How many times the update has been sent.
+        /// The number of times the update has been sent.
         var sends: Int
         /// A sequence number that increases with each queued update.
         let stamp: UInt64

@@ -12,9 +12,9 @@ struct Probe: Equatable, Sendable {
     /// The sequence number of the stream ping, if one has been sent.
     var streamSequence: UInt64?
     let began: Instant
-    /// When to ask relays for an indirect probe; nil once they have been asked.
+    /// The time to ask relays for an indirect probe; nil once they have been asked.
     var indirectAt: Instant?
-    /// When the probe fails if it is still unanswered.
+    /// The time when the probe fails if it is still unanswered.
     var deadline: Instant
     /// Relays that were asked.
     var relays: [NodeID] = []
@@ -34,7 +34,7 @@ struct Relay: Equatable, Sendable {
     let requester: NodeID
     let requesterAddress: SWIMInstance.Address
     let requesterSequence: UInt64
-    /// When to send a nack; nil once it has been sent.
+    /// The time to send a nack; nil once it has been sent.
     var nackAt: Instant?
     /// The time after which an ack is no longer forwarded.
     var deadline: Instant

@@ -105,7 +105,7 @@ public struct SWIMInstance: Sendable {
     /// The highest incarnation in which this member was accused while it was not serving.
     var unansweredAccusation: UInt64?
 
-    /// When any member last answered a request from this member.
+    /// The time when any member last answered a request from this member.
     var answeredAt: Instant
     /// The number of probes that have failed since `answeredAt`.
     var unheardProbes = 0
@@ -137,7 +137,7 @@ public struct SWIMInstance: Sendable {
     var strangersAt: Instant
     /// The backoff that applies after the next contact with such a seed.
     var strangersWait: Duration
-    /// When to next remind suspects that they are suspected.
+    /// The next time to remind suspects that they are suspected.
     var remindAt: Instant
     var joinAt: Instant
     /// The earliest time for the next push-pull with a returning or unknown member.

@@ -7,7 +7,7 @@ extension SWIMInstance {
     public struct Settings: Equatable, Sendable {
         /// The interval between probes, each of which targets one member (DSN 2002, section 3.1).
         public var periodMilliseconds = 300
-        /// How long to wait for a direct ack before asking relays, which get the rest of the
+        /// The time to wait for a direct ack before asking relays, which get the rest of the
         /// period.
         public var timeoutMilliseconds = 150
         /// The number of relays asked when a ping goes unanswered (k in the paper).
@@ -16,10 +16,10 @@ extension SWIMInstance {
         /// the probe ends.
         public var nackPercent = 80
 
-        /// How long a fully confirmed suspect has to refute, which takes a ping and a few rounds of
-        /// gossip.
+        /// The time that a fully confirmed suspect has to refute, which takes a ping and a few
+        /// rounds of gossip.
         public var suspicionMinimumMilliseconds = 1_000
-        /// How long a suspect has to refute if it has only one accuser, which may itself be at
+        /// The time that a suspect has to refute if it has only one accuser, which may itself be at
         /// fault.
         public var suspicionMaximumMilliseconds = 3_000
         /// The number of independent confirmations that reduce the suspicion timeout to its
@@ -71,23 +71,23 @@ extension SWIMInstance {
         public var joinMilliseconds = 500
         /// The maximum interval between attempts to join.
         public var joinLimitMilliseconds = 8_000
-        /// How long a leaving member stays to gossip its departure.
+        /// The time for which a leaving member stays to gossip its departure.
         public var leaveMilliseconds = 1_000
 
-        /// How long dead and departed members are remembered.
+        /// The time for which dead and departed members are remembered.
         public var deadMemoryMinutes = 60
         /// True if no member is declared dead while more than half of the members are suspect or
         /// died within ``freezeSeconds``.
         ///
         /// A member that cannot reach most of the cluster has probably lost its own link.
         public var freezesRemovals = true
-        /// How long a death counts as recent.
+        /// The time for which a death counts as recent.
         public var freezeSeconds = 60
         /// The trial period for a member that returns after being declared dead for the first time.
         public var trialSeconds = 10
         /// The maximum trial period.
         public var trialLimitSeconds = 300
-        /// How long a member must stay alive before its earlier deaths are forgotten.
+        /// The time for which a member must stay alive before its earlier deaths are forgotten.
         public var flapMemoryMinutes = 10
 
         /// The maximum size of the member table, including dead members, which are evicted first.

@@ -5,7 +5,7 @@ import Primitives
 
 /// The evidence against a suspect.
 struct Suspicion: Equatable, Sendable {
-    /// What the local member has observed directly.
+    /// The local member's own observation of the suspect.
     enum Evidence: Equatable, Sendable {
         /// Nothing has been observed directly; only other members accuse the suspect.
         case none
@@ -20,9 +20,9 @@ struct Suspicion: Equatable, Sendable {
     private(set) var accusers: [NodeID]
     /// The number of independent confirmations that reduce the timeout to its minimum.
     let needed: Int
-    /// What the local member has observed directly.
+    /// The local member's own observation of the suspect.
     var evidence = Evidence.none
-    /// When the suspect is declared dead unless it refutes.
+    /// The time when the suspect is declared dead unless it refutes.
     private(set) var deadline: Instant
 
     private var begin: Instant

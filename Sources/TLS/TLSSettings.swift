@@ -1,6 +1,6 @@
 /// One endpoint's TLS settings: its PEM files and what it requires of the peer.
 public struct TLSSettings: Equatable, Sendable {
-    /// Whether a server requires client certificates.
+    /// A server's policy for client certificates.
     public enum ClientCheck: String, CaseIterable, Sendable {
         /// Clients are not asked for a certificate.
         case none
@@ -25,7 +25,7 @@ public struct TLSSettings: Equatable, Sendable {
     public var key: String?
     /// The file with the certificate authorities that are trusted to sign the peer's certificate.
     public var authorities: String?
-    /// Whether client certificates are required.
+    /// The policy for client certificates.
     public var clientCheck = ClientCheck.none
     /// The lowest TLS version that is accepted.
     public var minimum = Version.tls12

@@ -2,7 +2,7 @@
 public struct TextProblem: Error, Equatable, Sendable {
     /// The line number, starting at 1, or 0 if the problem concerns the whole file.
     public let line: Int
-    /// What is wrong and, unless it is obvious, how to fix it.
+    /// A description of the problem and, unless it is obvious, of how to fix it.
     public let reason: String
     /// The operating system's error message, if the file could not be opened or read.
     public let refusal: String?

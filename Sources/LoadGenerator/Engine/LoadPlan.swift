@@ -9,7 +9,7 @@ struct LoadPhase: Sendable {
     /// The servers, clients, threads and the choice of open or closed loop come from the plan
     /// instead.
     var settings: LoadSettings
-    /// When the phase ends.
+    /// The length of the phase.
     ///
     /// Only the last phase may end after a number of requests.
     var length: RunLength

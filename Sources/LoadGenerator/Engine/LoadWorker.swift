@@ -48,7 +48,7 @@ struct LoadWorker: ~Copyable {
     var isSending = false
     /// The number of commands in flight, over all clients.
     var outstanding = 0
-    /// When the last reply arrived or nothing was in flight, whichever is later, in nanoseconds.
+    /// The last time that a reply arrived or nothing was in flight, in nanoseconds.
     var lastHeard: Int64 = 0
     /// The broken connections, and the clients that are paused because of them.
     var broken: [Int] = []

@@ -1,8 +1,8 @@
 /// A command in flight.
 struct PendingCommand {
-    /// When the command was due, in nanoseconds.
+    /// The time when the command was due, in nanoseconds.
     var intended: Int64
-    /// When the command was sent, in nanoseconds.
+    /// The time when the command was sent, in nanoseconds.
     var sent: Int64
     /// The split read that the command belongs to, or -1.
     var group: Int32

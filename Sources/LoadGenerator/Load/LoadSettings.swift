@@ -30,7 +30,7 @@ public struct ServerTarget: Equatable, Sendable {
     }
 }
 
-/// How a client chooses the server for a request.
+/// The strategy by which a client chooses the server for a request.
 public enum Routing: String, CaseIterable, Sendable {
     /// A random server for each batch of requests.
     case any
@@ -52,7 +52,7 @@ public enum WireProtocol: String, CaseIterable, Sendable {
     case binary
 }
 
-/// When a run ends.
+/// The length of a run.
 public enum RunLength: Equatable, Sendable {
     /// After this number of seconds.
     case seconds(Double)
@@ -72,7 +72,7 @@ public enum Arrivals: String, CaseIterable, Sendable {
 public struct LoadSettings: Sendable {
     /// The servers, in the order given.
     public var servers: [ServerTarget]
-    /// How a client chooses a server.
+    /// The strategy by which a client chooses a server.
     public var routing = Routing.sticky
     /// The protocol.
     public var wire = WireProtocol.text
@@ -108,7 +108,7 @@ public struct LoadSettings: Sendable {
     public var warmupSeconds = 0.5
     /// True to store every key once before the run.
     public var preloads = false
-    /// When the measured part of the run ends.
+    /// The length of the measured part of the run.
     public var length = RunLength.seconds(5)
     /// The rate of an open loop in operations per second, or nil for a closed loop.
     ///

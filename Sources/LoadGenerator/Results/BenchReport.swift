@@ -26,7 +26,7 @@ public struct BenchReport: Sendable {
     ///
     /// For a scenario with phases, these are the phases of one run.
     public var runs: [RunResult] = []
-    /// How evenly the servers were loaded before, during and after a hot-key burst; nil if not
+    /// The balance of load across the servers before, during and after a hot-key burst; nil if not
     /// measured.
     public var balance: LoadBalance?
     /// The error that ended the last run early; nil if there was none.

@@ -85,7 +85,7 @@ public struct GeneratorUse: Decodable, Equatable, Sendable {
     }
 }
 
-/// Whether a run's results measure the servers rather than the load generator.
+/// The verdict on whether a run's results measure the servers rather than the load generator.
 public struct Verdict: Decodable, Equatable, Sendable {
     /// The ways in which the generator was the bottleneck, each with a remedy; empty if it was not.
     public var reasons: [String] = []

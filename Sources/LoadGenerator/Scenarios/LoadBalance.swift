@@ -10,9 +10,9 @@ struct HitCount: Equatable, Sendable {
     var hits: UInt64
 }
 
-/// How evenly the servers were loaded before, during and after a hot-key burst.
+/// The balance of load across the servers before, during and after a hot-key burst.
 public struct LoadBalance: Equatable, Sendable {
-    /// Whether the load became balanced during the burst.
+    /// The verdict on whether the load became balanced during the burst.
     public enum Verdict: Equatable, Sendable {
         /// The load became balanced this many seconds into the burst.
         ///

@@ -45,8 +45,8 @@ public struct LockScenario: Sendable {
     /// The duration of the run, in seconds.
     public var seconds = 10.0
 
-    /// How long a client waits for a lock before retrying, which is less than its connection's
-    /// timeout.
+    /// The time for which a client waits for a lock before retrying, which is less than its
+    /// connection's timeout.
     private static let waitMilliseconds = 3_000
 
     /// Creates a scenario for the servers and clients of `settings`.

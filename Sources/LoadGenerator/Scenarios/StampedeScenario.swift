@@ -5,7 +5,7 @@ import Synchronization
 
 /// Counts how often the origin is asked when popular keys expire.
 public struct StampedeScenario: Sendable {
-    /// How clients fill a missing key.
+    /// The strategy that clients use to fill a missing key.
     public enum Mode: String, CaseIterable, Sendable {
         /// `get`; after a miss, ask the origin and `set`.
         case plain
@@ -55,7 +55,7 @@ public struct StampedeScenario: Sendable {
     public var ttlSeconds = 1
     /// The time that the origin takes, in seconds.
     public var originSeconds = 0.3
-    /// How long the client with the fill lease has before another client gets it, in whole seconds.
+    /// The time that a client holds the fill lease before another client gets it, in whole seconds.
     public var leaseSeconds = 10
     /// The duration of a mode, in seconds.
     public var seconds = 10.0
@@ -67,8 +67,8 @@ public struct StampedeScenario: Sendable {
     /// The time for which a client without the lease lets the server delay its answer, in
     /// milliseconds; far below the clients' timeout.
     private static let waitMilliseconds = 3_000
-    /// How long a client pauses after a hit, in microseconds, since this scenario is not a load
-    /// test.
+    /// The time for which a client pauses after a hit, in microseconds, since this scenario is not
+    /// a load test.
     private static let thinkMicroseconds: UInt32 = 1_000
 
     /// Creates a scenario for the servers of `settings`.

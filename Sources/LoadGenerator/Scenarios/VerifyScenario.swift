@@ -100,7 +100,7 @@ public struct VerifyScenario: Sendable {
         return result
     }
 
-    /// How long to keep retrying the initial deletes if a server refuses them, in nanoseconds.
+    /// The time limit for retrying the initial deletes if a server refuses them, in nanoseconds.
     private static let patienceNanoseconds: Int64 = 10_000_000_000
 
     /// Deletes the values of earlier runs, which would look like writes that no client made.
