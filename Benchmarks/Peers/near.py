@@ -5,7 +5,6 @@ For the latter, each client reads a key, its connection stands still, another cl
 and has its answer: from then on, what is read is old unless it is the new value.
 """
 
-import datetime
 import os
 import signal
 import socket
@@ -23,13 +22,12 @@ sys.path.insert(1, str(Path(__file__).resolve().parents[2] / "Tests"))
 from common.redis import RedisServer
 from common.report import cluster_arguments, finish, progress, spread, verdict
 from common.servers import REPOSITORY
-from side_by_side import install, installed_version, machine
+from side_by_side import install
 
 from blackbox.cluster import Node
 from blackbox.near import NearNode
 from blackbox.waiting import wait_until
 
-RESULTS = REPOSITORY / "Benchmarks/Results"
 KEYS = [f"key{number:08d}" for number in range(64)]
 VALUE = b"x" * 100
 #: A run of a few milliseconds: of so many, some have the processor to themselves.
@@ -292,7 +290,7 @@ def markdown(found, old):
     for name, one in old.items():
         told[name] = "never" if one["old_for"] == 0 else (
             longest if one["old_for"] > PATIENCE_SECONDS - 1 else f"{one['old_for']:.2f} s")
-    lines = ["| reads from | client | us a read, best | median | old after a write |",
+    lines = ["| reads from | client | us per read, best | median | stale after a write |",
              "|---|---|---:|---:|---|"]
     for language, clients in found.items():
         for name, one in clients.items():
@@ -310,16 +308,15 @@ def main():
         found, old = speeds(Path(folder)), ages(Path(folder))
     text = markdown(found, old)
     rows = targets(found, old)
-    versions = ", ".join(f"{name} {installed_version(name)}" for name in ("memcached", "redis-server"))
-    about = (f"Measured on {datetime.date.today()}: {versions}; {machine()}. 64 keys with values of 100 bytes unless it"
-             f" says otherwise, servers on unix sockets (Redis on loopback), {RUNS} runs of some milliseconds each. Old: for how"
-             " long a client whose connection stands still returns the former value after another one's write was"
-             f" answered; {PATIENCE_SECONDS:g} s were looked at.\n")
+    about = (f"Clients read 64 keys with 100-byte values (`zipf`: 50,000 keys), in {RUNS} runs of a few milliseconds each.\n"
+             "Servers are on unix sockets, and Redis is on loopback. The last column is how long a client with a stalled\n"
+             "connection kept returning the old value after another client's write was acknowledged, observed for"
+             f" {PATIENCE_SECONDS:g} s.\n")
     print(f"{text}\n{about}")
     for name, value, limit, unit in rows:
         print(f"{verdict(value <= limit):7}{name}: {value:.3g} {unit} (at most {limit:g})")
-    (options.markdown or RESULTS / "near.md").write_text(
-        f"# A node's memory beside other caches\n\n{text}\n{about}\nRun again with `scripts/bench-near`.\n")
+    if options.markdown:
+        options.markdown.write_text(f"# Reads from a near node's shared memory\n\n{text}\n{about}")
     finish("near", options, {"speeds": found, "ages": old}, all(value <= limit for _, value, limit, _ in rows))
 
 

@@ -8,10 +8,7 @@ pipeline, keys and values: its closed-loop rows compare, its latencies come from
 clock, and its open-loop cells are empty because redis-benchmark has no open loop.
 """
 
-import datetime
-import json
 import os
-import platform
 import shutil
 import statistics
 import subprocess
@@ -21,12 +18,11 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from common.generator import Generator, Load
 from common.redis import KEY_BYTES, RedisServer
-from common.report import arguments, finish, progress
-from common.servers import REPOSITORY, Server
+from common.report import add_markdown_option, arguments, finish, progress
+from common.servers import Server
 
 MEMORY_MB = 1024
 SERVER_CPUS, GENERATOR_CPUS = {0}, {1}
-RESULTS = REPOSITORY / "Benchmarks/Results"
 OURS = "kiln"
 
 FIGURES = [("rps", "requests/s", 0), ("srv_us/req", "CPU/request us", 2), ("p50_us", "p50 us", 0),
@@ -84,23 +80,6 @@ def installed_version(name) -> str:
     return words[1] if words[:1] == ["installed"] else ""
 
 
-def machine() -> str:
-    """Describes this machine in one line."""
-    text = Path("/proc/cpuinfo").read_text()
-    processor = next((line.split(":")[1].strip() for line in text.splitlines()
-                      if line.startswith("model name")), platform.machine())
-    memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / (1 << 30)
-    return (f"{processor}, {os.cpu_count()} processors, {memory:.1f} GiB of memory, "
-            f"Linux {platform.release()}")
-
-
-def versions(options) -> dict[str, str]:
-    """Returns the versions of the measured servers."""
-    kiln = subprocess.run([options.ours, "--version"], capture_output=True, text=True).stdout
-    return {OURS: kiln.strip(), "memcached": f"memcached {installed_version('memcached')}",
-            "redis": f"redis {installed_version('redis-server')}"}
-
-
 def medians(rounds):
     """The median of each figure over the rounds: {case: {figure: value}} and memory in KiB."""
     found = {}
@@ -129,8 +108,8 @@ def markdown(options, results) -> str:
             cells = [f"{found[name][figure]:,.{digits}f}" for figure, _, digits in FIGURES]
             cells.append(ratio(found[name]["srv_us/req"], base[name]["srv_us/req"]))
             lines.append(f"| {name} | {label} | {' | '.join(cells)} |")
-    lines += ["", f"| memory with {options.keys:,} items | resident MiB | of it for the items | "
-              "bytes an item | memcached = 1 |", "|---|---:|---:|---:|---:|"]
+    lines += ["", f"| memory with {options.keys:,} items | resident MiB | growth MiB | "
+              "bytes per item | memcached = 1 |", "|---|---:|---:|---:|---:|"]
     for label, (_, (empty, full)) in results.items():
         grown, base_grown = full - empty, base_memory[1] - base_memory[0]
         lines.append(f"| {label} | {full / 1024:,.1f} | {grown / 1024:,.1f} | "
@@ -144,6 +123,7 @@ def main():
     parser.add_argument("--seconds", type=float, default=5, help="length of one measurement")
     parser.add_argument("--keys", type=int, default=1_000_000, help="keys, all of them stored")
     parser.add_argument("--rate", type=int, default=40_000, help="requests a second of the open loop")
+    add_markdown_option(parser)
     options = parser.parse_args()
     install(["memcached", "redis-server", "redis-tools"])
     if shutil.which(options.ours) is None:
@@ -158,21 +138,15 @@ def main():
         rounds["redis"].append(measure_redis(options))
     results = {label: medians(one) for label, one in rounds.items()}
     text = markdown(options, results)
-    names = ", ".join(versions(options).values())
-    about = (f"Measured on {datetime.date.today()}: {names}; {machine()}. One server thread on its"
-             f" own core, the generator on the other; 50 connections, reads of {options.keys:,}"
-             f" keys of {KEY_BYTES} bytes with values of 100 bytes; medians of"
-             f" {options.rounds} rounds, {options.seconds:g} s a load. Redis was loaded by redis-benchmark, the others by"
-             " `kiln bench`: latencies of different tools compare roughly, and redis-benchmark has"
-             " no open loop.\n")
+    about = ("Each server runs one thread on its own core, and the load generator runs on another. 50\n"
+             f"connections read {options.keys:,} keys of {KEY_BYTES} bytes with 100-byte values; depth is the"
+             f" pipeline length.\nEach figure is the median of {options.rounds} runs of {options.seconds:g} s."
+             " `kiln bench` loads Kiln and memcached. Redis is loaded by\nredis-benchmark, which has no open"
+             " loop, and whose latencies are only roughly comparable.\n")
     print(f"{text}\n{about}")
-    RESULTS.mkdir(exist_ok=True)
-    (RESULTS / "side_by_side.md").write_text(
-        f"# Kiln beside memcached and Redis\n\n{text}\n{about}\nRun again with `make bench-peers`.\n")
-    options.ours = os.path.relpath(options.ours, REPOSITORY)  # The name in the results.
-    options.json = options.json or RESULTS / "side_by_side.json"
+    if options.markdown:
+        options.markdown.write_text(f"# One node compared with memcached and Redis\n\n{text}\n{about}")
     finish("side_by_side", options, {
-        "processor": machine(), "versions": versions(options),
         "servers": [{"server": label, "cases": found, "empty_kib": memory[0],
                      "loaded_kib": memory[1], "rounds": rounds[label]}
                     for label, (found, memory) in results.items()]}, True)

@@ -41,7 +41,7 @@ LOADS = [
     ("Zipf 1.3 over 20,000 keys", 20_000, "zipf:1.3", (1,)),
     (UNIFORM, 20_000, "uniform", (1,)),
 ]
-#: Reached only while other work keeps the cores busy (Results/cluster.md).
+#: Reached only while other work keeps the cores busy (Results/forwarding.md).
 FORWARDING = KnownMiss(
     "a node sends four of five reads on to their owner, which costs a second node's processor time", floor=0.45
 )

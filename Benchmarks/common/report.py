@@ -37,6 +37,13 @@ def arguments(description, *, pairs=None) -> argparse.ArgumentParser:
     return parser
 
 
+def add_markdown_option(parser: argparse.ArgumentParser) -> None:
+    """Adds --markdown, which Benchmarks/record.py sets through the environment."""
+    parser.add_argument("--markdown", metavar="FILE", type=Path,
+                        default=os.environ.get("BENCH_MARKDOWN"),
+                        help="write the tables there as well (env BENCH_MARKDOWN)")
+
+
 class _NameBinary(argparse.Action):
     """Clusters are started by the modules of the test suites, which find Kiln by its variable."""
 
@@ -50,8 +57,7 @@ def cluster_arguments(description) -> argparse.ArgumentParser:
     parser = _parser(description)
     parser.add_argument("--ours", default=default_ours(), action=_NameBinary,
                         help="Kiln's program (env KILN_BINARY)")
-    parser.add_argument("--markdown", metavar="FILE", type=Path,
-                        help="write the tables there as well")
+    add_markdown_option(parser)
     return parser
 
 

@@ -1,0 +1,139 @@
+#!/usr/bin/env python3
+"""A Kiln cluster compared with a memcached pool of the same size, for each way of connecting.
+
+    Benchmarks/Scenarios/pool.py [--nodes 3] [--percent 10] [--seconds 3] [--rounds 3] [--markdown FILE]
+
+Every server is limited to the same share of one CPU (with control groups, so this needs root). That makes the
+servers the bottleneck, as if each had its own machine, and leaves the rest of this machine to the load generator.
+"""
+
+import argparse
+import statistics
+import sys
+from contextlib import ExitStack
+from dataclasses import dataclass
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests")]
+
+from common.report import cluster_arguments, progress  # noqa: E402
+from common.targets import conclude  # noqa: E402
+from crowd import CLIENTS, Cap, bench, preload  # noqa: E402
+
+from blackbox.cluster import Cluster  # noqa: E402
+from blackbox.faults import await_balance  # noqa: E402
+from blackbox.servers import Server  # noqa: E402
+
+KEYS = 20_000
+#: The number of keys and their distribution, by column title.
+LOADS = {"uniform keys": (KEYS, "uniform"), "Zipf 1.3": (KEYS, "zipf:1.3"), "one hot key": (1, "uniform")}
+BASELINE = "memcached, server list"
+#: Misses are cheaper than hits, so a run with more of them than this would overstate the rate.
+MIN_HIT_RATIO = 0.99
+
+Rates = dict[str, dict[str, float]]
+
+
+@dataclass(frozen=True)
+class Setup:
+    """Servers, and how `kiln bench --routing` spreads requests over them."""
+
+    servers: list[str]
+    routing: str
+
+
+def start(stack: ExitStack, nodes: int, percent: int) -> dict[str, Setup]:
+    """Starts, fills and limits all servers, and returns the ways to reach them."""
+    pool = [stack.enter_context(Server("memcached", "-t", "1")) for _ in range(nodes)]
+    default = stack.enter_context(Cluster([1] * nodes))
+    await_balance(default)
+    ketama = stack.enter_context(Cluster([1] * nodes, "--placement", "ketama"))
+    pool_names, default_names, ketama_names = (
+        [server.name for server in servers] for servers in (pool, default.nodes, ketama.nodes)
+    )
+    preload([*pool_names, default_names[0], ketama_names[0]], KEYS)
+    for number, server in enumerate([*pool, *default.nodes, *ketama.nodes]):
+        stack.callback(Cap(str(number), server.process.pid, percent).lift)
+    return {
+        BASELINE: Setup(pool_names, "ketama"),
+        "Kiln, server list": Setup(default_names, "ketama"),
+        "Kiln, server list, `--placement ketama`": Setup(ketama_names, "ketama"),
+        "Kiln, one balanced address": Setup(default_names, "sticky"),
+    }
+
+
+def hits_per_second(setup: Setup, keys: int, distribution: str, seconds: int) -> float:
+    """Runs one load, after a warmup that is long enough for hot keys to be copied."""
+    run = bench(
+        setup.servers,
+        *("--key-count", str(keys), "--keys", distribution, "--routing", setup.routing),
+        *("--time", str(seconds), "--warmup", "1.5"),
+    )
+    if not run["verdict"]["valid"]:
+        sys.exit(f"{setup}: {run['verdict']['reasons']}; lower --percent to make the servers the bottleneck")
+    reads = next(operation for operation in run["operations"] if operation["operation"] == "get")
+    if reads["hit_ratio"] < MIN_HIT_RATIO:
+        sys.exit(f"{setup}: hit ratio {reads['hit_ratio']:.3f} although all keys were stored; is the machine busy?")
+    return float(reads["requests"] * reads["hit_ratio"] / run["seconds"])
+
+
+def measure(options: argparse.Namespace) -> Rates:
+    """Returns the median rate by setup and load. Setups alternate, so that drift affects all of them alike."""
+    samples: dict[str, dict[str, list[float]]] = {}
+    with ExitStack() as stack:
+        setups = start(stack, options.nodes, options.percent)
+        for load, (keys, distribution) in LOADS.items():
+            for _ in range(options.rounds):
+                for name, setup in setups.items():
+                    rate = hits_per_second(setup, keys, distribution, options.seconds)
+                    samples.setdefault(name, {}).setdefault(load, []).append(rate)
+                    progress(f"{load}: {name}: {rate:,.0f}/s")
+    return {name: {load: statistics.median(rates) for load, rates in loads.items()} for name, loads in samples.items()}
+
+
+def table(rates: Rates) -> str:
+    """Formats each rate with its ratio to the memcached pool's."""
+    lines = [f"| servers and clients | {' | '.join(LOADS)} |", "|---|" + "---:|" * len(LOADS)]
+    for name, loads in rates.items():
+        cells = [f"{loads[load]:,.0f}/s ({loads[load] / rates[BASELINE][load]:.2f})" for load in LOADS]
+        lines.append(f"| {name} | {' | '.join(cells)} |")
+    return "\n".join(lines)
+
+
+def page(options: argparse.Namespace, rates: Rates) -> str:
+    """Formats the result with its method."""
+    return f"""\
+# A Kiln cluster compared with a memcached pool
+
+Hits per second of {options.nodes} servers, and in parentheses the ratio to the memcached pool.
+
+{table(rates)}
+
+- **Server list:** the client hashes each key to a server (ketama). With Kiln's default placement that server is often
+  not the key's owner and forwards the request. With `--placement ketama` it is the owner.
+- **One balanced address:** each connection stays with one node, and connections are spread evenly, as a TCP load
+  balancer would spread them. No balancer runs, so its own cost is not included.
+
+All servers run on one machine, each with one thread and limited to {options.percent} % of a CPU.
+{CLIENTS} clients of `kiln bench` read {KEYS:,} keys with 100-byte values, without pipelining.
+Each figure is the median of {options.rounds} runs of {options.seconds} s.
+"""
+
+
+def main() -> None:
+    parser = cluster_arguments(__doc__.splitlines()[0])
+    parser.add_argument("--nodes", type=int, default=3, help="servers in the cluster and in the pool")
+    parser.add_argument("--percent", type=int, default=10, help="share of a CPU for each server")
+    parser.add_argument("--seconds", type=int, default=3, help="length of one run")
+    parser.add_argument("--rounds", type=int, default=3, help="runs of each setup and load")
+    options = parser.parse_args()
+    rates = measure(options)
+    print(table(rates))
+    if options.markdown:
+        options.markdown.write_text(page(options, rates))
+    conclude("pool", options, rates, [])
+
+
+if __name__ == "__main__":
+    main()
