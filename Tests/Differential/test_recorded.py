@@ -21,18 +21,18 @@ OPAQUE = b"CLIENT_ERROR opaque token too long\r\n"
 #: Every way in which an answer may differ: the row of docs/protocol-deviations.md that has it, and how it is known.
 DIFFERENCES: dict[str, Callable[[Recorded, Answer], bool]] = {
     "spaces before the first word": lambda recorded, answer: recorded.line.startswith(b" "),
-    "a refused key among those to read": lambda recorded, answer: recorded.reply == answer.reply + b"\r\n",
+    "an invalid key in a read": lambda recorded, answer: recorded.reply == answer.reply + b"\r\n",
     "a key named `noreply`": lambda recorded, answer: recorded.line == b"delete noreply\r\n",
     "`incr` and `decr` by a number with a plus sign": lambda recorded, answer: (
         recorded.line.startswith((b"incr", b"decr")) and b" +1 " in recorded.line
     ),
     "a refused opaque token": lambda recorded, answer: recorded.reply == answer.reply == OPAQUE,
-    "`t` of an item that this command ends": lambda recorded, answer: b" t4294967" in recorded.reply,
-    "exact form of base64 keys": lambda recorded, answer: answer.reply == UNDECODED,
-    "`cas` without its number: a word is missing, and nobody knows which": lambda recorded, answer: (
+    "`t` of an item that the same command expires": lambda recorded, answer: b" t4294967" in recorded.reply,
+    "non-canonical base64 keys": lambda recorded, answer: answer.reply == UNDECODED,
+    "`cas` with a token missing, which may be any of them": lambda recorded, answer: (
         recorded.line.startswith(b"cas") and answer.reply.endswith(CLOSED)
     ),
-    "the same with `ms`: a larger number among the flags may be the length": lambda recorded, answer: (
+    "`ms` with a larger number among its flags, which may be the length": lambda recorded, answer: (
         recorded.line.startswith(b"ms") and answer.reply.endswith(CLOSED)
     ),
 }
