@@ -1,7 +1,8 @@
-// Commands that are not simply executed: they go to another node, or wait on this one.
+// Commands that cannot be executed immediately, because they are forwarded or must wait on this
+// node.
 //
-// Whatever takes a place among its connection's replies is given the `reply` that the loop has
-// composed for that connection so far, and moves it in front of that place.
+// Methods that reserve a slot in a connection's reply queue take the `reply` bytes that the event
+// loop has built so far for that connection, and queue them ahead of the slot.
 internal import Coherence
 public import DataPlane
 public import MemcacheProtocol
@@ -9,25 +10,25 @@ internal import Placement
 public import Primitives
 
 extension ClusterRouter {
-    /// Keys of one line gathered for other nodes at a time, at most.
+    /// The maximum number of keys from one command line that are batched for other nodes at a time.
     @inlinable
     public static var gatheredLimit: Int { 64 }
-    /// The longest time that a read may wait for another client's value.
+    /// The longest time that a read may wait for another client to fill its key.
     public static let longestWaitMilliseconds: UInt32 = 60_000
 
-    // MARK: Other nodes
+    // MARK: Forwarding
 
-    /// Decides the way of a command on a key that this node does not serve now.
+    /// Decides how to route a command whose key this node does not currently serve.
     ///
     /// - Parameters:
     ///   - command: The command.
-    ///   - key: Its key.
-    ///   - hash: The hash of the key.
-    ///   - place: The place of the key.
-    ///   - isAlone: True if it is all that its client has sent: what comes with it goes to the
-    ///     owner, where it keeps its order.
-    ///   - connection: Its connection, if that has a number.
-    /// - Returns: The way.
+    ///   - key: The command's key.
+    ///   - hash: The key's hash.
+    ///   - place: Where the key is served, according to the gate.
+    ///   - isAlone: True if the client has sent no other commands. Pipelined commands always go to
+    ///     the owner, which keeps them in order.
+    ///   - connection: The connection's number, if it has one.
+    /// - Returns: The route.
     public mutating func route(
         _ command: borrowing Command, _ key: RawSpan, _ hash: KeyHash, _ place: KeyPlace,
         isAlone: Bool, of connection: ConnectionNumber?
@@ -43,14 +44,14 @@ extension ClusterRouter {
             let reader = copies.reader(of: key, hash, ownedBy: owner, gate, forwarder)
             return .member(reader, isToHolder: reader != owner)
         }
-        // A change waits until this node may serve its key; a read is a miss meanwhile.
+        // A write waits until this node may serve its key. A read is a miss until then.
         guard place == .unsettled, ForwardFailure(command).isOfChange, !replies.isPeer(connection),
             let own = gate.pointee.table.ownIndex
         else { return .refused(place.refusal) }
         return .member(own, isToHolder: false)
     }
 
-    /// Sends a command to the member that ``route(_:_:_:_:isAlone:of:)`` has named.
+    /// Forwards a command to the member that ``route(_:_:_:_:isAlone:of:)`` chose.
     public mutating func forward(
         _ command: borrowing PeerCommand, _ text: UnsafeRawBufferPointer, to member: Int,
         of connection: ConnectionNumber, behind reply: inout ReplyBuffer
@@ -66,7 +67,7 @@ extension ClusterRouter {
         forwarder.forward(command, text, to: member, of: connection)
     }
 
-    /// Adds a key to what its owner is asked at the end of the line.
+    /// Adds a key to the batch that is sent to its owner at the end of the command line.
     public mutating func gather(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ verb: Verb, exptime: Int32,
         for member: Int, of connection: ConnectionNumber, behind reply: inout ReplyBuffer
@@ -77,29 +78,31 @@ extension ClusterRouter {
         isGathering = true
     }
 
-    /// Asks the owners of the keys gathered so far; their hits are put in the order of the keys.
+    /// Sends the batched keys to their owners; the hits are later merged in the order of the keys.
     public mutating func sendGathered(behind reply: inout ReplyBuffer) {
         isGathering = false
         line.send(behind: &reply, &forwarder, host)
     }
 
-    /// Moves what is composed for a connection behind its replies that wait.
+    /// Moves the replies built for a connection into its queue, after its pending replies.
     public mutating func holdBack(_ reply: inout ReplyBuffer, of connection: ConnectionNumber) {
         if reply.count > 0 { forwarder.replies.append(&reply, to: connection, host) }
     }
 
     // MARK: Copies
 
-    /// Returns the owner of a key that this node may hold a copy of; nil for any other key.
+    /// Returns the owner and lease of a key that this node may hold a copy of, otherwise nil.
     public func heldKey(_ key: RawSpan, _ hash: KeyHash) -> HeldKey? {
         guard !copies.roles.isEmpty, let gate else { return nil }
         return copies.heldKey(key, hash, gate)
     }
 
-    /// Has `read` answer from a copy, unless that could overtake something of its connection; if
-    /// there is no copy, the owner is asked for one, and `awaited` is called.
+    /// Calls `read` to answer from a copy, unless that could overtake an earlier command on the
+    /// connection.
     ///
-    /// - Returns: The way that the read has to go instead; nil if it is answered.
+    /// If there is no copy, this requests one from the owner and calls `awaited`.
+    ///
+    /// - Returns: The route that the read must take instead, or nil if it was answered.
     @inlinable @inline(__always)
     public mutating func readCopy(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ held: HeldKey,
@@ -116,19 +119,19 @@ extension ClusterRouter {
         of connection: ConnectionNumber?, fetches: Bool, _ awaited: () -> Void
     ) -> KeyRoute {
         if fetches && copies.fetch(key, hash, held, &forwarder) { awaited() }
-        // A request is forwarded once: the node that has sent it asks the owner itself.
+        // A request is forwarded only once, so the sending node must ask the owner itself.
         return replies.isPeer(connection)
             ? .refused(.moved) : .member(Int(held.owner), isToHolder: false)
     }
 
-    /// Ends all copies of keys that are not hot any more.
+    /// Invalidates all copies of keys that are no longer hot.
     public mutating func coolDown(_ hashes: [KeyHash]) {
         for hash in hashes { deferred.recall(hash) }
     }
 
-    // MARK: Changes that wait for copies to end
+    // MARK: Writes that wait for invalidation
 
-    /// Returns true if a command must not be executed before the copies of its key have ended.
+    /// Returns true if a command must wait until the copies of its key are invalidated.
     ///
     /// - Precondition: The shard's lock is held.
     public func mustWait(
@@ -140,9 +143,11 @@ extension ClusterRouter {
         }
     }
 
-    /// Returns true if a command has to wait, as another one of its connection on that key does.
+    /// Returns true if a command must wait because an earlier command on the same connection and
+    /// key is waiting.
     ///
-    /// Another node's reads that wait for nothing don't: what waits may be another client's.
+    /// Unordered reads from another node do not wait, because the waiting command may be from a
+    /// different client.
     public func mustWait(behindEarlier hash: KeyHash, of connection: ConnectionNumber) -> Bool {
         guard request(of: connection)?.isUnordered != true,
             let queue = replies.connections.find(connection)
@@ -150,24 +155,25 @@ extension ClusterRouter {
         return queue.pointee.deferred.contains { $0.hash == hash }
     }
 
-    /// Queues a command that must wait, as a client sends it, in its shard, whose lock is held.
+    /// Queues a deferred command, in the form a client would send it, in a shard whose lock is
+    /// held.
     ///
-    /// - Returns: Its fate, for ``expect(_:_:isPart:of:behind:)`` once the lock is released.
+    /// - Returns: The result to pass to ``expect(_:_:isPart:of:behind:)`` after releasing the lock.
     public mutating func enqueue(
         _ text: [UInt8], key: RawSpan, _ hash: KeyHash, isPart: Bool,
         of connection: ConnectionNumber, in shard: inout ShardInstance
     ) -> Deferral {
         let request = request(of: connection)
-        // Another node's line of several keys is answered without those that would have to wait,
-        // and so are its reads that wait for nothing.
+        // A forwarded multi-key read or unordered read never waits. Its reply omits the keys that
+        // would have to.
         if let request, isPart || request.isUnordered { return .skipped }
         let deadline = request?.deadline ?? Instant(nanoseconds: .max)
         return deferred.enqueue(text, key: key, hash, until: deadline, in: &shard)
     }
 
-    /// Keeps a place for the reply of a command that was queued, or refuses it.
+    /// Reserves a reply slot for a deferred command, or rejects the command if it was not queued.
     ///
-    /// - Returns: False if its client can be told only by the end of its connection.
+    /// - Returns: False if the only way to report the failure is to close the connection.
     public mutating func expect(
         _ deferral: Deferral, _ command: PeerCommand, isPart: Bool,
         of connection: ConnectionNumber, behind reply: inout ReplyBuffer
@@ -180,7 +186,8 @@ extension ClusterRouter {
             {
                 return true
             }
-            // The node that has sent it closes its client's connection; this one is many clients'.
+            // A link is shared by many clients, so let the sending node close the client's
+            // connection.
             if request != nil { served?.refusal = .withheld }
             return request != nil
         }
@@ -193,8 +200,10 @@ extension ClusterRouter {
         return true
     }
 
-    /// Has the value of a key go once its copies have ended, as the one that would replace it is
-    /// refused; returns false if there are no copies.
+    /// Schedules a key's deletion for after its copies are invalidated, or returns false if it has
+    /// no copies.
+    ///
+    /// This is used when the write that would have replaced the value is rejected.
     public mutating func deleteLater(
         _ key: RawSpan, _ hash: KeyHash, in shard: inout ShardInstance
     ) -> Bool {
@@ -203,7 +212,7 @@ extension ClusterRouter {
 
     // MARK: Fills
 
-    /// Takes what a shard, whose lock is held, has to tell of fill leases after a command.
+    /// Collects a shard's fill lease events after a command, while the shard's lock is held.
     public mutating func collectFills(
         from shard: inout ShardInstance, for connection: ConnectionNumber
     ) {
@@ -211,17 +220,16 @@ extension ClusterRouter {
         fills.collect(from: &shard, for: connection, request: request, forwarder)
     }
 
-    /// Lets a client's meta get wait that would rather do so than be told that another client
-    /// fetches the value.
+    /// Parks a client's meta get that asked to wait while another client fills the key.
     ///
     /// - Parameters:
     ///   - command: The meta get.
-    ///   - text: Its bytes.
-    ///   - start: The offset in `reply` from which this node has just told it so; nil if another
-    ///     node has to be asked.
-    ///   - connection: Its connection, whose further commands come after it.
-    ///   - reply: The replies composed for it.
-    /// - Returns: False if it does not wait.
+    ///   - text: The command's bytes.
+    ///   - start: The offset in `reply` of the response saying that another client holds the lease,
+    ///     or nil if the key's owner is another node and must be asked first.
+    ///   - connection: The client's connection, whose later commands wait too.
+    ///   - reply: The replies built so far for the connection.
+    /// - Returns: False if the command does not wait.
     public mutating func awaitFill(
         _ command: borrowing Command, _ text: [UInt8], lostFrom start: Int?,
         of connection: ConnectionNumber, behind reply: inout ReplyBuffer
@@ -239,8 +247,9 @@ extension ClusterRouter {
         return true
     }
 
-    /// Lets a classic get wait for so many milliseconds if another client fetches the value of its
-    /// key; returns false if this client does.
+    /// Parks a classic get for up to `milliseconds` while another client fills its key.
+    ///
+    /// Returns false if this client is the one filling the key.
     public mutating func awaitFill(
         _ verb: Verb, _ key: UnsafeRawBufferPointer, _ hash: KeyHash, milliseconds: UInt32,
         of connection: ConnectionNumber, behind reply: inout ReplyBuffer
@@ -267,13 +276,14 @@ extension ClusterRouter {
         fills.ask(connection, at: now, &forwarder)
     }
 
-    /// Returns true if the client of a connection waits for another one's value.
+    /// Returns true if a connection is waiting for another client to fill a key.
     public func awaitsFill(_ connection: ConnectionNumber) -> Bool {
         fills.reads.read(of: connection) != nil
     }
 
-    /// Lets a client wait no longer that says nothing more; or, unless `isAtOnce`, no longer than
-    /// until the key's owner is asked the next time.
+    /// Ends the wait of a client that has stopped sending.
+    ///
+    /// If `isAtOnce` is false, the wait ends after the next reply from the key's owner.
     public mutating func endWait(of connection: ConnectionNumber, isAtOnce: Bool = true) {
         fills.reads.askOnceMore(connection)
         if isAtOnce { fills.reads.giveUp(connection, &forwarder) }
@@ -281,9 +291,10 @@ extension ClusterRouter {
 
     // MARK: Hand-offs
 
-    /// Lets a client wait that changes keys faster than they can be sent to their next owner.
+    /// Throttles a client that changes keys faster than a hand-off can send them.
     ///
-    /// One behind another node waits for its answer: the link is others', too.
+    /// For a forwarded command this delays the reply instead of pausing the link, which other
+    /// clients share.
     public mutating func slowDown(_ connection: ConnectionNumber) {
         guard replies.isPeer(connection) else { return slowed.pause(connection, &forwarder) }
         served?.isSlowed = true

@@ -1,4 +1,5 @@
-// Frames from other nodes, over either end of a link, and mail from other loops.
+// Handles frames from other nodes, on both outgoing and incoming links, and messages from other
+// event loops.
 internal import Coherence
 public import DataPlane
 public import Placement
@@ -6,11 +7,12 @@ public import Primitives
 internal import Storage
 
 extension ClusterRouter {
-    // MARK: The link's far end answers
+    // MARK: Replies on outgoing links
 
-    /// Takes the whole frames that `bytes` of a link begin with; returns their length.
+    /// Handles the complete frames at the start of `bytes`, and returns the number of bytes
+    /// consumed.
     ///
-    /// Whatever clock is in them was read before `heardAt`.
+    /// Any timestamp in the frames was taken before `heardAt`.
     public mutating func receive(
         _ bytes: UnsafeRawBufferPointer, over link: Int, at heardAt: Instant
     ) throws(PeerFrameError) -> Int {
@@ -49,9 +51,10 @@ extension ClusterRouter {
         return message
     }
 
-    /// Takes the answers about copies and fills that links have brought.
+    /// Handles the queued replies about copies and fills.
     ///
-    /// Not as they come: what they set going is judged by clock and lease of the turn.
+    /// They are not handled on arrival, because the work they trigger must be checked against the
+    /// current turn's clock and lease.
     mutating func takeAnswers() {
         for message in answers {
             let (sender, time) = (message.sender, now.instant)
@@ -68,7 +71,7 @@ extension ClusterRouter {
                 if isDone { host.tell(.copiesRecalled) }
             case .fillOver(let hash, wasHeld: true): fills.endings.note(hash)
             case .fillOver(let hash, wasHeld: false): fills.reads.leaseIsUnknown(hash, at: time)
-            // Of a node that counts nothing.
+            // Only a node with hot key detection disabled replies directly on the link.
             case .account: _ = host.take(message)
             default: break
             }
@@ -76,9 +79,9 @@ extension ClusterRouter {
         answers.removeAll(keepingCapacity: true)
     }
 
-    // MARK: The connection's far end tells
+    // MARK: Messages on incoming links
 
-    /// Takes a message of a node that has opened a link to this one, and appends the answer.
+    /// Handles a coherence or hand-off message from another node, and appends the reply.
     public mutating func take(
         _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, of node: NodeID,
         over connection: ConnectionNumber, answer output: inout ByteWriter
@@ -126,17 +129,17 @@ extension ClusterRouter {
         }
     }
 
-    // MARK: The connection's far end asks
+    // MARK: Requests on incoming links
 
-    /// Returns the reason not to look at a request of another node; nil if there is none.
+    /// Returns the reason to refuse another node's request without parsing it, or nil to accept it.
     ///
-    /// The loop asks ``Forwarder/mustWaitForTable(_:_:)`` before.
+    /// The event loop calls ``Forwarder/mustWaitForTable(_:_:)`` first.
     public func refusal(of frame: PeerFrame) -> ServeGate.Refusal? {
         guard let gate else { return .behind }
         return gate.pointee.refusal(epoch: frame.epoch, deadline: frame.deadline, at: now.instant)
     }
 
-    /// Appends the refusal of a request that was not looked at.
+    /// Appends the refusal of a request that was not parsed.
     public func refuse(
         _ identifier: UInt64, _ reason: ServeGate.Refusal, into output: inout ByteWriter
     ) {
@@ -145,30 +148,32 @@ extension ClusterRouter {
             epoch: forwarder.epoch, at: now.instant, into: &output)
     }
 
-    /// Begins the answer to a request, whose commands the loop executes next, unless it is overdue.
+    /// Starts the reply to a request, whose commands the event loop executes next unless it is
+    /// overdue.
     public mutating func beginRequest(
         _ identifier: UInt64, deadline: Instant, isUnordered: Bool, into reply: inout ReplyBuffer
     ) {
-        // The loop may have stood still since it looked at the clock, and others have changed the
-        // key. A read does no harm, however late it is.
+        // Read the clock again: the loop may have stalled, and other writes may have changed the
+        // key since the deadline. A late read is harmless.
         let isOverdue = !isUnordered && host.now > deadline
         served = ServedRequest(
             identifier, deadline: deadline, isUnordered: isUnordered, isOverdue: isOverdue,
             epoch: forwarder.epoch, at: now.instant, into: &reply)
     }
 
-    /// Returns the request that is being executed, if it has come by this connection.
+    /// Returns the request being executed, if `connection` is a link from another node.
     func request(of connection: ConnectionNumber) -> ServedRequest? {
         replies.isPeer(connection) ? served : nil
     }
 
-    /// Notes that a command of the request is not executed; of several keys of a line the others
-    /// are answered, and this one is a miss.
+    /// Records that a command in the current request was refused.
+    ///
+    /// For a multi-key read, the refused key is a miss and the other keys are still answered.
     public mutating func refuseCommand(_ reason: ServeGate.Refusal, isPart: Bool) {
         if !isPart { served?.refusal = reason }
     }
 
-    /// Ends the answer to a request, which goes back as `text` if it was not executed.
+    /// Finishes the reply to a request, sending `text` back if the request was not executed.
     public mutating func endRequest(
         _ text: UnsafeRawBufferPointer, of connection: ConnectionNumber,
         into reply: inout ReplyBuffer
@@ -178,18 +183,19 @@ extension ClusterRouter {
         let isSlowed = request.isSlowed && request.refusal == nil && !request.isDeferred
         let pins = request.finish(text, epoch: forwarder.epoch, at: now.instant, into: &reply)
         for pin in pins { host.use(pin.shard) { $0.unpin(pin.value.token) } }
-        // A change of an item is answered by a line.
+        // A write's reply is a single line, so it has no spliced values.
         guard isSlowed, reply.splices.isEmpty else { return }
         slowed.delay(Array(reply.bytes.unsafeBytes[start...]), to: connection, at: now.instant)
         reply.bytes.truncate(to: start)
     }
 
-    /// Forgets a request whose connection ends in the middle of it; returns false if there is none.
+    /// Discards the current request because its connection closed, and returns false if there is
+    /// none.
     public mutating func abandonRequest() -> Bool { served.take() != nil }
 
-    // MARK: Other loops
+    // MARK: Other event loops
 
-    /// Takes what another loop has sent.
+    /// Handles a message from another event loop.
     public mutating func take(_ mail: RouterMail) {
         switch mail {
         case .results(let results): for result in results { complete(result) }
@@ -197,7 +203,8 @@ extension ClusterRouter {
         }
     }
 
-    /// Runs what has waited for the copies of a key to end, and hands the results to their loops.
+    /// Runs the commands that waited for a key's invalidation, and sends each result to its event
+    /// loop.
     mutating func runQueue(_ hash: KeyHash) {
         let (host, gate, now) = (host, gate?.pointee, now)
         let results = host.use(hash) { shard in

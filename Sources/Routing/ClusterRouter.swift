@@ -1,16 +1,16 @@
-// One loop's side of the cluster. A node's loops and the simulator's drive this same value.
+// The cluster logic of one event loop. Real nodes and the simulator drive this same type.
 //
-//     frames of links ─▶ answers to requests; those about copies are kept for the turn
-//     turn begins ─────▶ clock and lease are read; copies come and end; nodes that waited go on
-//     commands ────────▶ `route`: here, from a copy, to the owner, or not at all
-//     turn ends ───────▶ invalidations, fills, retries, hand-offs; then each link's time-outs
+//     frames arrive ─▶ replies complete requests; coherence replies are queued for the turn
+//     turn begins ───▶ read the clock and lease; store and invalidate copies; resume paused peers
+//     commands ──────▶ `route`: serve locally, read a copy, forward to the owner, or refuse
+//     turn ends ─────▶ invalidations, fills, retries, hand-offs; then each link's timeouts
 //
-//     Forwarder         requests to other nodes, retries, time-outs; `ReplyOrder` within
-//     GatheredLine      a line whose keys have several owners
+//     Forwarder         forwarded requests, retries and timeouts; contains `ReplyOrder`
+//     GatheredLine      a multi-key retrieval whose keys have several owners
 //     CopyKeeper        copies of other nodes' keys
-//     DeferredCommands  changes that wait until copies of this node's keys have ended
-//     LoopFills         rights to fill missing keys, and reads that wait for them
-//     LoopHandOffs      arcs that come or go; `SlowedClients` that change them too fast
+//     DeferredCommands  writes that wait until copies of this node's keys are invalidated
+//     LoopFills         fill leases, and the reads that wait for them
+//     LoopHandOffs      incoming and outgoing arcs; `SlowedClients` throttles their writers
 public import Coherence
 internal import DataPlane
 public import MemcacheProtocol
@@ -18,13 +18,13 @@ public import Placement
 public import Primitives
 internal import Storage
 
-/// Everything that one loop does between its clients and other nodes.
+/// The cluster logic of one event loop, between its clients and other nodes.
 ///
-/// It is a value without sockets. Its loop tells it of commands, frames, links, tables and time. It
-/// appends bytes to the links' buffers, and ``RouterEffect`` values for the loop to carry out. What
-/// the loops of a node share it reaches through a ``RouterHost``.
+/// The router does no I/O. The event loop feeds it commands, frames, link events, routing tables
+/// and the time. The router appends bytes to the links' buffers and emits ``RouterEffect`` values
+/// for the loop to carry out. It accesses state shared between loops through a ``RouterHost``.
 public struct ClusterRouter: ~Copyable {
-    /// Requests to other nodes, and the links that they go by.
+    /// The requests to other nodes, and the links that carry them.
     public var forwarder: Forwarder
     var line = GatheredLine()
     var copies: CopyKeeper
@@ -34,34 +34,36 @@ public struct ClusterRouter: ~Copyable {
     var slowed = SlowedClients()
 
     let host: any RouterHost
-    /// The life of the node.
+    /// The node's boot ID.
     private let life: UInt64
-    /// Judges each key; nil on a node that is alone, or belongs to no cluster yet.
+    /// Decides where each key is served, or nil if the node is standalone or has not joined a
+    /// cluster yet.
     ///
-    /// At an address of its own: a key's question must not count references to the table's parts.
+    /// It is held by pointer so that a key lookup does no reference counting on the routing table.
     public private(set) var gate: UnsafeMutablePointer<ServeGate>?
-    /// The time of the turn.
+    /// The time of the current turn.
     private(set) var now = ClockReading(instant: Instant(nanoseconds: 0), unixSeconds: 0)
-    /// The request of another node that is being executed.
+    /// The request from another node that is being executed.
     public internal(set) var served: ServedRequest?
-    /// Answers of owners and holders; taken when the turn's clock has been read.
+    /// Replies from owners and holders, queued until the turn's clock has been read.
     var answers: [CoherenceMessage] = []
-    /// True while keys of a line wait to be sent to other nodes.
+    /// True while keys of a command line are batched and not yet sent to other nodes.
     ///
-    /// Stored, as is ``hasDeferred``: loops ask for each command.
+    /// This and ``hasDeferred`` are stored properties because event loops check them for every
+    /// command.
     public internal(set) var isGathering = false
-    /// True while commands of this loop wait for copies to end.
+    /// True while any command of this event loop is waiting for an invalidation.
     public internal(set) var hasDeferred = false
     private var effectsDone = 0
 
-    /// Creates the router of a loop, without table, links and connections.
+    /// Creates the router of an event loop, with no routing table, links or connections.
     ///
     /// - Parameters:
-    ///   - host: The loop's node.
-    ///   - id: Its name in the cluster.
-    ///   - life: Its life.
-    ///   - balance: The way to choose among the nodes that may answer a read.
-    ///   - parser: Reads the commands that other nodes give back.
+    ///   - host: The event loop's access to its node.
+    ///   - id: The node's ID.
+    ///   - life: The node's boot ID.
+    ///   - balance: How to choose among the nodes that can answer a read.
+    ///   - parser: Parses the commands that other nodes refuse and send back.
     public init(
         _ host: any RouterHost, id: NodeID, life: UInt64, balance: ReadBalance = .twoChoices,
         parser: RequestParser = RequestParser()
@@ -79,7 +81,7 @@ public struct ClusterRouter: ~Copyable {
 
     // MARK: Effects
 
-    /// The replies of connections, in their order.
+    /// The reply queues of all connections.
     @inlinable
     public var replies: ReplyOrder {
         _read { yield forwarder.replies }
@@ -90,7 +92,7 @@ public struct ClusterRouter: ~Copyable {
     @inlinable
     public var hasEffects: Bool { !forwarder.effects.isEmpty }
 
-    /// Takes the next effect; carrying it out may bring more.
+    /// Removes and returns the next effect; carrying it out may produce more.
     public mutating func nextEffect() -> RouterEffect? {
         guard effectsDone < forwarder.effects.count else {
             forwarder.effects.removeAll(keepingCapacity: true)
@@ -103,7 +105,7 @@ public struct ClusterRouter: ~Copyable {
         return effect
     }
 
-    /// Adds an effect for each connection whose replies the loop has to look at; returns false if
+    /// Emits an effect for each connection whose reply queue has changed, and returns false if
     /// there is none.
     public mutating func flush() -> Bool {
         guard !replies.dirty.isEmpty else { return false }
@@ -113,14 +115,14 @@ public struct ClusterRouter: ~Copyable {
 
     // MARK: Connections
 
-    /// Returns true if a connection that is paused may go on.
+    /// Returns true if a paused connection may resume.
     public mutating func mayResume(_ connection: ConnectionNumber) -> Bool {
         guard replies.mayResume(connection) else { return false }
         fills.reads.forget(connection)
         return true
     }
 
-    /// Forgets a connection and ends its fill leases; returns the change in bytes that are kept.
+    /// Removes a connection, ends its fill leases, and returns the change in buffered bytes.
     public mutating func disconnect(_ connection: ConnectionNumber) -> Int {
         fills.disconnect(connection, &forwarder)
         return forwarder.disconnect(connection)
@@ -128,7 +130,7 @@ public struct ClusterRouter: ~Copyable {
 
     // MARK: Turns
 
-    /// Judges by this time from now on, and by the lease as it is now.
+    /// Sets the current time and rereads the serve lease.
     public mutating func readLease(at now: ClockReading) {
         self.now = now
         gate?.pointee.begin(host.lease, at: now.instant)
@@ -142,9 +144,10 @@ public struct ClusterRouter: ~Copyable {
         forwarder.replies.resumeForTable(at: now.instant, effects: &forwarder.effects)
     }
 
-    /// Ends a turn; the loop then ticks each link, sends its bytes, and flushes the replies.
+    /// Ends a turn, after which the loop ticks each link, sends its output, and flushes the
+    /// replies.
     ///
-    /// - Parameter hasRoom: False while the loop's clients leave too many replies unread.
+    /// - Parameter hasRoom: False while the loop's clients have too many unread replies.
     public mutating func finishTurn(hasRoom: Bool = true) {
         if deferred.isWaiting {
             for hash in deferred.step(at: now.instant) { runQueue(hash) }
@@ -158,10 +161,10 @@ public struct ClusterRouter: ~Copyable {
         if handOffs.isActive { handOffs.drive(host, forwarder) }
     }
 
-    /// Returns the milliseconds until something has to be looked after; `longest` if that is later.
+    /// Returns the milliseconds until the router's next timer is due, capped at `longest`.
     public func waitMilliseconds(longest: Int64) -> Int64 {
         var wait = min(longest, fills.waitMilliseconds ?? longest)
-        // A change of the table is over sooner than the next tick.
+        // A routing table change usually completes well before the next tick, so retry soon.
         if !forwarder.retries.isEmpty { wait = min(wait, 3) }
         if deferred.isWaiting { wait = min(wait, DeferredCommands.stepMilliseconds) }
         if let due = copies.renewalDue {
@@ -171,7 +174,7 @@ public struct ClusterRouter: ~Copyable {
         return slowed.isActive ? min(wait, 1) : wait
     }
 
-    /// Clears up what is over of copies in the loop's shards, here and elsewhere.
+    /// Removes expired holders and expired copies from this event loop's shards.
     public func sweepCopies() {
         guard let leases = host.leaseCells, case let now = now.instant else { return }
         host.forEach(of: host.loop, among: host.loops) { shard in
@@ -184,11 +187,11 @@ public struct ClusterRouter: ~Copyable {
         }
     }
 
-    // MARK: Tables
+    // MARK: Routing tables
 
-    /// Uses another table from now on, or knows of later flushes under the same one.
+    /// Installs a new routing table, or applies new flushes if the table is unchanged.
     ///
-    /// Nothing is served under a new table before the lease is read again.
+    /// Nothing is served under a new table until the serve lease has been read again.
     public mutating func install(_ next: ServeGate, _ own: OwnHandOffs, _ flushes: ClusterFlushes) {
         var areCopied = false
         host.forEach(of: host.loop, among: host.loops) { if $0.learn(flushes) { areCopied = true } }
@@ -206,10 +209,12 @@ public struct ClusterRouter: ~Copyable {
         copies.refresh(forwarder)
     }
 
-    /// Has the loop's shards mint versions in `epoch`, from `counter` on: no loop uses an older
-    /// table any more, and what this node has given away does not change here again.
+    /// Makes the loop's shards mint versions in `epoch`, starting at `counter`.
+    ///
+    /// This is called once no event loop uses an older table, so the arcs that this node gave away
+    /// can no longer change here.
     public mutating func adopt(epoch: UInt64, counter: UInt64 = 0) {
-        // After a flush everything older is of no use in any arc: its memory is free.
+        // Items below the table's lowest version are invalid in every arc, so they can be freed.
         let (lowest, now) = (forwarder.table?.lowestVersion ?? .lowest, host.now)
         host.forEach(of: host.loop, among: host.loops) { shard in
             if shard.store.minVersion < lowest { shard.store.minVersion = lowest }
@@ -221,7 +226,7 @@ public struct ClusterRouter: ~Copyable {
         tell(effects)
     }
 
-    /// Uses another list of other nodes' hot keys from now on.
+    /// Replaces the list of other nodes' hot keys.
     public mutating func learn(_ hotKeys: [(owner: NodeID, keys: [CoherenceMessage.HotKey])]) {
         copies.hotKeys = hotKeys
         copies.refresh(forwarder)

@@ -1,26 +1,26 @@
-// What must hold between any two calls, whatever clients and other nodes do.
+// The invariants that must hold between any two calls to the router, whatever clients and other
+// nodes do.
 internal import Placement
 package import Primitives
 
-/// A rule of the router that does not hold: a bug.
+/// A violated router invariant, which indicates a bug.
 public struct BrokenInvariant: Error, CustomStringConvertible {
-    /// The rule, and what was found.
+    /// A description of the violation.
     public let description: String
 }
 
-// What a simulation's observer asks: no node does.
+// Inspection methods for the simulator; a real node never calls them.
 extension ClusterRouter {
-    /// True if no arcs come, and the loop's shards have nothing to forget.
+    /// True if there is no incoming hand-off and the event loop's shards have nothing to purge.
     package var areHandOffsSettled: Bool { handOffs.incoming == nil && !handOffs.isPurging }
 
-    /// Returns true if the loop sends the arcs of that hand-off.
+    /// Returns true if this event loop is sending the hand-off with this ID.
     package func sends(handOff id: UInt64) -> Bool { handOffs.departures.contains { $0.id == id } }
 
-    /// Returns true if the command of that number has yet to be answered.
+    /// Returns true if the deferred command with this ticket has not been answered yet.
     package func awaits(ticket: UInt64) -> Bool { deferred.replies[ticket] != nil }
 
-    /// Returns whose reply the request of that number is to give, and until when, if it is under
-    /// way.
+    /// Returns the connection, reply slot and deadline of a request, if it is in flight.
     package func request(
         _ number: UInt64, over link: Int
     ) -> (connection: ConnectionNumber, slot: Int, deadline: Instant)? {
@@ -28,28 +28,28 @@ extension ClusterRouter {
             .map { ($0.connection, $0.slot, $0.deadline) }
     }
 
-    /// Returns the time at which the clock of a node was compared last.
+    /// Returns the time at which the clock offset of a link was last measured.
     package func comparedClock(over link: Int) -> Instant? {
         forwarder.links[link]?.pointee.state.open?.pointee.clockDistance.comparedAt
     }
 
-    /// Returns the number of the reply that is expected next of a connection.
+    /// Returns the next reply slot that a connection will use.
     package func nextReply(of connection: ConnectionNumber) -> Int {
         replies.connections.find(connection).map { $0.pointee.nextNumber } ?? 0
     }
 
-    /// Looks at everything the router remembers.
+    /// Checks all of the router's state, for tests and simulations.
     ///
-    /// It takes time in proportion to that, and reckons with clients that read their replies at
-    /// once: for tests and simulations.
+    /// The cost is proportional to the size of the state. The checks assume that clients read their
+    /// replies immediately.
     ///
-    /// - Throws: ``BrokenInvariant`` for the first rule that does not hold.
+    /// - Throws: ``BrokenInvariant`` for the first violation.
     package func checkInvariants() throws(BrokenInvariant) {
         try forwarder.checkInvariants()
         try deferred.checkInvariants(forwarder)
         for queue in replies.connections.queues {
             let (number, read) = (queue.pointee.number, fills.reads.read(of: queue.pointee.number))
-            // Its owner may be asked just when its time is up.
+            // Allow for a request to the owner that was sent just before the deadline.
             if let read, read.deadline.advanced(by: .milliseconds(1_500)) < forwarder.now {
                 throw BrokenInvariant(description: "\(number) waits longer than it wanted")
             }
@@ -62,7 +62,7 @@ extension ClusterRouter {
 }
 
 extension Forwarder {
-    /// Compares requests with the replies that wait for them.
+    /// Checks that pending requests match the reply slots that wait for them.
     func checkInvariants() throws(BrokenInvariant) {
         var claims = Claims()
         for (number, place) in links.places.enumerated() {
@@ -87,7 +87,7 @@ extension Forwarder {
         try checkBlocked()
     }
 
-    /// A connection that waits for a busy node stands in the list of its link, once.
+    /// Checks that each connection blocked on a busy link is in that link's list exactly once.
     private func checkBlocked() throws(BrokenInvariant) {
         var missing = replies.connections.queues.reduce(0) { $0 + $1.pointee.blockedBy.count }
         for (number, place) in links.places.enumerated() {
@@ -103,8 +103,8 @@ extension Forwarder {
         }
     }
 
-    /// Requests of one connection stand in the order of their commands, and nothing is read behind
-    /// them.
+    /// Checks that each connection's retries are in command order and that the connection is
+    /// paused.
     private func checkRetries() throws(BrokenInvariant) {
         var last: [ConnectionNumber: Int] = [:]
         for retry in retries.waiting {
@@ -124,13 +124,13 @@ extension Forwarder {
     }
 }
 
-/// The replies that requests are to give, in the order of connections and commands.
+/// The reply slots that pending requests will fill, sorted by connection and slot.
 private struct Claims {
     private struct Claim {
         let place: Int32
         let slot: Int
         let part: Int32
-        /// The number of the request among all.
+        /// The request's index in `requests`.
         let request: Int
 
         static func comes(_ one: Claim, before other: Claim) -> Bool {
@@ -141,7 +141,7 @@ private struct Claims {
     private var requests: [PendingRequest] = []
     private var claims: [Claim] = []
 
-    /// Notes a request; that of a closed connection claims nothing.
+    /// Adds a request; those of closed connections are ignored later.
     mutating func add(_ request: PendingRequest) {
         for slot in request.slot..<request.slot + Int(request.readCount) {
             claims.append(
@@ -154,14 +154,14 @@ private struct Claims {
 
     mutating func sort() { claims.sort(by: Claim.comes) }
 
-    /// Takes the claims on the replies of a connection, which comes behind those asked for before.
+    /// Removes and returns a connection's claims; connections must be visited in ascending order.
     private mutating func take(of number: ConnectionNumber) -> [Claim] {
         let end = claims.firstIndex { $0.place > number.place } ?? claims.count
         defer { claims.removeFirst(end) }
         return claims[..<end].filter { requests[$0.request].connection == number }
     }
 
-    /// Compares the replies that a connection waits for with those that requests are to give.
+    /// Describes any mismatch between a connection's awaited replies and its pending requests.
     mutating func objection(to queue: borrowing ReplyQueue) -> String? {
         if claims.isEmpty && queue.isDrained { return nil }
         let claimed = take(of: queue.number)
@@ -199,16 +199,16 @@ private struct Claims {
 }
 
 extension DeferredCommands {
-    /// Returns true if this loop is to give that reply of a connection.
+    /// Returns true if one of this event loop's deferred commands will fill this reply slot.
     func awaits(_ slot: Int, of connection: ConnectionNumber) -> Bool {
         replies.values.contains {
             $0.connection == connection && $0.request == nil && $0.slot == slot
         }
     }
 
-    /// Compares what waits with the places among the router's replies.
+    /// Checks that the deferred commands match the reserved reply slots.
     ///
-    /// - Throws: ``BrokenInvariant`` for the first rule that does not hold.
+    /// - Throws: ``BrokenInvariant`` for the first violation.
     func checkInvariants(_ forwarder: borrowing Forwarder) throws(BrokenInvariant) {
         var waiting = 0
         for (ticket, reply) in replies.sorted(by: { $0.key < $1.key }) {

@@ -1,27 +1,27 @@
-// Where a key belongs, as a loop's table and lease say.
+// Where a key is served, according to an event loop's routing table and serve lease.
 public import Placement
 public import Primitives
 
-/// The place of a key, as one loop sees it.
+/// Where a key is served, from one event loop's point of view.
 public enum KeyPlace: Equatable, Sendable {
-    /// This node serves it; items below `notBefore` are misses.
+    /// This node serves the key; items below `notBefore` are misses.
     case here(notBefore: Version)
-    /// The member with this index of the table owns it.
+    /// The member with this index in the routing table owns the key.
     case other(Int)
-    /// This node owns it and must not serve it now.
+    /// This node owns the key but must not serve it at the moment.
     case withheld
-    /// As ``withheld``, but the cluster wants plain reads answered nevertheless.
+    /// Like ``withheld``, but the cluster is configured to answer plain reads anyway.
     case stale(notBefore: Version)
-    /// This node owns it, and somebody else may still serve it.
+    /// This node owns the key, but the previous owner may still be serving it.
     case unsettled
-    /// Another node owns it, and the request comes from a node itself.
+    /// Another node owns the key, and the request has already been forwarded once.
     case moved
-    /// A change has to wait: a `flush_all` that came before it is not done.
+    /// A write must wait, because an earlier `flush_all` has not finished.
     case flushing
 
-    /// Creates the place that follows from a gate's verdict.
+    /// Converts a gate's verdict.
     ///
-    /// A request is forwarded once: a node that asks another one is told that the key has moved.
+    /// A request is forwarded only once, so a peer is told that the key has moved.
     @inlinable
     public init(_ verdict: ServeGate.Verdict, isPeer: Bool) {
         switch verdict {
@@ -41,14 +41,14 @@ public enum KeyPlace: Equatable, Sendable {
         }
     }
 
-    /// Returns the place as a command sees it: a change needs a lease in every case.
+    /// Resolves ``stale(notBefore:)`` for a read or a write; a write always needs a serve lease.
     @inlinable
     public func seen(byRead isRead: Bool) -> KeyPlace {
         guard case .stale(let notBefore) = self else { return self }
         return isRead ? .here(notBefore: notBefore) : .withheld
     }
 
-    /// The reason that another node is given for a refusal.
+    /// The refusal reason to send to another node.
     var refusal: ServeGate.Refusal {
         switch self {
         case .moved: .moved
@@ -58,13 +58,13 @@ public enum KeyPlace: Equatable, Sendable {
     }
 }
 
-/// The way of a command on a key that this node does not serve now.
+/// The route for a command whose key this node does not currently serve.
 public enum KeyRoute: Equatable, Sendable {
-    /// A copy may answer it; if there is none, the owner does.
+    /// Answer from a local copy if there is one, otherwise ask the owner.
     case copy(HeldKey)
-    /// The member with this place in the table is asked: the owner, a node with a copy, or this
-    /// node itself a little later.
+    /// Forward to the member with this index: the owner, a holder, or this node itself after a
+    /// short delay.
     case member(Int, isToHolder: Bool)
-    /// It is not executed.
+    /// Refuse the command.
     case refused(ServeGate.Refusal)
 }

@@ -1,98 +1,99 @@
-// All that a router knows of its node: a real one, or one of the simulator.
+// The interface between a router and its node, which is either real or simulated.
 public import Coherence
 public import DataPlane
 public import Placement
 public import Primitives
 internal import Storage
 
-/// The shards of a node, as its loops use them: each for a moment, while no other loop does.
+/// A node's shards, each of which one event loop at a time can use briefly.
 public protocol ShardSet {
     /// The number of shards.
     var count: Int { get }
 
-    /// Returns the number of the shard that has a key.
+    /// Returns the index of the shard that stores a key.
     func shard(of hash: KeyHash) -> Int
 
-    /// Calls `body` with a shard.
+    /// Calls `body` with exclusive access to a shard.
     func use<Result: Sendable>(_ number: Int, _ body: (inout ShardInstance) -> Result) -> Result
 }
 
-/// The state that a loop shares with the other threads of its node, and its way to them.
+/// An event loop's access to the state and threads that it shares with the rest of its node.
 ///
-/// A router calls it off the path of plain reads and writes only. It holds no rule: it locks, reads
-/// the clock and passes news on.
+/// The router never calls the host for plain reads and writes. The host contains no logic: it only
+/// takes locks, reads the clock and delivers notifications.
 public protocol RouterHost: AnyObject, ShardSet, SharedHandOffProgress {
-    /// The number of the loop; it looks after the shard with that number, and every ``loops``-th.
+    /// The event loop's index; it maintains the shard with that index and every ``loops``-th after
+    /// it.
     var loop: Int { get }
-    /// The number of the node's loops.
+    /// The number of event loops on the node.
     var loops: Int { get }
-    /// The clock as it is now, however long ago the turn began.
+    /// The current time, read from the clock and not cached for the turn.
     var now: Instant { get }
-    /// The node's serve lease as it is now.
+    /// The node's current serve lease.
     var lease: ServeLease { get }
-    /// The node's read leases, as they are looked at without a lock; nil on a node that is alone.
+    /// The lock-free view of the node's read leases, or nil on a standalone node.
     var leaseCells: LeaseCells? { get }
-    /// False if the node was told to leave hot keys alone: it neither holds copies nor gives any.
+    /// False if hot key copying is disabled, so the node neither holds nor provides copies.
     var copiesHotKeys: Bool { get }
 
-    /// Returns true if a key must have no copies, by its prefix.
+    /// Returns true if a prefix rule forbids copies of the key.
     func forbidsCopies(of key: UnsafeRawBufferPointer) -> Bool
 
-    /// Calls `body` with the sessions of those that hold copies of this node's keys.
+    /// Calls `body` with the sessions of the nodes that hold copies of this node's keys.
     func useSessions<Result: Sendable>(_ body: (inout ReadSessions) -> Result) -> Result
 
-    /// Calls `body` with the read leases; every reader sees afterwards what became of the owner's.
+    /// Calls `body` with the read leases, and then publishes the lease from `owner` to all readers.
     func useLeases<Result: Sendable>(
         of owner: NodeID, _ body: (inout ReadLeaseTable) -> Result
     ) -> Result
 
-    /// Executes a command that has waited, as `ShardInstance.run` does.
+    /// Executes a deferred command, as `ShardInstance.run` does.
     func run(
         _ command: QueuedCommand, in shard: inout ShardInstance, at now: Moment,
         reply: inout ReplyBuffer
     ) -> (result: CommandResult, isRetrieval: Bool)
 
-    /// Takes what another node says of hot keys and their load; returns the answer, if any.
+    /// Handles another node's message about hot keys or load, and returns the reply, if any.
     func take(_ message: CoherenceMessage) -> CoherenceMessage.Body?
 
-    /// Passes news on, before the router goes on.
+    /// Delivers a notification synchronously.
     func tell(_ news: RouterNews)
 }
 
-/// News of a router for the rest of its node.
+/// A notification from a router to the rest of its node.
 public enum RouterNews: Sendable {
-    /// Another loop has to be given this.
+    /// A message to deliver to another event loop.
     case mail(RouterMail, loop: Int)
-    /// A hand-off has got somewhere.
+    /// A hand-off has produced an effect.
     case handOff(LoopHandOffs.Effect)
-    /// So many bytes of hand-offs were sent.
+    /// This many bytes of hand-off data were sent.
     case sentHandOffBytes(Int)
-    /// The copy of a key has come.
+    /// The copy of a key was stored.
     case copyStored([UInt8], KeyHash)
-    /// The copy of a key has ended: its owner is told so next.
+    /// The copy of a key was invalidated, and the acknowledgement is about to be sent to its owner.
     case copyEnded(KeyHash)
-    /// No copy of this node's keys is served any more.
+    /// No node serves copies of this node's keys any more.
     case copiesRecalled
-    /// Others may have copies of items that new flushes have ended.
+    /// Other nodes may hold copies of items that new flushes have invalidated.
     case flushedCopies
 }
 
 /// A message from one loop's router to another's.
 public enum RouterMail: Sendable {
-    /// Commands of the receiver that waited in a shard have been run, or never will be.
+    /// The results of the receiver's deferred commands, which have either run or been refused.
     case results([DeferredResult])
-    /// Nobody has the right to fill this key any more.
+    /// The fill lease of this key has ended.
     case fillOver(KeyHash)
 }
 
 extension ShardSet {
-    /// Returns true if `condition` holds for each shard; the first for which it does not is the
-    /// last that is asked.
+    /// Returns true if `condition` holds for every shard, stopping at the first failure.
     func allSatisfy(_ condition: (inout ShardInstance) -> Bool) -> Bool {
         (0..<count).allSatisfy { use($0, condition) }
     }
 
-    /// Calls `body` with each shard, or with those that one of `loops` loops looks after.
+    /// Calls `body` with every shard, or only with those that event loop `loop` of `loops`
+    /// maintains.
     func forEach(of loop: Int = 0, among loops: Int = 1, _ body: (inout ShardInstance) -> Void) {
         for number in stride(from: loop, to: count, by: loops) { use(number, body) }
     }
@@ -102,7 +103,7 @@ extension ShardSet {
         use(shard(of: hash), body)
     }
 
-    /// Empties `reply`, and gives the pins of its values back.
+    /// Empties `reply` and releases the pins of its spliced values.
     func drop(_ reply: inout ReplyBuffer) {
         for splice in reply.splices { use(splice.shard) { $0.unpin(splice.value.token) } }
         reply.removeAll()
@@ -110,7 +111,7 @@ extension ShardSet {
 }
 
 extension RouterHost {
-    /// Calls `body` with the sessions, judged by a turn's clock.
+    /// Calls `body` with the sessions, after recording `now` as the time they are checked against.
     func useSessions<Result: Sendable>(
         at now: Instant, _ body: (inout ReadSessions) -> Result
     ) -> Result {
@@ -122,7 +123,7 @@ extension RouterHost {
 }
 
 extension ShardInstance {
-    /// Takes what this shard has composed as plain bytes.
+    /// Empties `output` and returns its contents as plain bytes, releasing this shard's pins.
     mutating func takeFlat(_ output: inout ReplyBuffer) -> [UInt8] {
         let flat = output.flat
         for splice in output.splices { unpin(splice.value.token) }
@@ -132,7 +133,7 @@ extension ShardInstance {
 }
 
 extension ReplyBuffer {
-    /// All bytes in order, copies of the spliced values among them.
+    /// The whole reply as one array, with the spliced values copied in.
     var flat: [UInt8] {
         var flat: [UInt8] = []
         flat.reserveCapacity(count)

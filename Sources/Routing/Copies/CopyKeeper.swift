@@ -1,30 +1,30 @@
-// One loop's part in hot keys of other nodes: copies that this node may hold, and nodes that are
-// asked instead of a key's owner.
+// One event loop's handling of other nodes' hot keys: the copies that this node may hold, and the
+// holders that it may read from instead of the owner.
 //
-// 1. A copy answers only under a lease of its owner's, and only in the session that it was fetched
-//    in (`ShardInstance.readCopy`, `ReadLeaseTable`).
-// 2. What a connection waits for of a key is not overtaken by a copy of it
-//    (`ReplyOrder.mustFollow`), nor by a read that another node answers (`mayAskHolder`).
-// 3. A node that had no copy a moment ago is not asked for one: that would cost a round trip more.
+// 1. A copy is served only under a read lease from its owner, and only in the session in which it
+//    was fetched (`ShardInstance.readCopy`, `ReadLeaseTable`).
+// 2. A connection's pending command on a key is never overtaken by a read from a local copy
+//    (`ReplyOrder.mustFollow`) or from another holder (`mayAskHolder`).
+// 3. A holder that recently had no copy is skipped, because a refusal costs an extra round trip.
 internal import Coherence
 internal import DataPlane
 internal import Placement
 internal import Primitives
 
-/// A key of another node of which this node may hold a copy.
+/// Another node's key of which this node may hold a copy.
 public struct HeldKey: Equatable, Sendable {
-    /// The place of its owner in the table.
+    /// The owner's index in the routing table.
     public let owner: Int32
-    /// The number of the owner's read lease.
+    /// The slot of the owner's read lease.
     let lease: Int32
 }
 
-/// A loop's view of hot keys of other nodes, and the holder's side of their copies.
+/// An event loop's view of other nodes' hot keys, and the holder's side of copying them.
 struct CopyKeeper: ~Copyable {
     private let host: any RouterHost
-    /// The hot keys of other nodes, as their owners tell of them.
+    /// The hot keys of other nodes, as announced by their owners.
     var hotKeys: [(owner: NodeID, keys: [CoherenceMessage.HotKey])] = []
-    /// The same by the loop's table.
+    /// The announcements resolved against the loop's routing table.
     private(set) var roles = CopyRoles()
     /// Chooses among the nodes that may answer a read.
     private var choice: ReadChoice
@@ -36,7 +36,7 @@ struct CopyKeeper: ~Copyable {
         choice = ReadChoice(balance)
     }
 
-    /// Looks at the hot keys anew: they or the table are others.
+    /// Recomputes the roles after the hot keys or the routing table changed.
     mutating func refresh(_ forwarder: borrowing Forwarder) {
         guard let table = forwarder.table, host.copiesHotKeys else { return roles = CopyRoles() }
         roles = CopyRoles(hotKeys, table, own: forwarder.id) { [host] owner in
@@ -47,10 +47,9 @@ struct CopyKeeper: ~Copyable {
 
     // MARK: Reads
 
-    /// Returns the owner and the lease of a key that this node may hold a copy of; nil for any
-    /// other.
+    /// Returns the owner and lease of a key that this node may hold a copy of, otherwise nil.
     ///
-    /// The key's former owner may have said last that it is hot: that counts no longer.
+    /// An announcement from the key's previous owner is ignored.
     func heldKey(
         _ key: RawSpan, _ hash: KeyHash, _ gate: UnsafePointer<ServeGate>
     ) -> HeldKey? {
@@ -60,8 +59,8 @@ struct CopyKeeper: ~Copyable {
         return HeldKey(owner: Int32(role.owner), lease: role.lease)
     }
 
-    /// Chooses the node for a read that comes alone on its connection: the key's owner, or a node
-    /// with a copy.
+    /// Chooses the owner or a holder to answer a read that is the only pending command on its
+    /// connection.
     mutating func reader(
         of key: RawSpan, _ hash: KeyHash, ownedBy owner: Int, _ gate: UnsafePointer<ServeGate>,
         _ forwarder: borrowing Forwarder
@@ -79,8 +78,8 @@ struct CopyKeeper: ~Copyable {
 
     // MARK: Copies
 
-    /// Asks the owner for a copy, unless that has been done a moment ago; returns false if none can
-    /// come.
+    /// Requests a copy from the owner unless one was requested recently, and returns false if no
+    /// copy can be fetched.
     func fetch(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ held: HeldKey,
         _ forwarder: inout Forwarder
@@ -89,7 +88,7 @@ struct CopyKeeper: ~Copyable {
         guard let owner = forwarder.table?.topology.members[Int(held.owner)].id,
             forwarder.openLink(to: owner) != nil,
             let session = host.leaseCells?.openSession(held.lease, at: now),
-            // An arc may have replicas, and a key in it none by its prefix.
+            // A prefix rule can forbid copies of a key even if its arc has replicas.
             !isOfArc || !host.forbidsCopies(of: key)
         else { return false }
         let question = host.use(hash) {
@@ -100,14 +99,14 @@ struct CopyKeeper: ~Copyable {
         return true
     }
 
-    /// Takes the answer to a fetch.
+    /// Stores the copy from the reply to a fetch.
     func store(_ copy: CoherenceMessage.Copy, at now: ClockReading) {
         let hash = KeyHash(of: copy.key.span.bytes)
         host.use(hash) { $0.storeCopy(copy, hash, at: now) }
         host.tell(.copyStored(copy.key, hash))
     }
 
-    /// Ends a copy as its owner asks; returns the acknowledgement.
+    /// Invalidates a copy at its owner's request, and returns the acknowledgement.
     func invalidate(
         _ request: CoherenceMessage.Invalidation, of owner: NodeID, at now: Instant
     ) -> CoherenceMessage.Body? {
@@ -119,8 +118,9 @@ struct CopyKeeper: ~Copyable {
         return answer
     }
 
-    /// Ends all copies of a session, whose memory is cleared up later; returns the answer for their
-    /// owner.
+    /// Invalidates all copies of a session and returns the reply for their owner.
+    ///
+    /// Their memory is freed later.
     func forget(_ session: UInt64, of owner: NodeID) -> CoherenceMessage.Body? {
         host.useLeases(of: owner) { leases in
             _ = leases.forget(session, of: owner)
@@ -130,11 +130,10 @@ struct CopyKeeper: ~Copyable {
 
     // MARK: Leases
 
-    /// The time at which leases have to be renewed; nil if this loop renews none, as the first one
-    /// does it for all.
+    /// The time of the next lease renewal, or nil if none is needed; loop 0 renews for all loops.
     var renewalDue: Instant? { !roles.wanted.isEmpty && host.loop == 0 ? nextRenewal : nil }
 
-    /// Asks owners for the leases that are due.
+    /// Sends renewal requests for the leases that are due.
     mutating func renewLeases(life: UInt64, _ forwarder: inout Forwarder) {
         let now = forwarder.now
         guard let due = renewalDue, now >= due, let table = forwarder.table else { return }

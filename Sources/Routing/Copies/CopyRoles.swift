@@ -1,49 +1,52 @@
-// What the owners of hot keys want of a node, by the members of a loop's table.
+// Resolves the owners' hot key announcements to this node's role for each key, using the member
+// indexes of an event loop's routing table.
 internal import Coherence
 internal import Placement
 internal import Primitives
 
-/// The hot keys of other nodes, and the arcs of theirs with replicas, as one loop sees them.
+/// One event loop's view of other nodes' hot keys and replicated arcs.
 struct CopyRoles {
-    /// This node's part in a key of another one.
+    /// This node's role for a key that another node owns.
     struct Role {
-        /// The place of its owner among the table's members.
+        /// The owner's index in the routing table.
         var owner: Int
-        /// The number of the owner's read lease.
+        /// The slot of the owner's read lease.
         var lease: Int32
-        /// True if this node is to hold a copy.
+        /// True if this node should hold a copy.
         var isHolder: Bool
-        /// Other nodes that may answer reads of it, its owner among them; not near caches, which
-        /// are there for the applications beside them.
+        /// The other nodes that can answer reads, including the owner.
+        ///
+        /// Near nodes are excluded, because they serve only their local applications.
         var candidates: [Int]
     }
 
-    /// The roles of keys in arcs with replicas, by the arc's index.
+    /// The roles for replicated arcs, keyed by arc index.
     private var arcs: [Int: Role] = [:]
     private var set = HotSet()
     private var roles: [Role] = []
-    /// True if no key of another node is hot, nor lies in an arc with replicas.
+    /// True if other nodes have no hot keys and no replicated arcs.
     private(set) var isEmpty = true
-    /// Leases to renew, with their owners' places in the table.
+    /// The leases to renew, with their owners' indexes in the routing table.
     private(set) var wanted: [(owner: Int, lease: Int32)] = []
 
     /// Creates a view without hot keys.
     init() {}
 
-    /// Creates the view of a table.
+    /// Creates the view for a routing table.
     ///
     /// - Parameters:
-    ///   - hotKeys: The hot keys that each owner has told of.
-    ///   - table: The loop's table.
-    ///   - own: This node.
-    ///   - lease: Returns the number of an owner's read lease; nil if there are too many owners.
+    ///   - hotKeys: The hot keys that each owner has announced.
+    ///   - table: The event loop's routing table.
+    ///   - own: This node's ID.
+    ///   - lease: Returns the slot of an owner's read lease, or nil if there are too many owners.
     init(
         _ hotKeys: [(owner: NodeID, keys: [CoherenceMessage.HotKey])], _ table: RoutingTable,
         own: NodeID, lease: (NodeID) -> Int32?
     ) {
         let topology = table.topology
         var keys: [HotSet.Key] = []
-        // Of keys with one hash the first counts: roles are found through the set's numbers.
+        // Keep only the first key with each hash, because `roles` must have the same indexes as
+        // `set`.
         var known: Set<UInt64> = []
         for (id, hotKeys) in hotKeys {
             guard id != own, let owner = topology.memberIndex(of: id), let lease = lease(id) else {
@@ -62,7 +65,7 @@ struct CopyRoles {
             }
             if isWanted { wanted.append((owner, lease)) }
         }
-        // There are no more than the set takes.
+        // This cannot throw, because the loop above stops at the set's limit.
         set = (try? HotSet(keys)) ?? HotSet()
         takeArcs(table, lease)
         isEmpty = roles.isEmpty && arcs.isEmpty
@@ -87,8 +90,8 @@ struct CopyRoles {
         }
     }
 
-    /// Returns the role for a key of another node: that of the key itself, or that of its arc; nil
-    /// for a key that is copied nowhere.
+    /// Returns the role for another node's key, falling back to its arc's role, or nil if the key
+    /// is not copied.
     @inline(__always)
     func role(
         of key: RawSpan, _ hash: KeyHash, _ gate: UnsafePointer<ServeGate>
@@ -97,12 +100,12 @@ struct CopyRoles {
         return arcs.isEmpty ? nil : arcs[Int(ServeGate.route(gate, key, hash).arc)]
     }
 
-    /// Returns true unless a key is hot itself: if it is copied, it is for its arc's sake.
+    /// Returns true if a key is not hot itself, so any copy of it belongs to a replicated arc.
     func isOfArc(_ hash: KeyHash) -> Bool { set.index(of: hash) == nil }
 }
 
 extension Topology {
-    /// Of the members that hold copies, those that answer others' reads.
+    /// Returns the holders that answer reads for other nodes, excluding this node.
     fileprivate func readers(among holders: [Int], besides own: NodeID?) -> [Int] {
         holders.filter { members[$0].id != own && members[$0].weight > 0 }
     }

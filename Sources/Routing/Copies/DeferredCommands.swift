@@ -1,68 +1,68 @@
-// Commands on keys that other nodes hold copies of: they wait until all copies have ended.
+// Writes to keys that other nodes hold copies of are deferred until all copies are invalidated.
 //
-//     command ─▶ enqueue ─▶ the shard's queue, behind the invalidation of its key
-//             └▶ expect ──▶ a place among its connection's replies
-//     holders ─▶ acknowledge, or their sessions end ─▶ the loop that learns of it runs the queue
-//     results ─▶ the loop of the connection ─▶ finish ─▶ the reply; or the command is sent on
+//     command ─▶ enqueue ─▶ the shard's queue, until the key's invalidation round completes
+//             └▶ expect ──▶ a slot in the connection's reply queue
+//     holders ─▶ acknowledge, or their sessions expire ─▶ the loop that notices runs the queue
+//     results ─▶ the connection's loop ─▶ finish ─▶ send the reply, or forward the command
 //
-// The rules, beside those of `InvalidationRounds` and `Forwarder`:
+// Rules, in addition to those of `InvalidationRounds` and `Forwarder`:
 //
-// 1. A command is run once, by whichever loop learns that the copies have ended, and its own loop
-//    gives the reply.
-// 2. What a connection has sent on a key keeps its order: behind a command that waits, others wait.
-// 3. A loop looks after the invalidations that its commands wait for, so that silent holders are
-//    given up in time.
+// 1. A command runs once, on whichever event loop sees the round complete. The connection's own
+//    loop sends the reply.
+// 2. A connection's commands on a key stay in order: if one is deferred, later ones are too.
+// 3. An event loop monitors the rounds that its commands wait for, so that unresponsive holders
+//    time out promptly.
 internal import Coherence
 internal import DataPlane
 internal import MemcacheProtocol
 internal import Placement
 internal import Primitives
 
-/// The fate of a command on a key that may have copies.
+/// The result of trying to defer a command on a key that may have copies.
 public enum Deferral: Equatable, Sendable {
-    /// It is to be executed now.
+    /// The key has no copies, so the command can run now.
     case notHeld
-    /// It waits, under this number.
+    /// The command was queued with this ticket.
     case deferred(ticket: UInt64)
-    /// Too many wait.
+    /// The command was rejected because too many are waiting.
     case refused
-    /// It is one key of another node's line, and left out.
+    /// The key is part of another node's request that cannot wait, and is left out of the reply.
     case skipped
 }
 
-/// A command of a connection that waits on this node for copies of its key to end.
+/// A connection's command that is waiting on this node for its key's copies to be invalidated.
 struct DeferredCommand: Equatable, Sendable {
     let hash: KeyHash
-    /// The number by which ``DeferredCommands`` knows it.
+    /// The command's identifier in ``DeferredCommands``.
     let ticket: UInt64
 }
 
-/// The owner's side of copies: one loop's commands that wait for their end, and what it has to say
-/// to holders.
+/// The owner's side of copies for one event loop: its deferred commands and its messages to
+/// holders.
 struct DeferredCommands: ~Copyable {
-    /// Commands of one loop's connections that may wait; further ones are refused.
+    /// The maximum number of deferred commands per event loop; further commands are rejected.
     static let limit = 1 << 14
-    /// The interval between two looks at invalidations under way.
+    /// The interval at which invalidation rounds are checked for timeouts.
     static let stepMilliseconds: Int64 = 5
 
     private let host: any RouterHost
-    /// By ticket, the places of the replies.
+    /// The reply destination of each deferred command, keyed by ticket.
     private(set) var replies: [UInt64: DeferredReply] = [:]
     private var nextNumber: UInt64 = 0
-    /// Invalidations that holders are told of at the end of the turn.
+    /// The invalidations to send to holders at the end of the turn.
     private var effects: [InvalidationRounds.Effect] = []
-    /// Shards with invalidations that this loop looks after.
+    /// The shards with invalidation rounds that this event loop monitors.
     private var shards: [Int] = []
     private var nextStep = Instant(nanoseconds: 0)
 
     init(_ host: any RouterHost) { self.host = host }
 
-    /// True if the loop has invalidations to look after.
+    /// True if this event loop has invalidation rounds to monitor.
     var isWaiting: Bool { !shards.isEmpty }
 
     // MARK: Holders
 
-    /// Answers a holder's question for a copy, which it has asked under the table of `epoch`.
+    /// Answers a holder's fetch, which it sent under the routing table of `epoch`.
     func answer(
         _ fetch: CoherenceMessage.Fetch, of holder: NodeID, epoch: UInt64, _ gate: ServeGate?,
         at now: Instant
@@ -70,7 +70,7 @@ struct DeferredCommands: ~Copyable {
         var copy = CoherenceMessage.Copy(
             number: fetch.number, session: fetch.session, key: fetch.key)
         let hash = KeyHash(of: fetch.key.span.bytes)
-        // Under a newer table another node may serve the key by now.
+        // If the holder has a newer table, another node may already own the key.
         guard host.copiesHotKeys, let gate, epoch <= gate.table.epoch,
             case .serve(let notBefore) = gate.verdict(fetch.key.span.bytes, hash)
         else { return copy }
@@ -84,21 +84,22 @@ struct DeferredCommands: ~Copyable {
 
     // MARK: Commands
 
-    /// Queues a command behind the invalidation of its key, which begins unless it is under way.
+    /// Queues a command until its key's copies are invalidated, starting a round if necessary.
     ///
     /// - Parameters:
-    ///   - text: The command as a client sends it.
-    ///   - key: Its key.
-    ///   - hash: The hash of the key.
-    ///   - deadline: The time after which it must not be run.
-    ///   - shard: The shard of the key, whose lock is held.
-    /// - Returns: The number for ``expect(_:ticket:_:)``, unless too many wait.
+    ///   - text: The command in the form a client would send it.
+    ///   - key: The command's key.
+    ///   - hash: The key's hash.
+    ///   - deadline: The time after which the command must not run.
+    ///   - shard: The key's shard, whose lock is held.
+    /// - Returns: The ticket for ``expect(_:ticket:_:)``, or a refusal if too many commands are
+    ///   waiting.
     mutating func enqueue(
         _ text: [UInt8], key: RawSpan, _ hash: KeyHash, until deadline: Instant,
         in shard: inout ShardInstance
     ) -> Deferral {
         guard replies.count < Self.limit else { return .refused }
-        // Holders are waited for from now on, not from when a long turn began.
+        // Start the holders' timeout now, not at the start of a possibly long turn.
         let (ticket, now) = (DeferredResult.ticket(nextNumber, of: host.loop), host.now)
         let command = QueuedCommand(
             ticket: ticket, bytes: text, key: key.withUnsafeBytes { Array($0) },
@@ -111,13 +112,15 @@ struct DeferredCommands: ~Copyable {
         return .deferred(ticket: ticket)
     }
 
-    /// Has the value of a key go once its copies have ended, as the one that would replace it is
-    /// refused; returns false if there are no copies.
+    /// Schedules a key's deletion for after its copies are invalidated, or returns false if it has
+    /// no copies.
+    ///
+    /// This is used when the write that would have replaced the value is rejected.
     mutating func deleteLater(
         _ key: RawSpan, _ hash: KeyHash, in shard: inout ShardInstance, at now: Instant
     ) -> Bool {
         guard shard.rounds.isKept(hash) else { return false }
-        // Nobody waits for it; its line's key is not looked at.
+        // No client waits for this command. The `k` is a placeholder: `key` is used instead.
         let command = QueuedCommand(
             ticket: DeferredResult.nobody, bytes: Array("delete k noreply\r\n".utf8),
             key: key.withUnsafeBytes { Array($0) }, deadline: Instant(nanoseconds: .max))
@@ -126,8 +129,8 @@ struct DeferredCommands: ~Copyable {
         return true
     }
 
-    /// Keeps a place for the reply of a command that was queued: the next one of its connection, or
-    /// the answer to another node's request.
+    /// Records where a deferred command's reply goes: the next slot of a client's connection, or
+    /// the reply to another node's request.
     mutating func expect(_ reply: DeferredReply, ticket: UInt64, _ forwarder: inout Forwarder) {
         guard let queue = forwarder.replies.connections.find(reply.connection) else { return }
         var reply = reply
@@ -136,20 +139,20 @@ struct DeferredCommands: ~Copyable {
         replies[ticket] = reply
     }
 
-    /// Gives the reply of a command of this loop that has waited, or sends the command to whoever
-    /// owns its key by now.
+    /// Delivers the result of one of this loop's deferred commands, or forwards the command if the
+    /// key has a new owner.
     ///
-    /// - Returns: What was kept for it; nil if that is nothing.
+    /// - Returns: The command's reply destination, or nil if the ticket is unknown.
     mutating func finish(_ result: DeferredResult, _ forwarder: inout Forwarder) -> DeferredReply? {
         guard let reply = replies.removeValue(forKey: result.ticket) else { return nil }
-        // A closed connection's number is nobody's, whoever has its place.
+        // A closed connection is never found, even if a new connection has reused its entry.
         guard let queue = forwarder.replies.connections.find(reply.connection) else { return reply }
         queue.pointee.deferred.removeAll { $0.ticket == result.ticket }
         for earlier in queue.pointee.deferred
         where result.reply != nil && earlier.ticket < result.ticket
             && earlier.hash == reply.command.hash
         {
-            // Should it come back, it has failed: a later one has been run before it.
+            // A later command has already run, so this one must fail if it comes back unexecuted.
             replies[earlier.ticket]?.isOvertaken = true
         }
         if let request = reply.request {
@@ -178,7 +181,7 @@ struct DeferredCommands: ~Copyable {
                 return forwarder.replies.complete(reply.slot, of: reply.connection, with: text)
             }
         } else if !reply.isPart && !reply.isOvertaken {
-            // Another node may own the key by now: it is sent there like any other.
+            // Another node may own the key by now, so retry the command like a forwarded one.
             queue.pointee.setReserved(reply.slot, false)
             if forwarder.keepForRetry(request, result.command, epoch: 0) { return }
         }
@@ -187,27 +190,27 @@ struct DeferredCommands: ~Copyable {
 
     // MARK: Invalidations
 
-    /// Ends all copies of a key that is not hot any more.
+    /// Invalidates all copies of a key that is no longer hot.
     mutating func recall(_ hash: KeyHash) {
-        // The turn has yet to look at the clock: by the last one's, holders would seem silent.
+        // Read the clock: with the previous turn's time, holders would appear to have timed out.
         let (host, now) = (host, host.now)
         host.use(hash) { $0.rounds.recall(hash, at: now, effects: &effects) }
         watch(host.shard(of: hash))
     }
 
-    /// Notes that a holder has invalidated its copy; returns true if that was the last one.
+    /// Records a holder's acknowledgement, and returns true if it completes the round.
     func acknowledge(_ copy: CoherenceMessage.Invalidation, by holder: NodeID) -> Bool {
         host.use(copy.hash) {
             $0.rounds.acknowledge(copy.hash, id: copy.id, by: holder, session: copy.session)
         }
     }
 
-    /// Gives silent holders up, if it is time to look; returns the keys whose copies have all
-    /// ended.
+    /// Checks the rounds for timeouts if a check is due, and returns the keys whose rounds are
+    /// complete.
     mutating func step(at now: Instant) -> [KeyHash] {
         guard now >= nextStep else { return [] }
         nextStep = now.advanced(by: .milliseconds(Self.stepMilliseconds))
-        // Those whose last invalidation ends now are given up the next time.
+        // A shard whose last round completes in this call is removed in the next call.
         shards.removeAll { [host] in !host.use($0) { $0.rounds.hasRounds } }
         return shards.flatMap { number in
             host.use(number) { shard in
@@ -216,9 +219,9 @@ struct DeferredCommands: ~Copyable {
         }
     }
 
-    /// Tells holders which copies to invalidate.
+    /// Sends the pending invalidations to holders.
     ///
-    /// One that can't be reached is silent: its session will run out.
+    /// An unreachable holder is treated as unresponsive, and its session will expire.
     mutating func tellHolders(_ forwarder: inout Forwarder) {
         for case .invalidate(let holder, let session, let id, let hash) in effects {
             forwarder.tell(.invalidation(.init(session: session, id: id, hash: hash)), to: holder)
@@ -226,7 +229,7 @@ struct DeferredCommands: ~Copyable {
         effects.removeAll(keepingCapacity: true)
     }
 
-    /// Looks after a shard's invalidations, as some may be under way.
+    /// Starts monitoring a shard that may have rounds in progress.
     private mutating func watch(_ shard: Int) {
         if !shards.contains(shard) { shards.append(shard) }
     }
@@ -235,7 +238,8 @@ struct DeferredCommands: ~Copyable {
 extension DeferredResult {
     private static let end = Array("END\r\n".utf8)
 
-    /// Returns the reply, with the `END` of a whole retrieval; nil if the command was not run.
+    /// Returns the reply, with `END` appended for a whole retrieval, or nil if the command was not
+    /// run.
     fileprivate func text(isWhole: Bool) -> [UInt8]? {
         reply.map { isWhole && isRetrieval ? $0 + Self.end : $0 }
     }

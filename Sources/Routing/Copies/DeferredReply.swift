@@ -1,42 +1,42 @@
-// Replies of commands that wait until all copies of their key have ended.
+// The replies of commands that wait for their key's copies to be invalidated.
 internal import DataPlane
 
-/// The place for the reply of a command that waits in a shard.
+/// The destination of the reply to a command that is queued in a shard.
 struct DeferredReply: Sendable {
-    /// The connection that it goes to, if that is still there.
+    /// The connection to reply on, which may have closed in the meantime.
     let connection: ConnectionNumber
     let command: PeerCommand
-    /// The number of another node's request; nil for a client's command.
+    /// The ID of another node's request, or nil for a client's command.
     let request: UInt64?
-    /// True if it is one key of a line, whose `END` comes later.
+    /// True for one key of a multi-key read, whose `END` is sent separately.
     let isPart: Bool
-    /// The number of a client's reply among those of the connection.
+    /// The reply's slot in the client's reply queue.
     var slot = 0
-    /// True once a later command of its connection on the same key has been run before it.
+    /// True once a later command on the same connection and key has run ahead of this one.
     var isOvertaken = false
 }
 
-/// The outcome of a command that waited.
+/// The outcome of a deferred command.
 public struct DeferredResult: Sendable {
-    /// Stands for a command whose reply nobody waits for.
+    /// The ticket of a command whose reply is discarded.
     static let nobody = UInt64.max
     private static let loopShift: UInt64 = 48
 
-    /// The number of the command, which names its loop as well.
+    /// The command's ticket, which also identifies its event loop.
     package let ticket: UInt64
-    /// The command itself: if it was not run, whoever sent it may send it to another node.
+    /// The command's bytes, so that it can be forwarded if it was not run.
     let command: [UInt8]
-    /// Its reply, without the `END` of a retrieval; nil if it was not run.
+    /// The reply without a retrieval's `END`, or nil if the command was not run.
     var reply: [UInt8]?
     /// True for a retrieval, whose last hit is followed by `END`.
     var isRetrieval = false
-    /// The right to fill its key, if it has won that.
+    /// The fill lease that the command won, if any.
     var grant: FillLeases.Grant?
 
-    /// The loop whose connection waits for it; nil if nobody does.
+    /// The event loop waiting for the result, or nil if there is none.
     var loop: Int? { ticket == Self.nobody ? nil : Int(ticket >> Self.loopShift) }
 
-    /// Returns the number of a loop's command: no two loops of a node have one in common.
+    /// Returns a ticket that is unique across all event loops of a node.
     static func ticket(_ number: UInt64, of loop: Int) -> UInt64 {
         UInt64(loop) << loopShift | number
     }

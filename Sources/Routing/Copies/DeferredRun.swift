@@ -1,4 +1,4 @@
-// The commands that have waited for one key, when all its copies have ended.
+// Runs the commands queued for a key once all its copies are invalidated.
 internal import Coherence
 internal import DataPlane
 internal import MemcacheProtocol
@@ -6,15 +6,17 @@ internal import Placement
 internal import Primitives
 
 extension ShardInstance {
-    /// Bytes of replies that one run may make: each command may be answered with the value, and
-    /// those that would take too much at once come again.
+    /// The maximum total size of the replies from one run.
+    ///
+    /// Every queued command may return the value. Commands beyond this limit are handed back to be
+    /// retried.
     private static let replyBytesLimit = 32 << 20
 
-    /// Ends an invalidation, and runs the commands that have waited for it in their order; none if
-    /// another loop has done so meanwhile, or it is not over after all.
+    /// Ends a key's invalidation round and runs its queued commands in order.
     ///
-    /// Lease, ownership and deadline are judged now, as this is when a command takes effect. One
-    /// that must not be run any more is given back without a reply.
+    /// Nothing runs if another event loop has already ended the round or it is not complete after
+    /// all. Lease, ownership and deadline are checked now, because this is when a command takes
+    /// effect. A command that fails these checks is returned without a reply.
     mutating func runQueue(
         _ hash: KeyHash, _ gate: ServeGate?, at turn: ClockReading, _ host: any RouterHost
     ) -> [DeferredResult] {
@@ -22,7 +24,7 @@ extension ShardInstance {
         var replyBytes = 0
         return rounds.takeQueue(hash, at: turn.instant).map { command in
             var result = DeferredResult(ticket: command.ticket, command: command.bytes)
-            // The loop may have stood still since its turn began.
+            // Read the clock again, because the loop may have stalled since its turn began.
             let isInTime = command.deadline >= host.now
             let hasRoom = replyBytes <= Self.replyBytesLimit || result.loop == nil
             guard isInTime, hasRoom,
@@ -31,7 +33,7 @@ extension ShardInstance {
             result.isRetrieval =
                 host.run(command, in: &self, at: Moment(turn, notBefore: bound), reply: &output)
                 .isRetrieval
-            // The loop of its connection knows whose lease it is.
+            // The connection's own event loop assigns the lease to its winner.
             result.grant = fills.hasNews ? fills.takeGrant() : nil
             replyBytes += output.count
             result.reply = takeFlat(&output)

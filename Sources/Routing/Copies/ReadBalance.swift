@@ -1,15 +1,17 @@
-// Which of the nodes that may answer a read of a hot key is asked.
+// Load balancing of hot key reads across the owner and the holders.
 internal import Primitives
 
-/// The way in which a node without a copy of a hot key chooses the node that it asks.
+/// How a node without a copy of a hot key chooses the node to read from.
 public enum ReadBalance: String, CaseIterable, Sendable {
-    /// Of two nodes drawn at random the one with fewer requests of this loop under way
-    /// (Mitzenmacher, "The Power of Two Choices in Randomized Load Balancing", IEEE TPDS 12(10),
-    /// 2001).
+    /// Picks two nodes at random and uses the one with fewer requests in flight from this event
+    /// loop.
+    ///
+    /// See Mitzenmacher, "The Power of Two Choices in Randomized Load Balancing", IEEE TPDS 12(10),
+    /// 2001.
     case twoChoices = "p2c"
-    /// The one with the fewest.
+    /// Uses the node with the fewest requests in flight.
     case leastConnections = "least-connections"
-    /// One after the other.
+    /// Uses each node in turn.
     case roundRobin = "round-robin"
 }
 
@@ -17,12 +19,11 @@ extension ReadBalance {
     /// Chooses one of `candidates`.
     ///
     /// - Parameters:
-    ///   - candidates: The key's owner and the nodes that are to have a copy, by their places.
-    ///   - turn: How many reads were given to somebody before.
-    ///   - random: Draws the two that are compared (Mitzenmacher, "The Power of Two Choices in
-    ///     Randomized Load Balancing", 2001).
-    ///   - underWay: Requests that a node has yet to answer to this loop: a busy node has more.
-    /// - Returns: Its place; nil where there is none.
+    ///   - candidates: The member indexes of the key's owner and holders.
+    ///   - turn: The number of reads balanced so far.
+    ///   - random: The generator for ``twoChoices``.
+    ///   - underWay: Returns the number of this event loop's requests in flight to a member.
+    /// - Returns: The chosen member index, or nil if there are no candidates.
     func choose(
         of candidates: [Int], turn: UInt64, using random: inout SeededGenerator,
         underWay: (Int) -> Int
@@ -32,12 +33,12 @@ extension ReadBalance {
         switch self {
         case .roundRobin: return candidates[first]
         case .leastConnections:
-            // Of equals another one each time.
+            // Rotate the list, so that ties go to a different node each time.
             let turned = candidates[first...] + candidates[..<first]
             return turned.min { underWay($0) < underWay($1) }
         case .twoChoices:
             let one = Int.random(in: 0..<candidates.count, using: &random)
-            // Another one than the first.
+            // Pick a second node that differs from the first.
             let step =
                 candidates.count > 1 ? Int.random(in: 1..<candidates.count, using: &random) : 0
             let other = candidates[(one + step) % candidates.count]
@@ -46,23 +47,22 @@ extension ReadBalance {
     }
 }
 
-/// The choices of one loop, one for each read that several nodes may answer.
+/// One event loop's load balancing state for reads that several nodes can answer.
 public struct ReadChoice: Sendable {
     private let balance: ReadBalance
-    /// Reads that were given to somebody.
+    /// The number of reads balanced so far.
     private var turn: UInt64 = 0
-    /// Draws among the nodes; all loops may draw alike, as each has reads of its own.
+    /// All event loops can use the same seed, because each balances different reads.
     private var random = SeededGenerator(seed: 0)
 
     init(_ balance: ReadBalance) { self.balance = balance }
 
-    /// Chooses the next one.
+    /// Chooses the node for the next read.
     ///
     /// - Parameters:
-    ///   - candidates: The places in the table of the nodes that may answer
-    ///     (``CopyKeeper/readers(of:_:ownedBy:_:)``).
-    ///   - underWay: Returns the number of requests that a node has yet to answer to this loop.
-    /// - Returns: Its place; nil if there is none.
+    ///   - candidates: The member indexes of the nodes that can answer.
+    ///   - underWay: Returns the number of this event loop's requests in flight to a member.
+    /// - Returns: The chosen member index, or nil if there are no candidates.
     public mutating func next(of candidates: [Int], underWay: (Int) -> Int) -> Int? {
         turn &+= 1
         return balance.choose(of: candidates, turn: turn, using: &random, underWay: underWay)

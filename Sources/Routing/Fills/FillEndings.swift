@@ -1,39 +1,39 @@
 internal import DataPlane
 internal import Primitives
 
-/// The ends of fill leases that clients of one loop wait for, and other nodes behind it.
+/// Tracks the end of the fill leases that one event loop's clients and peers are waiting for.
 struct FillEndings: Sendable {
-    /// The number of keys whose ends other nodes may ask for.
+    /// The maximum number of keys that other nodes can wait for.
     private static let listenerLimit = 4_096
 
     private let loop, loops: Int
-    /// The connections of other nodes that wait for the end of a lease, by the key's hash.
+    /// The links of the nodes waiting for a lease to end, keyed by the key's hash.
     private var listeners: [UInt64: [ConnectionNumber]] = [:]
-    /// True if other nodes wait.
+    /// True if other nodes are waiting.
     var hasListeners: Bool { !listeners.isEmpty }
-    /// Leases that have ended, whoever waits for that.
+    /// The ended leases collected from shards and not yet dispatched to event loops.
     private var endings: [FillLeases.Ending] = []
-    /// True if loops are to be told of ends.
+    /// True if there are ended leases to dispatch to event loops.
     var hasNews: Bool { !endings.isEmpty }
-    /// Leases whose end this loop is to look after.
+    /// The ended leases whose waiters this event loop must wake.
     private var over: [KeyHash] = []
-    /// True if there are such leases.
+    /// True if this event loop has waiters to wake.
     var hasEnded: Bool { !over.isEmpty }
-    /// Shards with leases that somebody waits for through this loop.
+    /// The shards with leases that have waiters on this event loop.
     private var shards: [Int] = []
 
-    /// Creates the part of a loop.
+    /// Creates the state for one event loop.
     init(loop: Int, of loops: Int) {
         self.loop = loop
         self.loops = loops
     }
 
-    /// Takes the ends that a shard has to tell of.
+    /// Collects the ended leases from a shard.
     mutating func collect(from shard: inout ShardInstance) {
         endings += shard.fills.takeEndings()
     }
 
-    /// Takes the ends that other loops are to be told of; those for this loop are noted.
+    /// Returns the ended leases to report to other event loops, and queues those for this loop.
     mutating func takeNews() -> [(loop: Int, hash: KeyHash)] {
         let ended = endings
         endings.removeAll(keepingCapacity: true)
@@ -50,18 +50,19 @@ struct FillEndings: Sendable {
         return news
     }
 
-    /// Notes the end of a lease that another loop, or the key's owner, has told of.
+    /// Records the end of a lease reported by another event loop or by the key's owner.
     mutating func note(_ hash: KeyHash) { over.append(hash) }
 
-    /// Takes the leases that have ended, each with the nodes to be told.
+    /// Removes and returns the ended leases, each with the nodes to notify.
     mutating func takeEnded() -> [(hash: KeyHash, listeners: [ConnectionNumber])] {
         defer { over.removeAll(keepingCapacity: true) }
         return over.map { ($0, listeners.removeValue(forKey: $0.value) ?? []) }
     }
 
-    // MARK: Waiting for ends
+    // MARK: Subscriptions
 
-    /// Has this loop told when a key's lease has ended; returns false if there is none.
+    /// Subscribes this event loop to the end of a key's lease, or returns false if there is no
+    /// lease.
     mutating func listen(
         _ hash: KeyHash, in shards: borrowing some ShardSet, at now: Instant
     ) -> Bool {
@@ -71,7 +72,8 @@ struct FillEndings: Sendable {
         return isHeld
     }
 
-    /// Has another node told when a key's lease has ended; returns false if there is none.
+    /// Subscribes another node to the end of a key's lease, or returns false if there is no lease
+    /// or too many subscriptions.
     mutating func listen(
         _ hash: KeyHash, for node: ConnectionNumber, in shards: borrowing some ShardSet,
         at now: Instant
@@ -84,7 +86,7 @@ struct FillEndings: Sendable {
         return true
     }
 
-    /// Ends leases whose time is up.
+    /// Collects the leases that have timed out.
     mutating func step(in shards: borrowing some ShardSet, at now: Instant) {
         for number in self.shards {
             endings += shards.use(number) { shard in
@@ -94,6 +96,6 @@ struct FillEndings: Sendable {
         }
     }
 
-    /// Forgets which shards have leases, as nobody waits for any.
+    /// Stops monitoring all shards, because there are no more waiters.
     mutating func rest() { shards.removeAll() }
 }

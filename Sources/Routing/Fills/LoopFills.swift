@@ -1,36 +1,39 @@
-// Rights to fill missing keys, as far as one loop's connections are concerned: who has one, and who
-// waits for its end.
+// Fill leases from the point of view of one event loop: which connections hold a lease, and which
+// wait for one to end.
 //
-// 1. A lease ends with its winner's connection, on whichever node that is.
-// 2. A read that waits is asked for again when the lease has ended, whoever owns its key by then.
+// 1. A lease ends when its winner's connection closes, whichever node the winner is connected to.
+// 2. When a lease ends, each waiting read is retried at the key's current owner.
 internal import Coherence
 internal import DataPlane
 internal import MemcacheProtocol
 internal import Primitives
 
-/// One loop's fill leases, and its reads that wait for other clients' values.
+/// The fill leases held by one event loop's clients, and the reads waiting for other clients'
+/// fills.
 struct LoopFills {
-    /// A lease that a client of this loop has: the next reader gets it when the client is gone.
+    /// A lease held by a client of this event loop, which is released if the client disconnects.
     private struct Win {
         var hash: KeyHash
-        /// The time at which the client got it.
+        /// The time at which the client won the lease.
         var since: Instant
-        /// The node that gave it, and this node's request; nil for this node itself.
+        /// The node that granted the lease and the request that won it, or nil if this node granted
+        /// it.
         var owner: (id: NodeID, request: UInt64)?
     }
 
-    /// The leases remembered of one connection; older ones end with their time.
+    /// The maximum number of leases tracked per connection; older leases end only by timeout.
     static let winLimit = 256
-    /// Bytes of answers copied in one turn: a thousand clients may wait for one large value.
+    /// The maximum reply bytes copied per turn, since a thousand clients may wait for one large
+    /// value.
     private static let turnBytes = 4 << 20
-    /// The interval between two looks at what waits.
+    /// The interval at which waiting reads and leases are checked for timeouts.
     private static let stepMilliseconds: Int64 = 10
 
     private let host: any RouterHost
     var reads = WaitingReads()
-    /// The ends of leases that somebody waits for.
+    /// The subscriptions to the end of leases.
     var endings: FillEndings
-    /// The leases of clients, the oldest first.
+    /// The leases held by each client, oldest first.
     private var wins: [ConnectionNumber: [Win]] = [:]
     private var nextStep = Instant(nanoseconds: 0)
 
@@ -39,7 +42,7 @@ struct LoopFills {
         endings = FillEndings(loop: host.loop, of: host.loops)
     }
 
-    /// The time that the loop may wait for events; nil if there is nothing to look after.
+    /// How long the event loop may block, or nil if no timer is needed.
     var waitMilliseconds: Int64? {
         if endings.hasNews || endings.hasEnded { return 0 }
         if reads.hasReady { return 1 }
@@ -48,17 +51,18 @@ struct LoopFills {
 
     // MARK: Winners
 
-    /// Names a connection as the leases do; another node's has a request for each of its clients.
+    /// Returns the holder ID for a connection; on a link, `request` distinguishes the remote
+    /// clients.
     private func holder(_ connection: ConnectionNumber, _ request: UInt64?) -> FillLeases.Holder {
-        // 0 is nobody's.
+        // Add 1 to the loop number, because 0 means no connection.
         let number = UInt64(host.loop + 1) << 56 | UInt64(connection.place) << 32
         return FillLeases.Holder(
             connection: number | UInt64(connection.life), request: request ?? 0)
     }
 
-    /// Binds a lease to the client that has won it, or to the request of that client's node.
+    /// Assigns a lease to the client that won it, or to the request forwarded on its behalf.
     ///
-    /// If the connection has gone while its command waited, the lease is over.
+    /// If the connection closed while the command was deferred, the lease is released immediately.
     mutating func bind(
         _ grant: FillLeases.Grant, to connection: ConnectionNumber, request: UInt64?,
         in shard: inout ShardInstance, _ forwarder: borrowing Forwarder
@@ -81,10 +85,11 @@ struct LoopFills {
         wins[connection] = known
     }
 
-    /// Returns true if a client was told to fill a key a moment ago: many look once more when they
-    /// have their lock, and would wait for themselves.
+    /// Returns true if this client recently won the fill lease of a key.
     ///
-    /// It says so once: the next time the key may have been filled, and be missing again.
+    /// Many clients read the key again after taking their own lock, and would otherwise wait for
+    /// themselves. This returns true only once per win, because by the next read the key may have
+    /// been filled and be missing again.
     mutating func isFilling(_ hash: KeyHash, _ connection: ConnectionNumber, at now: Instant)
         -> Bool
     {
@@ -96,7 +101,8 @@ struct LoopFills {
         return true
     }
 
-    /// Ends a lease, as its client is gone; that of another node has got it by `request`.
+    /// Releases a lease because its winner disconnected; `request` identifies a winner on another
+    /// node.
     mutating func release(
         _ hash: KeyHash, of connection: ConnectionNumber, request: UInt64?, at now: Instant
     ) {
@@ -107,7 +113,8 @@ struct LoopFills {
         }
     }
 
-    /// Ends the leases and the wait of a connection that closes: their next readers may fill.
+    /// Releases the leases of a closing connection, so that other readers can win, and cancels its
+    /// wait.
     mutating func disconnect(_ connection: ConnectionNumber, _ forwarder: inout Forwarder) {
         reads.forget(connection)
         let (host, now, number) = (host, forwarder.now, holder(connection, nil).connection)
@@ -126,9 +133,10 @@ struct LoopFills {
         }
     }
 
-    // MARK: Asking
+    // MARK: Requests to the owner
 
-    /// Asks the key's owner for the value that a connection waits for; returns the bytes copied.
+    /// Sends a connection's waiting read to the key's owner, and returns the number of bytes
+    /// copied.
     @discardableResult
     mutating func ask(
         _ connection: ConnectionNumber, at now: ClockReading, _ forwarder: inout Forwarder
@@ -139,7 +147,7 @@ struct LoopFills {
         return 0
     }
 
-    /// Asks this node, which is alone.
+    /// Executes a waiting read locally, on a standalone node.
     private mutating func askHere(
         _ read: WaitingRead, _ connection: ConnectionNumber, at now: ClockReading,
         _ forwarder: inout Forwarder
@@ -152,7 +160,7 @@ struct LoopFills {
             let result = host.run(command, in: &shard, at: moment, reply: &output).result
             var answer = shard.takeFlat(&output)
             if let classic = read.classic, result.outcome != .refused {
-                // The right to fill is the node's matter: its client gets a value or a miss.
+                // A classic client knows nothing about leases, so it gets only a value or a miss.
                 if result.outcome == .hit && result.fill == .none {
                     shard.appendHit(
                         classic, key: read.key.span.bytes, hash: read.hash, at: moment,
@@ -172,7 +180,7 @@ struct LoopFills {
         return answer.count
     }
 
-    /// Takes what a shard has to tell of leases after a command of `connection`.
+    /// Collects a shard's fill lease events after a command from `connection`.
     mutating func collect(
         from shard: inout ShardInstance, for connection: ConnectionNumber, request: UInt64?,
         _ forwarder: borrowing Forwarder
@@ -181,7 +189,7 @@ struct LoopFills {
         bind(grant, to: connection, request: request, in: &shard, forwarder)
     }
 
-    /// Lets a client wait whose key this node owns, as another one fetches the value.
+    /// Parks a client while another client fills a key that this node owns.
     mutating func lose(
         _ connection: ConnectionNumber, _ reply: [UInt8], _ hash: KeyHash,
         _ forwarder: inout Forwarder
@@ -190,8 +198,7 @@ struct LoopFills {
         reads.lose(connection, reply, isHeld: isHeld, &forwarder)
     }
 
-    /// Takes the answer of an owner to the request `identifier`, by which its client may have got
-    /// the right to fill.
+    /// Handles an owner's reply to request `identifier`, which may have won a fill lease.
     mutating func take(
         _ reply: PeerReply, to request: PendingRequest, _ identifier: UInt64, from owner: NodeID,
         _ forwarder: inout Forwarder
@@ -209,9 +216,10 @@ struct LoopFills {
 
     // MARK: Waiting
 
-    /// Ends the turn of whatever waits for the end of leases.
+    /// Checks timeouts, dispatches ended leases and retries waiting reads at the end of a turn.
     ///
-    /// Reads are asked for as fast as clients take the answers: one alone if there is no room.
+    /// Reads are retried only as fast as clients consume the replies: one per turn if `hasRoom` is
+    /// false.
     mutating func finishTurn(at now: ClockReading, hasRoom: Bool, _ forwarder: inout Forwarder) {
         if now.instant >= nextStep {
             nextStep = now.instant.advanced(by: .milliseconds(Self.stepMilliseconds))

@@ -2,45 +2,47 @@ internal import DataPlane
 internal import MemcacheProtocol
 internal import Primitives
 
-/// A read whose client would rather wait than be told that another one fetches the value.
+/// A read whose client prefers to wait while another client fills the key.
 struct WaitingRead: Sendable {
-    /// The state of a read, with what belongs to it.
+    /// The state of a waiting read.
     enum State: Sendable {
-        /// The owner of the key is being asked.
+        /// The read has been sent to the key's owner.
         case asked
-        /// Another client has the right to fetch the value; the owner is asked again at this time,
-        /// if the end of that is not told before.
+        /// Another client holds the fill lease; the read is retried at `askAt` unless the lease is
+        /// reported to have ended sooner.
         case waiting(askAt: Instant)
-        /// That has ended: the owner is to be asked again.
+        /// The lease has ended, and the read should be retried.
         case ready
     }
 
-    /// The pause after an answer that tells of no lease: longer each time, as there may be a
-    /// thousand clients, and an owner that has just taken over.
+    /// The backoff range for retries when the owner knows of no lease, in nanoseconds.
+    ///
+    /// The delay grows because a thousand clients may be waiting on an owner that has just taken
+    /// over.
     private static let (firstPause, longestPause): (Int64, Int64) = (10_000_000, 200_000_000)
 
-    /// The read, as a client sends it.
+    /// The command to send to the owner.
     let text: [UInt8]
-    /// Its key, decoded.
+    /// The decoded key.
     let key: [UInt8]
     /// The hash of the key.
     let hash: KeyHash
-    /// The time at which the client is told that there is no value.
+    /// The time at which the client stops waiting and gets a miss.
     let deadline: Instant
-    /// The classic command that the client has sent; nil for a meta get.
+    /// The classic command that the client sent, or nil for a meta get.
     let classic: Verb?
-    /// The answer if the owner can't be asked.
+    /// The reply to send if the owner is unreachable.
     let failure: ForwardFailure
-    /// The number of its reply among those of its connection.
+    /// The read's slot in its connection's reply queue.
     var slot = 0
     var state = State.asked
-    /// The reply when the time is up.
+    /// The reply to send if the wait times out.
     var losingReply: [UInt8] = []
     var pause = Self.firstPause
-    /// False once its client says nothing more.
+    /// False once the client has stopped sending.
     var mayWait = true
 
-    /// The read for the key's owner.
+    /// The read as a command to forward to the key's owner.
     var command: PeerCommand {
         var command = PeerCommand(classic ?? .metaGet, hash, failure)
         command.mayFill = true
@@ -48,18 +50,18 @@ struct WaitingRead: Sendable {
         return command
     }
 
-    /// Returns the present pause, and makes the next one longer.
+    /// Returns the current retry delay and doubles the next one.
     mutating func takePause() -> Int64 {
         defer { pause = min(2 * pause, Self.longestPause) }
         return pause
     }
 
-    /// Returns the meta get that stands for a classic one.
+    /// Returns the meta get that is sent in place of a classic get.
     ///
-    /// Its stub lasts as long as any origin may take; nothing that a classic client does sees it.
+    /// Its stub lives long enough for any origin to respond, and is invisible to classic commands.
     static func question(for key: UnsafeRawBufferPointer) -> [UInt8] {
         var text = ByteWriter(capacity: 400)
-        // As it came: the longest keys would be too long in base64.
+        // Send the key as is, because the longest keys would be too long in base64.
         text.append("mg ")
         text.append(unsafe: key)
         text.append(" f c v N30\r\n")
@@ -68,7 +70,7 @@ struct WaitingRead: Sendable {
 }
 
 extension PeerReply {
-    /// Returns the reply to a read that waits, in the form that its client expects.
+    /// Converts the reply to a waiting read into the format that its client expects.
     func shaped(for read: WaitingRead) -> [UInt8] {
         read.classic.map { classic($0, read.key) } ?? Array(bytes)
     }

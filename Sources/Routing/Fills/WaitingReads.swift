@@ -1,40 +1,40 @@
-// Reads that wait for the value another client fetches (`mg key v N30 P500`).
+// Reads that wait while another client fills their key (`mg key v N30 P500`).
 //
-//     begin ─▶ asked ─▶ the value, or the right to fetch it ─▶ the reply
-//                   └─▶ another client has that right ─▶ waiting ─▶ its lease ends ─▶ asked again
-//                                                              └──▶ the time is up ─▶ a miss
+//     begin ─▶ asked ─▶ a value, or a fill lease ─▶ reply
+//                   └─▶ another client has the lease ─▶ waiting ─▶ the lease ends ─▶ asked again
+//                                                              └─▶ timeout ─▶ miss
 //
-// The client's node keeps them, whoever owns the key: it is told once when the lease has ended, and
-// then asks again for each of its clients. So nothing waits at the owner, and a link's requests are
-// answered at once.
+// The reads wait on the client's node, whichever node owns the key. That node is notified once when
+// the lease ends, and then retries each of its clients' reads. Nothing waits at the owner, so
+// requests on a link are always answered immediately.
 internal import DataPlane
 internal import Primitives
 
-/// One loop's reads that wait for other clients' values; a connection has one at most.
+/// One event loop's reads that wait for other clients' fills, at most one per connection.
 struct WaitingReads: Sendable {
-    /// The number of reads that may wait; further ones are answered at once.
+    /// The maximum number of waiting reads; further reads are answered immediately.
     private static let limit = 1 << 14
-    /// The time after which a silent owner is asked again: it may be another one by now.
+    /// How long to wait for a notification before retrying, in case the key has a new owner.
     private static let patienceNanoseconds: Int64 = 500_000_000
 
     private var reads: [ConnectionNumber: WaitingRead] = [:]
-    /// The connections that wait for the end of a lease, by the key's hash, in their order.
+    /// The connections waiting for a lease to end, keyed by the key's hash, in arrival order.
     private var waiting: [UInt64: [ConnectionNumber]] = [:]
     private var waitingCount = 0
-    /// The connections whose reads are to be asked for again, the oldest first.
+    /// The connections whose reads should be retried, oldest first.
     private var ready: ArraySlice<ConnectionNumber> = []
-    /// True if reads wait for the end of leases.
+    /// True if any read is waiting for a lease to end.
     var isWaiting: Bool { waitingCount > 0 }
-    /// True if reads are to be asked for again.
+    /// True if any read is ready to be retried.
     var hasReady: Bool { !ready.isEmpty }
 
-    /// Keeps a place for the reply of a read that may wait; the connection's further commands come
-    /// after it.
+    /// Reserves a reply slot for a read that may wait, and pauses the connection until it is
+    /// answered.
     mutating func begin(
         _ read: WaitingRead, of connection: ConnectionNumber, _ forwarder: inout Forwarder
     ) {
         guard let queue = forwarder.replies.connections.find(connection) else { return }
-        // It may leave a mark for the client that fills the key.
+        // The read may create a stub, so it is ordered like a write.
         if read.failure.isOfChange { queue.pointee.keys.markOrdered(read.hash) }
         var read = read
         read.slot = forwarder.reserveReply(read.hash, queue)
@@ -43,17 +43,17 @@ struct WaitingReads: Sendable {
         reads[connection] = read
     }
 
-    /// Returns the read of a connection that waits, or whose owner is being asked.
+    /// Returns a connection's pending read, if it has one.
     func read(of connection: ConnectionNumber) -> WaitingRead? { reads[connection] }
 
-    /// Forgets the read of a connection, which has been answered or closed.
+    /// Removes a connection's read after it was answered or the connection closed.
     mutating func forget(_ connection: ConnectionNumber) {
         if !reads.isEmpty { reads.removeValue(forKey: connection) }
     }
 
-    // MARK: Answers
+    // MARK: Replies
 
-    /// Gives a client its reply.
+    /// Completes a connection's read with `reply`.
     mutating func answer(
         _ connection: ConnectionNumber, with reply: [UInt8], _ forwarder: inout Forwarder
     ) {
@@ -61,14 +61,15 @@ struct WaitingReads: Sendable {
         forwarder.replies.complete(read.slot, of: connection, with: reply)
     }
 
-    /// Lets a client wait, if it has the time, as another one fetches the value.
+    /// Parks a read because another client holds the fill lease, or answers it if it can wait no
+    /// longer.
     ///
     /// - Parameters:
     ///   - connection: The client's connection.
-    ///   - reply: Its reply when the time is up.
-    ///   - isHeld: True if the end of the other one's lease will be told. If nobody had one when
-    ///     that was asked for, the owner is asked again a little later.
-    ///   - forwarder: The loop's forwarder.
+    ///   - reply: The reply to send if the wait times out.
+    ///   - isHeld: True if a notification will arrive when the lease ends. If false, the read is
+    ///     retried after a short delay.
+    ///   - forwarder: The event loop's forwarder.
     mutating func lose(
         _ connection: ConnectionNumber, _ reply: [UInt8], isHeld: Bool,
         _ forwarder: inout Forwarder
@@ -86,18 +87,19 @@ struct WaitingReads: Sendable {
         waitingCount += 1
     }
 
-    /// Takes the answer of a key's owner to a request by which a client may get the right to fill.
+    /// Handles the owner's reply to a request that may win a fill lease.
     ///
     /// - Parameters:
-    ///   - request: The request, as ``Forwarder/receive(_:_:over:at:)`` returned it.
-    ///   - reply: The answer.
-    ///   - forwarder: The loop's forwarder.
-    /// - Returns: True if the owner is to tell when the other client's lease has ended.
+    ///   - request: The request, as returned by ``Forwarder/receive(_:_:over:at:)``.
+    ///   - reply: The owner's reply.
+    ///   - forwarder: The event loop's forwarder.
+    /// - Returns: True if the caller should ask the owner to report when the other client's lease
+    ///   ends.
     mutating func take(
         _ request: PendingRequest, _ reply: PeerReply,
         _ forwarder: inout Forwarder
     ) -> Bool {
-        // The answer to another read must not be taken for this one's.
+        // Do not mistake the reply to another read for the reply to the waiting read.
         guard request.waitsForFill, let read = reads[request.connection],
             read.slot == request.slot
         else {
@@ -115,12 +117,12 @@ struct WaitingReads: Sendable {
         return false
     }
 
-    /// Makes the owner's next answer to a read its last.
+    /// Makes the owner's next reply to a connection's read final.
     mutating func askOnceMore(_ connection: ConnectionNumber) { reads[connection]?.mayWait = false }
 
-    /// Ends the wait of a client that says nothing more.
+    /// Ends the wait of a client that has stopped sending.
     ///
-    /// If the owner is being asked, its answer is the last.
+    /// If a request to the owner is in flight, its reply is used instead.
     mutating func giveUp(_ connection: ConnectionNumber, _ forwarder: inout Forwarder) {
         guard let read = reads[connection], case .waiting = read.state else { return }
         remove(connection, read.hash)
@@ -136,9 +138,9 @@ struct WaitingReads: Sendable {
         waitingCount -= 1
     }
 
-    // MARK: Leases of others
+    // MARK: Other clients' leases
 
-    /// Has all reads of a key asked for again, as the lease has ended.
+    /// Schedules all waiting reads of a key for a retry, because its lease has ended.
     mutating func leaseHasEnded(_ hash: KeyHash) {
         guard let connections = waiting.removeValue(forKey: hash.value) else { return }
         waitingCount -= connections.count
@@ -146,14 +148,16 @@ struct WaitingReads: Sendable {
         ready += connections
     }
 
-    /// Notes that the owner knows of no lease for a key: it will not tell of an end.
+    /// Retries a key's reads soon, because the owner has no lease for it and will send no
+    /// notification.
     mutating func leaseIsUnknown(_ hash: KeyHash, at now: Instant) {
         for connection in waiting[hash.value] ?? [] {
             guard var read = reads[connection], case .waiting(let askAt) = read.state else {
                 continue
             }
             let soon = now.advanced(by: .nanoseconds(read.pause))
-            // Each of them has asked for word, and each word comes for all.
+            // Each read sent its own subscription, and every reply reaches all reads. Back off only
+            // once.
             guard soon < askAt else { continue }
             read.state = .waiting(askAt: soon)
             _ = read.takePause()
@@ -161,8 +165,7 @@ struct WaitingReads: Sendable {
         }
     }
 
-    /// Takes the next read whose lease has ended, to be asked for again; one whose time is up is
-    /// answered.
+    /// Returns the next connection whose read should be retried, answering any that have timed out.
     mutating func nextReady(
         at now: Instant, _ forwarder: inout Forwarder
     ) -> ConnectionNumber? {
@@ -173,8 +176,8 @@ struct WaitingReads: Sendable {
         return nil
     }
 
-    /// Takes the reads whose owners have been silent for long, to be asked for again; those whose
-    /// time is up are answered.
+    /// Returns the connections whose retry time has come, and answers the reads that have timed
+    /// out.
     mutating func takeDue(
         at now: Instant, _ forwarder: inout Forwarder
     ) -> [ConnectionNumber] {
@@ -196,7 +199,7 @@ struct WaitingReads: Sendable {
         }
     }
 
-    /// Returns true if a read is to be asked for again; else it is answered, as its time is up.
+    /// Marks a read as sent and returns true, or answers it and returns false if it has timed out.
     private mutating func ask(
         _ connection: ConnectionNumber, _ read: WaitingRead, at now: Instant,
         _ forwarder: inout Forwarder

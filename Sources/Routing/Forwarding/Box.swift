@@ -1,11 +1,11 @@
-// A value at an address of its own.
+// A uniquely owned heap allocation.
 
-/// A value on the heap with one owner.
+/// A heap-allocated value with a single owner.
 ///
-/// A state that holds its data in a box is changed by moving one word, and data that stay are
-/// changed in place.
+/// An enum with a boxed payload changes state by moving one word, and the payload can be mutated in
+/// place.
 struct Box<Value: ~Copyable>: ~Copyable {
-    /// The address of the value, valid for as long as the box.
+    /// The address of the value, which is valid for the lifetime of the box.
     let address: UnsafeMutablePointer<Value>
 
     init(_ value: consuming Value) {

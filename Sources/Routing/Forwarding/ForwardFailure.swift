@@ -1,32 +1,33 @@
-// What a client is told when the owner of its key can't be asked, or does not answer.
+// The replies that a client gets when the owner of its key is unreachable or does not respond.
 public import MemcacheProtocol
 public import Primitives
 
-/// The way in which a forwarded command fails.
+/// How the failure of a forwarded command is reported to its client.
 ///
-/// A read is a miss, what may change an item is an error, and what wants no answer ends the
-/// connection, as its client could not be told otherwise.
+/// A read becomes a miss, and a write gets an error. A command that expects no reply closes the
+/// connection, because there is no other way to notify its client.
 ///
-/// A client that would fill a missing key is told that another one does: it asks again in a moment,
-/// where an error would send it, and all the others with it, to the origin.
+/// A client that offered to fill a missing key is told that another client is filling it, so it
+/// retries shortly. An error would send it and all other clients to the origin at once.
 public enum ForwardFailure: UInt8, Sendable {
-    /// A part of a retrieval: its keys are missing.
+    /// No output, so the keys in this part of a retrieval are misses.
     case nothing
-    /// A whole retrieval without a hit.
+    /// `END`, which is a retrieval without hits.
     case end
-    /// A meta get without a hit.
+    /// `EN`, which is a meta get miss.
     case metaMiss
-    /// A meta get with `N` whose client is to ask again, and the same where it wants the value.
+    /// A `Z` reply that makes the client of a meta get with `N` retry; `fillingValue` adds an empty
+    /// value.
     case filling
     case fillingValue
     /// An error line.
     case error
-    /// The end of the connection.
+    /// The connection is closed.
     case close
-    /// Nothing, whatever the owner answers: the client is told something else behind it.
+    /// No output, even on success, because the client gets a different reply afterwards.
     case silent
 
-    /// Creates the failure of a command on one key.
+    /// Chooses the failure mode for a single-key command.
     public init(_ command: Command) {
         switch command.verb {
         case .get, .gets: self = .end
@@ -39,19 +40,19 @@ public enum ForwardFailure: UInt8, Sendable {
             }
             let changes = ["N", "R", "T", "E"].contains { meta.has($0) }
             self = changes ? .error : command.noreply ? .nothing : .metaMiss
-        // Clients that say `q` look at nothing before the answer to `mn`: they must not get that.
+        // With `q`, a client takes the reply to `mn` as success, so it must never get that reply.
         default: self = command.noreply ? .close : .error
         }
     }
 
-    /// Creates the failure of a key of a retrieval, which may be one of several of its line.
+    /// Chooses the failure mode for one key of a retrieval, which may be one of several keys.
     public init(_ verb: Verb, isPart: Bool) {
         let changes = verb == .gat || verb == .gats
-        // Some keys may have been touched: the line as a whole has failed.
+        // Some keys may already have been touched, so the whole command fails.
         self = changes ? (isPart ? .close : .error) : isPart ? .nothing : .end
     }
 
-    /// True if it is that of a command that may change an item.
+    /// True if the command may change an item.
     public var isOfChange: Bool {
         switch self {
         case .nothing, .end, .metaMiss: false
@@ -59,16 +60,16 @@ public enum ForwardFailure: UInt8, Sendable {
         }
     }
 
-    /// The answer to a client whose key this node owns and must not serve now.
+    /// The reply for a key that this node owns but must not serve at the moment.
     public static let withheld: StaticString = "SERVER_ERROR no serve lease\r\n"
 
-    /// Returns the client's reply.
+    /// Returns the reply to send to the client.
     ///
     /// - Parameters:
-    ///   - isKnown: True if nothing was executed.
-    ///   - echo: The key or the opaque that a meta get wants back: clients find by them which
-    ///     question was answered.
-    /// - Returns: The reply; empty if there is none.
+    ///   - isKnown: True if the command is known not to have been executed.
+    ///   - echo: The key and opaque flags that a meta get asked for, which clients use to match
+    ///     replies to requests.
+    /// - Returns: The reply, which may be empty.
     func reply(isKnown: Bool, repeating echo: [UInt8]? = nil) -> [UInt8] {
         func line(_ start: String, _ end: String) -> [UInt8] {
             Array(start.utf8) + (echo ?? []) + Array(end.utf8)
@@ -85,8 +86,8 @@ public enum ForwardFailure: UInt8, Sendable {
         }
     }
 
-    /// Answers a client whose command this node does not execute; returns false if the client can
-    /// be told only by the end of its connection.
+    /// Appends the reply for a command that this node refuses, and returns false if the connection
+    /// must be closed instead.
     public func refuse(
         error: StaticString = Self.withheld, repeating echo: [UInt8]? = nil,
         into output: inout ByteWriter
@@ -101,9 +102,10 @@ public enum ForwardFailure: UInt8, Sendable {
 }
 
 extension Command {
-    /// Returns the parts of a meta get that its reply repeats, with a space before each.
+    /// Returns the key and opaque flags that the reply to a meta get must echo, each preceded by a
+    /// space.
     ///
-    /// These are its key and its opaque; nil if it wants neither.
+    /// Returns nil if the command asked for neither.
     public func echo(in line: RawSpan) -> [UInt8]? {
         guard verb == .metaGet, meta.has("k") || meta.has("O") else { return nil }
         var text = ByteWriter(capacity: 64)

@@ -1,4 +1,4 @@
-// Answers of other nodes, and what clients are told where there is none.
+// Handles replies from other nodes, and reports failures to clients.
 internal import MemcacheProtocol
 internal import Placement
 internal import Primitives
@@ -6,18 +6,19 @@ internal import Primitives
 extension Forwarder {
     // MARK: Frames
 
-    /// Takes the answer to a request.
+    /// Handles the reply to a request.
     ///
-    /// One that comes late finds nobody: its client was told that the outcome is unknown.
+    /// A late reply is dropped, because its client has already been told that the outcome is
+    /// unknown.
     ///
     /// - Parameters:
-    ///   - frame: The header.
-    ///   - payload: The bytes behind it.
-    ///   - link: The link that it came by.
-    ///   - heardAt: A time after which it came.
-    /// - Returns: The request, if the reply may tell its client to fill the key, or to wait: the
-    ///   caller looks at that, and calls ``complete(_:with:)``.
-    /// - Throws: ``PeerFrameError/unasked`` if the frame answers no request.
+    ///   - frame: The frame header.
+    ///   - payload: The frame's payload.
+    ///   - link: The link on which the frame arrived.
+    ///   - heardAt: A time at or after the frame's arrival.
+    /// - Returns: The request, if its reply may involve a fill lease. The caller must then handle
+    ///   the lease and call ``complete(_:with:)``.
+    /// - Throws: ``PeerFrameError/unasked`` if the frame is not a reply.
     mutating func receive(
         _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, over link: Int,
         at heardAt: Instant
@@ -41,14 +42,14 @@ extension Forwarder {
         return request
     }
 
-    /// Gives a client the reply to a request.
+    /// Delivers the reply to a request to its client.
     mutating func complete(
         _ request: PendingRequest, with payload: UnsafeRawBufferPointer
     ) {
         guard let queue = replies.connections.find(request.connection) else { return }
         replies.markDirty(queue)
         guard !hasOvertaken(request) else { return answerFailure(request, isKnown: true) }
-        // A part that went wrong is a part without hits.
+        // An error for one part of a multi-key read counts as no hits.
         var bytes = request.isPart ? PeerReply(payload).hits : payload
         if request.failure == .silent { bytes = UnsafeRawBufferPointer(start: nil, count: 0) }
         if request.verb.mayReturnValue {
@@ -62,7 +63,7 @@ extension Forwarder {
 
     // MARK: Failures
 
-    /// Tells a client that its request has failed; `isKnown` says that it was not executed.
+    /// Fails a request; `isKnown` is true if it is known not to have been executed.
     mutating func fail(_ request: PendingRequest, isKnown: Bool) {
         effects.append(
             .finished(FinishedRequest(request, isKnown ? .refused : .silent, at: now)))
@@ -83,9 +84,10 @@ extension Forwarder {
         }
     }
 
-    // MARK: Requests that come back
+    // MARK: Refused requests
 
-    /// Takes back a request that was not executed: the payload says why, and is the request itself.
+    /// Retries or fails a refused request; the payload is the reason followed by the original
+    /// request.
     private mutating func takeBack(
         _ request: PendingRequest, _ payload: UnsafeRawBufferPointer, _ epoch: UInt64,
         _ link: Int
@@ -99,7 +101,7 @@ extension Forwarder {
             }
             return
         }
-        // Each of several reads is sent again by itself.
+        // Retry each of the joined reads separately.
         var rest = payload.dropFirst()
         for number in 0..<Int(request.readCount) {
             let line = rest.prefix { $0 != UInt8(ascii: "\n") }
@@ -120,8 +122,7 @@ extension Forwarder {
         }
     }
 
-    /// Keeps a request that its owner did not execute, to send it again; returns false if it has
-    /// failed.
+    /// Queues a refused request for a retry, or returns false if it must fail.
     private mutating func retry(
         _ request: PendingRequest, _ payload: UnsafeRawBufferPointer, _ epoch: UInt64,
         _ link: Int
@@ -130,13 +131,15 @@ extension Forwarder {
             payload.count > 1, reason == .moved || reason == .unsettled,
             let queue = replies.connections.find(request.connection)
         else { return false }
-        // A read must not see what came behind it. That may be answered by now: a read that came
-        // alone may have gone to a holder, what came behind it to the owner.
+        // Do not retry a read that a later command may have overtaken, or it could see that
+        // command's write. This can happen if the read went to a holder and the later command to
+        // the owner.
         let isFollowed =
             links[link]?.pointee.hasBeside(request) == true
             || queue.pointee.keys.isFollowed(request.hash)
         guard request.failure.isOfChange || !isFollowed else { return false }
-        // What another node gives back is sent on: it must be about the key that it was asked for.
+        // The returned text will be forwarded, so verify that it is for the key originally
+        // requested.
         let text = Array(payload.dropFirst())
         guard
             request.isPart

@@ -1,26 +1,26 @@
-// Links to other nodes: what their openings, their ends and time mean for requests.
+// How link state changes and timeouts affect forwarded requests.
 public import Coherence
 internal import Placement
 public import Primitives
 
 extension Forwarder {
-    // MARK: Openings and ends
+    // MARK: Opening and closing
 
-    /// A link has opened: sends what has waited for that.
+    /// Sends the requests that were waiting for a link to open.
     ///
     /// - Parameters:
-    ///   - link: The link.
-    ///   - version: The protocol that both ends speak.
-    ///   - clock: A reading of the other node's clock, which arrived at `heardAt`.
-    ///   - heardAt: That time.
+    ///   - link: The link's number.
+    ///   - version: The negotiated protocol version.
+    ///   - clock: A reading of the other node's clock.
+    ///   - heardAt: The local time at which that reading arrived.
     public mutating func opened(
         _ link: Int, version: UInt16, clock: Instant, heardAt: Instant
     ) {
         guard let opened = links[link] else { return }
-        // Requests over an earlier connection get no answer.
+        // Requests sent over the previous connection will never be answered.
         if opened.pointee.state.open != nil { closed(link) }
         opened.pointee.openings += 1
-        // Another process may answer now, whose clock has begun anew.
+        // The peer may be a new process with a different clock, so reset the clock offset.
         let waiting = opened.pointee.state.open(
             version: version, ClockDistance(clock, at: heardAt))
         for (request, text) in waiting {
@@ -34,7 +34,7 @@ extension Forwarder {
         }
     }
 
-    /// A link has broken, or could not be opened: what was asked over it has no answer.
+    /// Fails all requests on a link that broke or could not be opened.
     public mutating func closed(_ link: Int) {
         guard let closed = links[link] else { return }
         let (sent, unsent) = closed.pointee.state.close()
@@ -54,20 +54,22 @@ extension Forwarder {
 
     // MARK: Messages
 
-    /// Says something to a node, if its link is open and has room: a silent holder's session runs
-    /// out, and news are told again.
+    /// Sends a message to a node if its link is open and not full.
+    ///
+    /// Dropping the message is safe: an unresponsive holder's session expires, and announcements
+    /// are repeated.
     public mutating func tell(_ body: CoherenceMessage.Body, to node: NodeID) {
         tell(CoherenceMessage(sender: id, body: body).protobuf, to: node)
     }
 
-    /// Does the same with a message that is encoded.
+    /// Sends an already encoded message to a node if its link is open and not full.
     public mutating func tell(_ message: [UInt8], to node: NodeID) {
         guard let link = openLink(to: node), link.pointee.output.unsent < OpenLink.outputLimit
         else { return }
         PeerFrame(.coherence, epoch: epoch).encode(with: message, into: &link.pointee.output.bytes)
     }
 
-    /// Says something to all other members.
+    /// Sends a message to all other members.
     public mutating func broadcast(_ message: [UInt8]) {
         for member in table?.topology.members ?? [] where member.id != id {
             tell(message, to: member.id)
@@ -80,21 +82,21 @@ extension Forwarder {
         return link?.pointee.state.open == nil ? nil : link
     }
 
-    // MARK: Time
+    // MARK: Timeouts
 
-    /// Gives up what was not answered in time.
+    /// Fails the requests on a link that have timed out.
     ///
     /// - Parameters:
-    ///   - link: The link that is looked at; the caller does so once a turn.
-    ///   - isReceiving: True if an answer has come in part, and goes on coming.
+    ///   - link: The link to check; the caller checks each link once per turn.
+    ///   - isReceiving: True if part of a reply has arrived and more is still arriving.
     public mutating func tick(_ link: Int, isReceiving: Bool) {
         guard let looked = links[link] else { return }
         if let open = looked.pointee.state.open {
-            // A node that lets one request wait that long lets all wait: further ones fail at once.
-            // Those under way may still be executed, each until its own time is over.
+            // After one timeout the link is considered stalled, and new requests fail immediately.
+            // Requests in flight may still be executed, each until its own deadline.
             while let late = open.pointee.takeExpired(at: now) {
                 fail(late, isKnown: false)
-                // A large answer is on its way, and takes longer than that.
+                // The link is not stalled if it is busy receiving a large reply.
                 if isReceiving { continue }
                 if !open.pointee.isStalled { effects.append(.suspect(link: link)) }
                 open.pointee.isStalled = true
@@ -115,7 +117,7 @@ extension Forwarder {
 
     // MARK: Back-pressure
 
-    /// Lets a connection wait, which the caller has paused, until a member has less to answer.
+    /// Keeps a connection that the caller has paused waiting until a member's link is less busy.
     public mutating func block(_ connection: ConnectionNumber, on member: Int) {
         guard let queue = replies.connections.find(connection),
             let number = links.number(at: member), let link = links[number],
@@ -125,8 +127,8 @@ extension Forwarder {
         link.pointee.blocked.append(connection)
     }
 
-    /// Lets connections go on whose node has answered most of what was under way, or can't be asked
-    /// any more.
+    /// Resumes the connections blocked on a link once its backlog has shrunk or it has become
+    /// unusable.
     public mutating func resumeBlocked(on number: Int) {
         guard let link = links[number], !link.pointee.blocked.isEmpty,
             link.pointee.isCalm
@@ -139,17 +141,17 @@ extension Forwarder {
         link.pointee.blocked = []
     }
 
-    // MARK: Nodes that are ahead
+    // MARK: Peers with a newer routing table
 
-    /// Lets what another node asks wait until this one has its table.
+    /// Pauses a link whose request needs a newer routing table than this node has.
     ///
-    /// All that it asks behind that waits, too: it is of that table, or of a newer one. A node that
-    /// has waited for too long is refused, until the table is there.
+    /// Later requests on the link wait too, since their tables are at least as new. If the wait
+    /// times out, the peer's requests are refused until the table arrives.
     ///
     /// - Parameters:
-    ///   - epoch: The epoch of the request's table.
-    ///   - connection: The connection that it came by.
-    /// - Returns: True if it has to wait.
+    ///   - epoch: The epoch of the sender's routing table.
+    ///   - connection: The link on which the request arrived.
+    /// - Returns: True if the request must wait.
     public mutating func mustWaitForTable(
         _ epoch: UInt64, _ connection: ConnectionNumber
     ) -> Bool {

@@ -1,4 +1,5 @@
-// Commands on keys that other nodes own: sent there, with a place among their connection's replies.
+// Forwards commands to the owners of their keys, reserving a slot for each in its connection's
+// reply queue.
 internal import MemcacheProtocol
 internal import Placement
 internal import Primitives
@@ -6,10 +7,10 @@ internal import Primitives
 extension Forwarder {
     // MARK: Commands
 
-    /// Sends a command to a member; its reply takes the next place among the connection's.
+    /// Forwards a command to a member and reserves the connection's next reply slot for it.
     ///
-    /// A link that is being opened for the first time keeps it until then; over any other that is
-    /// not open it fails at once.
+    /// If the link is opening for the first time, the command waits for it. On any other link that
+    /// is not open, the command fails immediately.
     mutating func forward(
         _ command: borrowing PeerCommand, _ text: UnsafeRawBufferPointer, to member: Int,
         of connection: ConnectionNumber
@@ -25,10 +26,10 @@ extension Forwarder {
         send(request, text, to: member, queue)
     }
 
-    /// Sends a request whose reply has its place.
+    /// Sends a request whose reply slot is already reserved.
     ///
-    /// If the member is this node itself, it owns the key and may not serve it yet: it asks itself
-    /// a little later.
+    /// If the member is this node, it owns the key but may not serve it yet, so the request is
+    /// retried shortly.
     @inline(__always)
     mutating func send(
         _ request: PendingRequest, _ text: UnsafeRawBufferPointer, to member: Int,
@@ -42,7 +43,7 @@ extension Forwarder {
         pauseIfNeeded(queue, after: request)
     }
 
-    /// Asks the owner of its key for the reply that a read has reserved.
+    /// Sends a waiting read, whose reply slot is already reserved, to the key's owner.
     mutating func ask(for read: WaitingRead, of connection: ConnectionNumber) {
         guard let queue = replies.connections.find(connection) else { return }
         var command = read.command
@@ -54,10 +55,10 @@ extension Forwarder {
         read.text.withUnsafeBytes { _ = dispatch(request, $0, over: link) }
     }
 
-    /// Lets a read go with the one before it, if both are of one connection and go the same way;
-    /// returns false if it needs a request of its own.
+    /// Adds a read to the previous read's frame if both have the same connection and destination,
+    /// or returns false if it needs its own request.
     ///
-    /// - Precondition: Nothing is composed that has to come between their replies.
+    /// - Precondition: No reply has been built that belongs between the two reads' replies.
     mutating func join(
         _ text: UnsafeRawBufferPointer, _ hash: KeyHash, to member: Int, isToHolder: Bool,
         of connection: ConnectionNumber
@@ -76,9 +77,9 @@ extension Forwarder {
         return true
     }
 
-    // MARK: Places
+    // MARK: Ordering
 
-    /// Notes the key of a command, which later ones must not overtake.
+    /// Records a command's key, so that later commands do not overtake it.
     @inline(__always)
     func note(
         _ command: borrowing PeerCommand, _ queue: UnsafeMutablePointer<ReplyQueue>,
@@ -89,13 +90,13 @@ extension Forwarder {
         if queue.pointee.waitingCount == 0 { queue.pointee.keys.begin(command.hash) }
     }
 
-    /// Lets no further command be read where it could overtake this one, or would wait for more
-    /// than its client may.
+    /// Pauses the connection if a later command could overtake this request or its reply queue is
+    /// full.
     private mutating func pauseIfNeeded(
         _ queue: UnsafeMutablePointer<ReplyQueue>, after request: borrowing PendingRequest
     ) {
-        // Commands behind a holder's answer go to the owner: their answers must not be older, nor
-        // their changes be seen by the read before them.
+        // Later commands go to the owner, so they must wait for the holder's reply. Otherwise they
+        // could return an older value, or this read could see their writes.
         if request.isToHolder { queue.pointee.pauseUntilAnswered() }
         if queue.pointee.isFull(afterRead: request.verb.mayReturnValue) {
             effects.append(.pause(queue.pointee.number))
@@ -104,8 +105,7 @@ extension Forwarder {
 
     // MARK: Frames
 
-    /// Sends a request, keeps it until its link is open, or fails it; returns false in the last
-    /// case.
+    /// Sends a request or queues it until its link opens; otherwise fails it and returns false.
     mutating func dispatch(
         _ request: PendingRequest, _ text: UnsafeRawBufferPointer, over number: Int
     ) -> Bool {
@@ -122,7 +122,7 @@ extension Forwarder {
         return false
     }
 
-    /// Appends the frame of a request to what a link sends.
+    /// Appends a request's frame to a link's output.
     mutating func send(
         _ request: PendingRequest, _ text: UnsafeRawBufferPointer,
         over link: UnsafeMutablePointer<OpenLink>, _ output: inout ByteWriter
@@ -149,8 +149,8 @@ extension Forwarder {
         link.pointee.beginFrame(from: start, to: output.count, of: request, at: now)
     }
 
-    /// Returns a binary client's command as nodes of former releases take it; nil if it need not be
-    /// changed.
+    /// Rewrites a binary client's command for a peer with an older protocol, or returns nil if that
+    /// is not needed.
     @inline(__always)
     private func formerText(
         _ request: borrowing PendingRequest, _ text: UnsafeRawBufferPointer,

@@ -1,33 +1,33 @@
-// Requests that wait until a change of the table is over.
+// Retries requests that were refused during a routing table change.
 internal import MemcacheProtocol
 internal import Placement
 internal import Primitives
 
 extension Forwarder {
-    /// Keeps a request until a change of the table is over; returns false if that may not be.
+    /// Queues a request for a retry, or returns false if it cannot be retried.
     mutating func keepForRetry(
         _ request: PendingRequest, _ text: [UInt8], epoch: UInt64
     ) -> Bool {
-        // Without a table nobody looks at them again.
+        // Without a routing table, the retry list is never processed.
         guard table != nil, now < request.lastSending,
             let queue = replies.connections.find(request.connection)
         else { return false }
         var request = request
         request.attempts += 1
         request.isUnordered = false
-        // Who names another owner twice may do so for long: it is not asked again at once.
+        // Retry a moved key immediately only once. After that, back off: the disagreement may last.
         let isFirst = epoch > 0 && request.attempts == 1
         let due = isFirst ? now : request.nextSending(at: now)
         guard retries.add(Retry(request: request, text: text, due: due, epoch: epoch)) else {
             return false
         }
-        // Its further commands might be about the same key.
+        // Pause the connection, because its later commands might use the same key.
         queue.pointee.pauseUntilAnswered()
         effects.append(.pause(request.connection))
         return true
     }
 
-    /// Sends the requests again whose time has come, each to the owner of its key by now.
+    /// Resends the requests that are due, each to its key's current owner.
     mutating func resend() {
         guard !retries.isEmpty else { return }
         var waiting = RetryList()
@@ -47,9 +47,9 @@ extension Forwarder {
         }
     }
 
-    /// Returns true if something else of the same connection and key is under way, or waits.
+    /// Returns true if another command on the same connection and key is in flight or deferred.
     private func isBeside(_ request: PendingRequest) -> Bool {
-        // Most connections have asked for nothing else.
+        // Most connections have no other pending command.
         guard let queue = replies.connections.find(request.connection),
             queue.pointee.waitingCount > 1
         else { return false }
@@ -57,10 +57,11 @@ extension Forwarder {
             || links.places.contains { $0?.pointee.hasBeside(request) ?? false }
     }
 
-    /// Returns true if a request that was answered came behind one that has yet to be sent again.
+    /// Returns true if an answered read overtook an earlier request that is still waiting for a
+    /// retry.
     ///
-    /// A plain read is a miss then. Anything else may have changed the item: what should have come
-    /// before it has failed.
+    /// Such a read must become a miss. If the answered request may have changed the item, the
+    /// earlier requests fail instead, and this returns false.
     mutating func hasOvertaken(_ request: PendingRequest) -> Bool {
         guard !retries.isEmpty, retries.holds(before: request) else { return false }
         guard request.failure.isOfChange else { return true }
@@ -68,7 +69,7 @@ extension Forwarder {
         return false
     }
 
-    /// Returns the link to the owner of a key, which may be this node itself; nil if there is none.
+    /// Returns the link to a key's owner, which may be this node, or nil if there is none.
     mutating func way(to key: RawSpan) -> Int? {
         guard let table else { return nil }
         let route = table.route(key, KeyHash(of: key))
@@ -84,8 +85,7 @@ extension Forwarder {
 }
 
 extension RequestParser {
-    /// Returns the parts of a meta get that its reply repeats, whatever becomes of it; nil if there
-    /// are none.
+    /// Returns the flags that any reply to a meta get must echo, or nil if there are none.
     func echo(of text: [UInt8]) -> [UInt8]? {
         var command = Command(verb: .version, lineCount: 0)
         guard text.starts(with: "mg ".utf8),
@@ -94,7 +94,7 @@ extension RequestParser {
         return command.echo(in: text.span.bytes)
     }
 
-    /// Returns the one key of a request; nil if another node has sent what is none.
+    /// Returns the key of a single-key request, or nil if the request cannot be parsed.
     func key(of text: [UInt8]) -> [UInt8]? {
         var command = Command(verb: .version, lineCount: 0)
         guard !text.isEmpty,

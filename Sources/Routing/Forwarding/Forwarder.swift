@@ -1,47 +1,47 @@
-// One loop's requests to other nodes, and what becomes of one whose node is silent, or refuses.
+// One event loop's requests to other nodes, including the handling of refusals and timeouts.
 //
-//     client ─▶ forward ─▶ a place among the connection's replies ─▶ a frame to the key's owner
-//     owner  ─▶ receive ─▶ a reply: it takes that place, and leaves once all before it have left
-//                      └─▶ a refusal: the request is sent again, to whom the next table names
-//     time   ─▶ tick ────▶ no answer in a second: nobody knows, and nothing is sent again
+//     client ─▶ forward ─▶ a slot in the connection's reply queue ─▶ a frame to the key's owner
+//     owner  ─▶ receive ─▶ a reply: fills the slot, and is sent after all earlier replies
+//                      └─▶ a refusal: the request is resent to the owner in the next table
+//     time   ─▶ tick ────▶ no reply within a second: the outcome is unknown; nothing is resent
 //
-// The rules. `checkInvariants` looks at what the forwarder's state can show of them; that nothing
-// is executed twice, or out of order, the simulator judges by what nodes execute.
+// The rules follow. `checkInvariants` verifies those that show in the forwarder's state. The
+// simulator verifies that nodes execute nothing twice or out of order.
 //
-// 1. Replies of a connection leave in the order of its commands, each once.
-// 2. A request is sent again only where a node has said that it did not execute it.
-// 3. An answer goes to the request whose number it has. Numbers are not used twice.
-// 4. What changes a key, and what came behind it, are executed in their order.
-// 5. No reply is waited for that nobody will give, and a connection that is paused will go on.
+// 1. A connection's replies are sent in command order, each exactly once.
+// 2. A request is resent only if a node has reported that it did not execute it.
+// 3. A reply is matched to its request by number, and numbers are never reused.
+// 4. A write and the later commands on the same key are executed in order.
+// 5. Every awaited reply eventually arrives or fails, and every paused connection resumes.
 public import MemcacheProtocol
 internal import Placement
 public import Primitives
 
-/// One loop's requests to other nodes, and the replies of its connections.
+/// One event loop's requests to other nodes, and the reply queues of its connections.
 public struct Forwarder: ~Copyable {
     private let anchor = Anchor()
 
-    /// The replies of connections, in their order.
+    /// The reply queues of all connections.
     public var replies = ReplyOrder()
-    /// The ways to other nodes.
+    /// The links to other nodes.
     public var links = LinkTable()
-    /// Requests to the router's caller, in their order.
+    /// The effects for the event loop to carry out, in order.
     @usableFromInline var effects: [RouterEffect] = []
-    /// The loop's table; nil before the node belongs to a cluster.
+    /// The event loop's routing table, or nil until the node has joined a cluster.
     private(set) var table: RoutingTable?
-    /// The epoch of the table; 0 without one.
+    /// The epoch of the routing table, or 0 if there is none.
     public private(set) var epoch: UInt64 = 0
     /// Requests that wait to be sent again.
     var retries = RetryList()
-    /// Holders that had no copy when they were asked.
+    /// The holders that recently refused a read because they had no copy.
     var refusals = HolderRefusals()
-    /// The time of the present turn.
+    /// The time of the current turn.
     private(set) var now = Instant(nanoseconds: 0)
-    /// This node.
+    /// This node's ID.
     let id: NodeID
-    /// Reads the commands that other nodes give back.
+    /// Parses the commands that other nodes refuse and send back.
     let parser: RequestParser
-    /// Requests sent since the caller asked last, for the first time and again.
+    /// The number of first attempts and retries sent since the last ``takeSentCounts()``.
     var sentCounts = (first: 0, again: 0)
 
     init(of id: NodeID, parser: RequestParser = RequestParser()) {
@@ -49,24 +49,25 @@ public struct Forwarder: ~Copyable {
         self.parser = parser.forNodes
     }
 
-    /// Begins a turn, or goes on in it: from now on all is judged by this time.
+    /// Sets the current time, at the start of a turn or during it.
     mutating func begin(at now: Instant) {
         assert(now >= self.now, "time ran backwards: \(self.now) -> \(now)")
         self.now = now
     }
 
-    /// Takes the numbers of requests that were sent: for the first time, and again.
+    /// Returns and resets the number of first attempts and retries sent.
     public mutating func takeSentCounts() -> (first: Int, again: Int) {
         defer { sentCounts = (0, 0) }
         return sentCounts
     }
 
-    /// Uses another table from now on.
+    /// Installs a new routing table.
     ///
-    /// A key may have another owner now: what a connection has sent to the old one comes first.
+    /// Keys may have new owners, so each connection with pending requests is paused until they are
+    /// answered.
     mutating func install(_ table: RoutingTable) {
         for number in links.install(table, effects: &effects) {
-            // A node that leaves still answers what it was asked.
+            // A departing node still answers the requests it has received.
             links[number]?.pointee.isRetiring = true
             forgetIfRetired(number)
         }
@@ -76,10 +77,9 @@ public struct Forwarder: ~Copyable {
         replies.resumeForTable(at: Instant(nanoseconds: .max), effects: &effects)
     }
 
-    /// Forgets a connection: answers that still come for it are dropped.
+    /// Removes a connection; any later replies for it are dropped.
     ///
-    /// - Returns: How many more bytes are kept than when that was asked last: none, so that it is
-    ///   never positive.
+    /// - Returns: The change in buffered bytes since it was last reported, which is never positive.
     mutating func disconnect(_ connection: ConnectionNumber) -> Int {
         guard let queue = replies.connections.find(connection) else { return 0 }
         defer { replies.disconnect(connection) }
@@ -89,8 +89,8 @@ public struct Forwarder: ~Copyable {
         return -queue.pointee.notedBytes
     }
 
-    /// Reserves the next reply of a connection for a command that waits on this node; returns its
-    /// number.
+    /// Reserves a connection's next reply slot for a command that waits on this node, and returns
+    /// the slot.
     mutating func reserveReply(_ hash: KeyHash, _ queue: UnsafeMutablePointer<ReplyQueue>) -> Int {
         replies.markDirty(queue)
         queue.pointee.keys.note(hash)
@@ -100,51 +100,50 @@ public struct Forwarder: ~Copyable {
     }
 }
 
-/// A request of a router to its loop, which carries them out in their order before it reads further
-/// commands.
+/// An action for the event loop, which carries out effects in order before it reads more commands.
 public enum RouterEffect: Equatable, Sendable {
-    /// Read no further commands of a connection until it is resumed; those that were read before
-    /// may still be executed.
+    /// Stop reading commands from a connection; commands already read may still be executed.
     case pause(ConnectionNumber)
-    /// Read on, if the connection is paused.
+    /// Resume reading from a connection, if it is paused.
     case resume(ConnectionNumber)
-    /// Look at the replies of a connection: there are some, or it may have to end.
+    /// Check a connection's reply queue: replies are ready, or the connection may have to be
+    /// closed.
     case reply(ConnectionNumber)
-    /// Count a request that is over.
+    /// Record the metrics of a finished request.
     case finished(FinishedRequest)
-    /// Open the link of that number.
+    /// Open the link with this number.
     case connect(link: Int)
-    /// Close a link: its node is no member any more. Its number is free.
+    /// Close a link to a node that is no longer a member; the link's number can be reused.
     case disconnect(link: Int)
-    /// Tell the control plane that a node has let a request wait for too long.
+    /// Tell the control plane that a request to this node timed out.
     case suspect(link: Int)
-    /// Close a link that has let all its requests wait, and open it again.
+    /// Close a stalled link and reopen it.
     case hangUp(link: Int)
 }
 
-/// A request to another node that is over.
+/// A forwarded request that has finished.
 public struct FinishedRequest: Equatable, Sendable {
-    /// The way in which it ended.
+    /// How a request ended.
     public enum Result: UInt8, Sendable {
-        /// It has been answered.
+        /// The other node replied.
         case answered
-        /// It was not executed, and the client was told so.
+        /// The request was not executed, and the client was told so.
         case refused
-        /// Nobody knows: the answer did not come in time, or the link broke.
+        /// The outcome is unknown, because the request timed out or the link broke.
         case silent
     }
 
-    /// The times at which its client's command was taken up, and at which it was over.
+    /// The times at which the client's command started and finished.
     public let beganAt, endedAt: Instant
-    /// The number of reads that it was.
+    /// The number of reads joined in the request.
     public let readCount: Int32
-    /// Its command.
+    /// The request's command.
     public let verb: Verb
-    /// The way in which it ended.
+    /// How the request ended.
     public let result: Result
-    /// True if a node with a copy was asked instead of the owner.
+    /// True if the request went to a holder instead of the owner.
     public let isToHolder: Bool
-    /// True if it was sent more than once.
+    /// True if the request was sent more than once.
     public let wasResent: Bool
 
     init(_ request: borrowing PendingRequest, _ result: Result, at end: Instant) {

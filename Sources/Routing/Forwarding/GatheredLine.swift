@@ -1,25 +1,25 @@
-// Retrievals of several keys that other nodes own: each owner is asked once, and their hits are put
-// in the order of the keys.
+// Multi-key retrievals whose keys are on other nodes. Each owner gets one request, and the hits are
+// merged in the order of the keys.
 internal import DataPlane
 public import MemcacheProtocol
 public import Primitives
 
-/// A retrieval under composition.
+/// A retrieval command being built for one owner.
 public struct RetrievalText: ~Copyable {
     private var text = ByteWriter(capacity: 512)
-    /// The number of its keys.
+    /// The number of keys added.
     public private(set) var keyCount = 0
-    /// The hash of the last one.
+    /// The hash of the last key.
     private(set) var hash = KeyHash(value: 0)
-    /// The offset of the keys, with the space before the first.
+    /// The offset of the space before the first key.
     private var keysStart = 0
-    /// The part of the client's line that it is.
+    /// The index of this part of the client's command.
     fileprivate(set) var part: Int32 = 0
 
     /// Creates an empty line.
     public init() {}
 
-    /// The bytes composed so far; valid until more are added.
+    /// The bytes built so far, valid until the next change.
     public var bytes: UnsafeRawBufferPointer { text.unsafeBytes }
 
     /// The keys, with a space before each.
@@ -27,7 +27,7 @@ public struct RetrievalText: ~Copyable {
         UnsafeRawBufferPointer(rebasing: text.unsafeBytes[keysStart...])
     }
 
-    /// Adds a key to the line, which begins with the first.
+    /// Adds a key, writing the command name first if this is the first key.
     public mutating func add(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ verb: Verb, exptime: Int32
     ) {
@@ -46,31 +46,31 @@ public struct RetrievalText: ~Copyable {
         self.hash = hash
     }
 
-    /// Ends the line.
+    /// Appends the line ending.
     public mutating func end() { text.append("\r\n") }
 
-    /// Forgets the line and keeps the memory.
+    /// Clears the line but keeps its capacity.
     public mutating func removeAll() {
         text.removeAll()
         keyCount = 0
     }
 }
 
-/// The keys of one line that other nodes own, by their owners' places in the table.
+/// The remote keys of one multi-key retrieval, grouped by their owner's index in the routing table.
 struct GatheredLine: ~Copyable {
     private var texts = UnsafeMutableBufferPointer<RetrievalText>.allocate(capacity: 0)
-    /// The connection that the line came by; nil while nothing is gathered.
+    /// The connection that sent the command, or nil if no keys are gathered.
     private(set) var connection: ConnectionNumber?
-    /// True if the line changes what it reads.
+    /// True for `gat` and `gats`, which modify the items they read.
     private var changes = false
-    /// The order in which its keys were asked for.
+    /// The order in which the client listed the keys.
     private var order = GatheredOrder()
 
     init() {}
 
     deinit { texts.deinitialize().deallocate() }
 
-    /// Makes room for the members of another table; what was gathered is forgotten.
+    /// Resizes for a new routing table, discarding any gathered keys.
     mutating func resize(to members: Int) {
         texts.deinitialize().deallocate()
         texts = .allocate(capacity: members)
@@ -78,17 +78,19 @@ struct GatheredLine: ~Copyable {
         connection = nil
     }
 
-    /// Returns true if the keys gathered so far have to be sent before another one is added.
+    /// Returns true if the keys gathered so far must be sent before another is added.
     ///
-    /// An owner lets a command wait for the end of copies only if it asks for no other key.
-    /// And the line before may be that of a connection that was closed in the middle of it.
+    /// `gat` and `gats` send one key per request, because an owner defers only single-key commands
+    /// for an invalidation. The gathered keys may also be left over from a connection that closed
+    /// in the middle of a command.
     func mustSend(before member: Int, of next: ConnectionNumber) -> Bool {
         connection != nil && (changes && texts[member].keyCount > 0 || connection != next)
     }
 
-    /// Adds a key to what its owner is asked at the end of the line.
+    /// Adds a key to the batch that is sent to its owner at the end of the command line.
     ///
-    /// Hits among the `composed` bytes that its client has so far stand before the key's.
+    /// `composed` is the size of the client's reply so far; local hits within it precede this key's
+    /// hit.
     mutating func add(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ verb: Verb, exptime: Int32,
         for member: Int, _ queue: UnsafeMutablePointer<ReplyQueue>, at composed: Int
@@ -106,7 +108,7 @@ struct GatheredLine: ~Copyable {
         queue.pointee.keys.note(hash)
     }
 
-    /// Asks each owner for its keys; `reply` has this node's hits, and what came before the line.
+    /// Sends each owner its keys; `reply` holds the local hits and any earlier replies.
     mutating func send(
         behind reply: inout ReplyBuffer, _ forwarder: inout Forwarder, _ host: any RouterHost
     ) {
@@ -118,12 +120,12 @@ struct GatheredLine: ~Copyable {
             return
         }
         order.addOwnHits(upTo: reply.count)
-        // The answer of a line's only owner is in order as it is.
+        // With a single owner and no local hits in between, the reply needs no merging.
         let ownHits = order.isMixed ? Self.takeHits(from: order.start, &reply, host) : nil
         if reply.count > 0 { forwarder.replies.append(&reply, to: connection, host) }
         forwarder.replies.markDirty(queue)
         let slot = ownHits.map { expectMerged(with: $0, queue) }
-        // An owner that can't be asked fails at once, and does not take the others' keys along.
+        // An unreachable owner fails immediately, without affecting the other owners' keys.
         for member in texts.indices where texts[member].keyCount > 0 {
             let command = PeerCommand(
                 changes ? .gat : .get, texts[member].hash, changes ? .close : .nothing)
@@ -140,7 +142,7 @@ struct GatheredLine: ~Copyable {
         queue.pointee.keys.endLine(isIdle: queue.pointee.isDrained)
     }
 
-    /// Keeps a place for all answers, put in the order of the keys; returns its number.
+    /// Reserves one reply slot for the merged hits of all owners, and returns it.
     private func expectMerged(
         with ownHits: [UInt8], _ queue: UnsafeMutablePointer<ReplyQueue>
     ) -> Int {
@@ -152,13 +154,13 @@ struct GatheredLine: ~Copyable {
         return queue.pointee.expect(order.keyCount, from: merge)
     }
 
-    /// Takes this node's hits back that were composed among the keys of other nodes.
+    /// Removes from `reply` and returns the local hits that lie between remote keys.
     private static func takeHits(
         from start: Int, _ reply: inout ReplyBuffer, _ host: any RouterHost
     ) -> [UInt8] {
         guard reply.count > start else { return [] }
         if !reply.splices.isEmpty {
-            // Pins are for what is sent at once.
+            // Copy spliced values, because pins are only for replies that are sent immediately.
             let composed = reply.flat
             host.drop(&reply)
             reply.bytes.append(composed.span.bytes)

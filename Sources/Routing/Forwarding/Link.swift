@@ -1,63 +1,64 @@
-// The way from one loop to one other node, from the first attempt to open it on.
+// The state of a link from one event loop to another node, starting with the first connection
+// attempt.
 internal import Placement
 public import Primitives
 
-/// The bytes for another node: a router appends them, its loop sends them.
+/// The output for another node, which the router fills and its event loop sends.
 public final class SendBuffer {
-    /// The bytes, those among them that have left.
+    /// The buffered bytes, including those already sent.
     @exclusivity(unchecked) public var bytes = ByteWriter(capacity: 4_096)
-    /// The number of those that have left.
+    /// The number of bytes already sent.
     @exclusivity(unchecked) public var sent = 0
 
     /// Creates an empty buffer.
     public init() {}
 
-    /// The number of bytes that have not left yet.
+    /// The number of bytes not yet sent.
     public var unsent: Int { bytes.count - sent }
 }
 
-/// A link to another node, whichever state it is in.
+/// A link to another node, in any state.
 struct Link: ~Copyable {
-    /// Its node, with the address by which that was to be reached.
+    /// The peer, with the address it had when the link was created.
     let member: Member
     let output = SendBuffer()
-    /// The number of times it was opened.
+    /// The number of times the link has been opened.
     var openings = 0
-    /// True if others doubt that the node lives: nothing is asked of it.
+    /// True if the peer is suspected to have failed, in which case it gets no requests.
     var isSuspect = false
-    /// True if the node is no member any more, and only what it was asked is waited for.
+    /// True if the peer has left the cluster and the link stays only for outstanding replies.
     var isRetiring = false
-    /// Connections whose next command waits until the node has less to answer, each once.
+    /// The connections paused until this link is less busy, each listed once.
     var blocked: [ConnectionNumber] = []
     var state = LinkState.opening(WaitingRequests())
 
-    /// True if a request may be added: one that is not open is not waited for.
+    /// True if the link is open, healthy and has capacity for another request.
     var takesRequests: Bool {
         guard let open = state.open, !isSuspect else { return false }
         return !open.pointee.isStalled && open.pointee.underWay < 2 * OpenLink.inFlightLimit
             && output.unsent < OpenLink.outputLimit
     }
 
-    /// True if so much is under way that clients' further requests have to wait.
+    /// True if so much is in flight that clients' further requests must wait.
     var isBusy: Bool {
         guard let open = state.open, !isSuspect, !open.pointee.isStalled else { return false }
         return open.pointee.underWay >= OpenLink.inFlightLimit
             || output.unsent >= OpenLink.busyOutput
     }
 
-    /// True if clients need wait no longer: half of what was under way is done, or nothing
-    /// can be asked any more.
+    /// True if blocked clients can resume, because the backlog is down to half or the link is
+    /// unusable.
     var isCalm: Bool {
         guard let open = state.open, !isSuspect, !open.pointee.isStalled else { return true }
         return open.pointee.underWay <= OpenLink.inFlightLimit / 2
             && output.unsent <= OpenLink.busyOutput / 2
     }
 
-    /// True if requests are under way.
+    /// True if requests are in flight.
     var isAwaited: Bool { state.open.map { $0.pointee.underWay > 0 } ?? false }
 
-    /// Returns true if another request of the same connection, maybe on the same key, is under way,
-    /// or waits.
+    /// Returns true if another request on the same connection, possibly for the same key, is in
+    /// flight or queued.
     func hasBeside(_ request: PendingRequest) -> Bool {
         switch state {
         case .opening(let waiting): waiting.hasBeside(request)
@@ -67,15 +68,15 @@ struct Link: ~Copyable {
     }
 }
 
-/// The state of a link, with what belongs to it.
+/// The state of a link, with the requests it holds in that state.
 enum LinkState: ~Copyable {
-    /// The first attempt is under way, or due: requests wait for its end.
+    /// The first connection attempt has not finished, and requests wait for it.
     case opening(WaitingRequests)
-    /// An attempt has failed, or the link has broken: requests fail at once until it is open.
+    /// An attempt failed or the link broke, and requests fail immediately until it reopens.
     case closed(next: UInt64)
     case open(Box<OpenLink>)
 
-    /// The requests of an open link; nil for any other.
+    /// The link's state if it is open, otherwise nil.
     @inline(__always)
     var open: UnsafeMutablePointer<OpenLink>? {
         switch self {
@@ -92,8 +93,8 @@ enum LinkState: ~Copyable {
         }
     }
 
-    /// Keeps a request until the link is open; returns false unless that is awaited and there is
-    /// room.
+    /// Queues a request until the link opens, or returns false if this is not the first attempt or
+    /// the queue is full.
     mutating func keep(_ request: PendingRequest, _ text: UnsafeRawBufferPointer) -> Bool {
         switch consume self {
         case .opening(var waiting):
@@ -110,7 +111,7 @@ enum LinkState: ~Copyable {
         }
     }
 
-    /// Takes the requests whose time is over before the link has opened.
+    /// Removes and returns the requests that timed out while waiting for the link to open.
     mutating func takeOverdue(at now: Instant) -> [PendingRequest] {
         switch consume self {
         case .opening(var waiting):
@@ -123,7 +124,7 @@ enum LinkState: ~Copyable {
         return []
     }
 
-    /// The link has opened; returns the requests that have waited for that.
+    /// Marks the link as open, and returns the requests that were waiting for it.
     mutating func open(
         version: UInt16, _ clockDistance: ClockDistance
     ) -> [(request: PendingRequest, text: [UInt8])] {
@@ -138,8 +139,7 @@ enum LinkState: ~Copyable {
         return waiting
     }
 
-    /// The link has broken, or could not be opened; returns its requests: those that were sent, and
-    /// those that never were.
+    /// Marks the link as closed, and returns its sent and unsent requests.
     mutating func close() -> (sent: [PendingRequest], unsent: [PendingRequest]) {
         switch consume self {
         case .opening(let waiting):

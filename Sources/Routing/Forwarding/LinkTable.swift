@@ -1,16 +1,16 @@
-// The links of one loop, by their numbers.
+// The links of one event loop, indexed by link number.
 public import Placement
 public import Primitives
 
-/// Links to all members, to those that have just left, and to this node itself if it ever asks
-/// itself.
+/// The links to all members, to members that have just left, and to this node itself if it needs
+/// one.
 public struct LinkTable: ~Copyable {
     private(set) var places: [UnsafeMutablePointer<Link>?] = []
-    /// The numbers of links by their members' places in the table; -1 for this node itself.
+    /// The link number for each member index in the routing table, or -1 for this node.
     private var numbers: [Int] = []
-    /// The link to this node itself, for requests that came here in a roundabout way.
+    /// The link to this node itself, for retried requests whose key this node now owns.
     var own: Int?
-    /// Members that others doubt.
+    /// The members suspected to have failed.
     private var suspects: [NodeID] = []
 
     deinit {
@@ -20,7 +20,7 @@ public struct LinkTable: ~Copyable {
         }
     }
 
-    /// Adds a link; returns its number, which may be that of a former one.
+    /// Adds a link and returns its number, which may be reused from a removed link.
     mutating func add(to member: Member) -> Int {
         let link = UnsafeMutablePointer<Link>.allocate(capacity: 1)
         link.initialize(to: Link(member: member))
@@ -46,8 +46,8 @@ public struct LinkTable: ~Copyable {
 
     // MARK: Members
 
-    /// Has a link to each member of a table; returns the numbers of those that the table before had
-    /// and this one has not.
+    /// Ensures that there is a link to each member of `table`, and returns the links that it no
+    /// longer needs.
     mutating func install(_ table: RoutingTable, effects: inout [RouterEffect]) -> [Int] {
         let former = numbers
         numbers = table.topology.members.enumerated().map { place, member in
@@ -65,33 +65,34 @@ public struct LinkTable: ~Copyable {
         return former.filter { $0 >= 0 && !numbers.contains($0) }
     }
 
-    /// Returns the link to a member by its place in the table; nil for this node itself.
+    /// Returns the link to the member with this index, or nil for this node.
     public func number(at place: Int) -> Int? {
         numbers.indices.contains(place) && numbers[place] >= 0 ? numbers[place] : nil
     }
 
-    /// Returns the link to a node, which may be this one; nil if there is none.
+    /// Returns the link to a node, which may be this node, or nil if there is none.
     ///
-    /// One that has another address now has two for a while: the table's counts.
+    /// A node whose address changed briefly has two links; this returns the one in the current
+    /// table.
     public func number(of id: NodeID) -> Int? {
         numbers.first { self[$0]?.pointee.member.id == id }
             ?? places.firstIndex { $0?.pointee.member.id == id }
     }
 
-    /// Returns the node that a link leads to, and the buffer that is to be sent there.
+    /// Returns a link's peer and its output buffer.
     public func end(of number: Int) -> (member: Member, output: SendBuffer)? {
         self[number].map { ($0.pointee.member, $0.pointee.output) }
     }
 
-    /// Notes that a member is doubted, or no longer: what it would be asked fails at once.
+    /// Sets whether a member is suspected, in which case requests to it fail immediately.
     ///
-    /// One that has just answered over its link is there, whatever others say; if it ends now,
-    /// requests find out.
+    /// A member that has just replied on its link is not treated as suspect, whatever other nodes
+    /// report. If it does fail, its requests will detect that.
     ///
     /// - Parameters:
     ///   - id: The member.
-    ///   - isSuspect: True if it is doubted.
-    ///   - isHeard: True if its link has brought something a moment ago.
+    ///   - isSuspect: True if the member is suspected.
+    ///   - isHeard: True if data has recently arrived on the member's link.
     public mutating func mark(_ id: NodeID, isSuspect: Bool, isHeard: Bool) {
         let link = numbers.lazy.compactMap { [places] in $0 >= 0 ? places[$0] : nil }
             .first { $0.pointee.member.id == id }
@@ -104,14 +105,16 @@ public struct LinkTable: ~Copyable {
 
     // MARK: Load
 
-    /// Returns true if a member has so much to answer that clients' further requests have to wait.
+    /// Returns true if a member has so many requests in flight that clients' further requests must
+    /// wait.
     ///
-    /// To send them all the same would cost memory, and to refuse them a miss that is none.
+    /// Sending them anyway would use more memory, and refusing them would cause false misses.
     public func isBusy(at place: Int) -> Bool {
         number(at: place).flatMap { self[$0] }?.pointee.isBusy ?? false
     }
 
-    /// Returns the number of requests under way to a member; more than any if it can't be asked.
+    /// Returns the number of requests in flight to a member, or `Int.max` if it cannot take
+    /// requests.
     func underWay(at place: Int) -> Int {
         guard let link = number(at: place).flatMap({ self[$0] }), link.pointee.takesRequests else {
             return .max

@@ -1,66 +1,66 @@
-// Requests that another node has, by their numbers, and what is known of it while its link is open.
+// The state of an open link: its requests in flight, indexed by request number, and what is known
+// about the peer.
 internal import Algorithms
 internal import Placement
 internal import Primitives
 
-/// The requests of one loop under way to one other node, while the link to it is open.
+/// One event loop's requests in flight to one node, while their link is open.
 ///
-/// Their numbers go on when a link is opened again, and none is used twice: an answer that comes
-/// late finds nobody, and never another request.
+/// Request numbers continue when a link is reopened and are never reused, so a late reply can never
+/// be matched to the wrong request.
 struct OpenLink: ~Copyable {
-    /// Requests sent and not answered; above it clients' further ones wait, and above twice as many
-    /// they fail at once.
+    /// The number of requests in flight at which further requests wait; at twice this they fail.
     static let inFlightLimit = 4096
-    /// Bytes not yet taken by the kernel; above it further requests fail at once, and above a part
-    /// of it they wait.
+    /// The number of unsent bytes at which requests fail (`outputLimit`) or wait (`busyOutput`).
     static let (outputLimit, busyOutput) = (64 << 20, 16 << 20)
-    /// The number of a loop's first request to a node; messages about copies have 0.
+    /// The number of the first request on a link; coherence messages use 0.
     static let firstNumber: UInt64 = 1
-    /// The number of questions for the time; no request has it, and nobody waits for the answer.
+    /// The request number reserved for clock probes, which no client waits for.
     private static let timeQuestion = UInt64.max
-    /// Reads in one frame: more would keep the first reply waiting.
+    /// The maximum number of reads per frame; more would delay the first reply too long.
     private static let readLimit: Int32 = 32
-    /// Replies of this size cost more than their frames.
+    /// Reads are joined only while replies are smaller than this; above it, framing cost is
+    /// negligible.
     private static let shortReplyBytes = 2 << 10
 
-    /// The frame at the end of what is to be sent, if it is one of plain reads.
+    /// The last frame in the output, if it contains only plain reads.
     private struct LastFrame {
         var start: Int
         var end: Int
-        /// The turn in which it was begun.
+        /// The turn in which the frame was started.
         var turn: Instant
-        /// The connection whose reads they are, and the number of the last one's reply.
+        /// The connection that sent the reads; `slot` is the reply slot of the last one.
         var connection: ConnectionNumber
         var slot: Int
         var readCount: Int32 = 1
         var isToHolder: Bool
     }
 
-    /// The protocol that both ends speak.
+    /// The negotiated protocol version.
     let version: UInt16
-    /// The distance by which the other node's clock is ahead.
+    /// How far the peer's clock is ahead of this node's.
     private(set) var clockDistance: ClockDistance
-    /// True if the node has let a request wait for too long: nothing is asked of it before it has
-    /// answered the others, or their time is over as well.
+    /// True after a request timed out; no new requests are sent while the link is stalled.
     var isStalled = false
-    /// The number of requests sent and not answered.
+    /// The number of requests in flight.
     private(set) var underWay = 0
-    /// The time at which the other node was asked for its own, until it answers.
+    /// The send time of the outstanding clock probe, if any.
     private var timeAskedAt: Instant?
-    /// Requests by their numbers, from ``oldest`` on; a power of two, as most links need few.
+    /// A ring buffer of requests starting at ``oldest``; its size is a power of two and starts
+    /// small.
     private var requests: [PendingRequest?] = Array(repeating: nil, count: 64)
     private var oldest: UInt64
     private var next: UInt64
-    /// Requests that were passed by so many answered ones that their places were needed, the oldest
-    /// first; nil for those that have been answered since.
+    /// Slow requests moved out of the ring buffer to free their entries, oldest first; an entry
+    /// becomes nil when it is answered.
     private var stragglers: [(number: UInt64, request: PendingRequest?)] = []
-    /// The number of the latter.
+    /// The number of nil entries in `stragglers`.
     private var formerStragglers = 0
     private var lastFrame: LastFrame?
-    /// The length of the node's replies of late.
+    /// A moving average of the size of the peer's replies.
     private var usualReplyBytes = 0
 
-    /// Creates a link without requests, whose first one gets the number `first`.
+    /// Creates an idle link whose first request gets the number `first`.
     init(version: UInt16, _ clockDistance: ClockDistance, first: UInt64) {
         self.version = version
         self.clockDistance = clockDistance
@@ -71,7 +71,7 @@ struct OpenLink: ~Copyable {
     /// The number of the next request.
     var nextNumber: UInt64 { next }
 
-    // MARK: Numbers
+    // MARK: Request numbers
 
     private func place(of number: UInt64) -> Int {
         Int(truncatingIfNeeded: number) & (requests.count - 1)
@@ -86,14 +86,13 @@ struct OpenLink: ~Copyable {
         }
     }
 
-    /// Notes a request; returns its number.
+    /// Registers a request and returns its number.
     mutating func add(_ request: PendingRequest) -> UInt64 {
         if next - oldest == UInt64(requests.count) {
             if requests.count < Self.inFlightLimit {
                 addPlaces()
             } else if let first = requests[place(of: oldest)].take() {
-                // One that waits at its owner, for a copy to end, must not keep others from being
-                // sent.
+                // A request waiting at its owner for an invalidation must not block newer requests.
                 stragglers.append((oldest, first))
                 passAnswered()
             }
@@ -104,7 +103,7 @@ struct OpenLink: ~Copyable {
         return next - 1
     }
 
-    /// Takes the request of that number, if it is still waited for.
+    /// Removes and returns the request with this number, if it is still in flight.
     mutating func take(_ number: UInt64) -> PendingRequest? {
         guard number >= oldest && number < next else {
             guard let place = straggler(number) else { return nil }
@@ -116,13 +115,13 @@ struct OpenLink: ~Copyable {
         return found
     }
 
-    /// Returns the place of the straggler with that number.
+    /// Returns the index of the straggler with this number.
     private func straggler(_ number: UInt64) -> Int? {
         let place = stragglers.partitioningIndex { $0.number >= number }
         return stragglers[place...].first?.number == number ? place : nil
     }
 
-    /// Takes a straggler; the others move up once half of them are gone.
+    /// Removes and returns a straggler, compacting the list once half its entries are nil.
     private mutating func takeStraggler(at place: Int) -> PendingRequest? {
         guard let request = stragglers[place].request.take() else { return nil }
         underWay -= 1
@@ -138,7 +137,7 @@ struct OpenLink: ~Copyable {
         while oldest < next && requests[place(of: oldest)] == nil { oldest += 1 }
     }
 
-    /// Takes the oldest request if its deadline has passed.
+    /// Removes and returns the oldest request if its deadline has passed.
     mutating func takeExpired(at now: Instant) -> PendingRequest? {
         let late = stragglers.firstIndex { $0.request.map { $0.deadline <= now } ?? false }
         if let late { return takeStraggler(at: late) }
@@ -147,7 +146,7 @@ struct OpenLink: ~Copyable {
         return take(oldest)
     }
 
-    /// Takes all requests, the oldest first.
+    /// Removes and returns all requests, oldest first.
     mutating func takeAll() -> [PendingRequest] {
         var all = stragglers.compactMap(\.request)
         stragglers = []
@@ -160,7 +159,7 @@ struct OpenLink: ~Copyable {
         return all
     }
 
-    /// Returns the request of that number, if it is still waited for.
+    /// Returns the request with this number, if it is still in flight.
     func request(_ number: UInt64) -> PendingRequest? {
         guard number >= oldest && number < next else {
             return straggler(number).flatMap { stragglers[$0].request }
@@ -168,7 +167,7 @@ struct OpenLink: ~Copyable {
         return requests[place(of: number)]
     }
 
-    /// Calls `body` with each request under way.
+    /// Calls `body` with each request in flight.
     func forEach(_ body: (PendingRequest) -> Void) {
         for case (_, let request?) in stragglers { body(request) }
         for number in oldest..<next {
@@ -176,9 +175,10 @@ struct OpenLink: ~Copyable {
         }
     }
 
-    /// Returns true if another request of the same connection, maybe on the same key, is under way.
+    /// Returns true if another request on the same connection, possibly for the same key, is in
+    /// flight.
     func hasBeside(_ request: PendingRequest) -> Bool {
-        // This one is not among them.
+        // `request` itself has already been removed.
         for number in oldest..<next {
             if requests[place(of: number)]?.isBeside(request) == true { return true }
         }
@@ -187,7 +187,7 @@ struct OpenLink: ~Copyable {
 
     // MARK: Several reads in one frame
 
-    /// Notes that the frame of a plain read ends the output from `start` on: others may join it.
+    /// Records that the output ends with a plain read's frame, which later reads may join.
     mutating func beginFrame(
         from start: Int, to end: Int, of request: PendingRequest, at turn: Instant
     ) {
@@ -199,12 +199,11 @@ struct OpenLink: ~Copyable {
             isToHolder: request.isToHolder)
     }
 
-    /// Adds a read to the frame at the end of the output; returns false if it needs a frame of its
-    /// own.
+    /// Adds a read to the last frame in the output, or returns false if it needs its own frame.
     ///
-    /// That is so unless the frame is of the same connection, and nothing has come between them,
-    /// neither here nor among its replies. A pipeline of reads then costs one frame, one answer and
-    /// one look-up of who waits for it.
+    /// A read can join only a frame from the same connection, with nothing in between in the output
+    /// or the reply queue. A pipeline of reads then costs one frame, one reply and one request
+    /// lookup.
     mutating func join(
         _ text: UnsafeRawBufferPointer, _ hash: KeyHash, _ queue: borrowing ReplyQueue,
         isToHolder: Bool, output: inout ByteWriter, sent: Int, at turn: Instant
@@ -213,11 +212,11 @@ struct OpenLink: ~Copyable {
             frame.start >= sent, frame.readCount < Self.readLimit,
             frame.connection == queue.number, frame.isToHolder == isToHolder,
             queue.isLast(frame.slot),
-            // The output may have been emptied and filled again since.
+            // The output may have been cleared and refilled since the frame was recorded.
             PeerFrame.identifier(in: output, at: frame.start) == next &- 1
         else { return false }
         let place = place(of: next &- 1)
-        // In place: a request is large, and would be copied for each of its reads.
+        // Update in place: a request is large, and would otherwise be copied for each read.
         var places = requests.mutableSpan
         guard (places[place]?.readCount = frame.readCount + 1) != nil else { return false }
         places[place]?.keyBits |= 1 &<< hash.value
@@ -232,7 +231,8 @@ struct OpenLink: ~Copyable {
 
     // MARK: Clocks
 
-    /// Takes the request that `frame` answers, if it is still waited for, and the time from it.
+    /// Removes and returns the request that `frame` answers, and updates the clock offset from the
+    /// frame's timestamp.
     mutating func takeAnswered(by frame: PeerFrame, heardAt now: Instant) -> PendingRequest? {
         let request = take(frame.identifier)
         if let count = request?.readCount, frame.kind == .reply {
@@ -247,10 +247,11 @@ struct OpenLink: ~Copyable {
         return request
     }
 
-    /// Asks for the time, if nothing has been heard for long: a request without a command.
+    /// Sends a clock probe, which is a request without a command, if the link has been idle for a
+    /// long time.
     ///
-    /// Else the first request after a long silence would be given too little time, or none. A
-    /// question without an answer is repeated after as long.
+    /// Otherwise the first request after the idle period would get a deadline that is too early or
+    /// already past. An unanswered probe is repeated after the same interval.
     mutating func askForTimeIfDue(at now: Instant, epoch: UInt64, output: inout ByteWriter) {
         guard clockDistance.isOld(at: now) else { return }
         if let timeAskedAt {
@@ -266,7 +267,7 @@ struct OpenLink: ~Copyable {
 
     // MARK: Invariants
 
-    /// The first of the link's own rules that does not hold.
+    /// A description of the link's first violated invariant, or nil if all hold.
     var brokenInvariant: String? {
         var count = 0
         forEach { _ in count += 1 }
@@ -281,7 +282,7 @@ struct OpenLink: ~Copyable {
 }
 
 extension PeerFrame {
-    /// Reads the identifier of a header that lies in an output.
+    /// Reads the identifier from a frame header in an output buffer.
     @inline(__always)
     static func identifier(in output: borrowing ByteWriter, at start: Int) -> UInt64 {
         UInt64(

@@ -1,51 +1,52 @@
-// What a loop remembers of a request while another node has it.
+// The state that an event loop keeps for each forwarded request.
 public import MemcacheProtocol
 public import Primitives
 
-/// A request that another node has, or is to have.
+/// A request that has been or is about to be sent to another node.
 struct PendingRequest: Sendable {
-    /// The time for which an answer is waited for.
+    /// How long to wait for a reply.
     static let timeoutNanoseconds: Int64 = 1_000_000_000
-    /// So much earlier the other node has to have begun: it reads its clock once a turn, and what
-    /// its turn takes from then on must be over when the request is given up.
+    /// How long before the timeout the other node must start executing the request.
+    ///
+    /// That node reads its clock once per turn, and the rest of its turn must finish before this
+    /// node gives up.
     static let turnNanoseconds: Int64 = 100_000_000
 
-    /// The connection whose reply it is.
+    /// The connection that gets the reply.
     let connection: ConnectionNumber
-    /// The number of its reply among those of the connection; the first one, if it is several
-    /// reads.
+    /// The reply slot in the connection's queue, or the first slot if several reads were joined.
     var slot: Int
-    /// The hash of its key, if it has but one.
+    /// The hash of the key, if the request has only one.
     var hash: KeyHash
-    /// The time at which it is given up.
+    /// The time at which the request times out.
     let deadline: Instant
-    /// A bit for each of its keys, by its hash.
+    /// A bit mask with one bit set for each key, chosen by its hash.
     var keyBits: UInt64
-    /// The parts of a meta get that its reply repeats, whatever becomes of it.
+    /// The flags that any reply to a meta get must echo.
     let echo: [UInt8]?
-    /// The number of reads that it is, each with a reply of its own, one behind the other.
+    /// The number of joined reads, which have consecutive reply slots.
     var readCount: Int32 = 1
-    /// The number of keys that it asks for in one line.
+    /// The number of keys in a multi-key retrieval.
     let keyCount: Int32
-    /// The part of a merged line that it asks for; ``noPart`` for any other request.
+    /// The request's part of a merged retrieval, or ``noPart`` if it is not merged.
     let part: Int32
-    /// The number of times it was sent again.
+    /// The number of retries so far.
     var attempts: Int32 = 0
-    /// The command, as latencies are counted.
+    /// The command under which the request's latency is recorded.
     let verb: Verb
     let failure: ForwardFailure
-    /// True if it is a part of a line: `END` is taken off the reply.
+    /// True for part of a multi-key retrieval, whose reply has its `END` removed.
     let isPart: Bool
-    /// True if it only reads, and its client waits for no change of its keys.
+    /// True if the request only reads and its client has no pending write to the same keys.
     var isUnordered: Bool
-    /// True if a node with a copy is asked instead of the owner.
+    /// True if the request goes to a holder instead of the owner.
     let isToHolder: Bool
-    /// True if its client may get the right to fill the key.
+    /// True if the request may win a fill lease.
     let mayFill: Bool
-    /// True for a read that would rather wait than be told that another client has that right.
+    /// True for a read that waits if another client holds the fill lease.
     let waitsForFill: Bool
 
-    /// Stands in ``part`` where replies need not be merged.
+    /// The value of ``part`` for a request whose reply is not merged.
     static let noPart: Int32 = -1
 
     init(
@@ -70,12 +71,12 @@ struct PendingRequest: Sendable {
         waitsForFill = command.waitsForFill
     }
 
-    /// The time at which its client's command was taken up.
+    /// The time at which the client's command started.
     var beganAt: Instant {
         Instant(nanoseconds: deadline.nanoseconds - Self.timeoutNanoseconds)
     }
 
-    /// Returns the one of its reads with that number, as a request of its own.
+    /// Returns the joined read with this index as a separate request.
     func single(_ number: Int, _ hash: KeyHash) -> PendingRequest {
         var single = self
         single.readCount = 1
@@ -85,41 +86,41 @@ struct PendingRequest: Sendable {
         return single
     }
 
-    // MARK: Others of its connection
+    // MARK: Ordering within a connection
 
-    /// Returns true if `other` may have a key of this one; now and then it says so of others.
+    /// Returns true if the two requests may share a key; false positives are possible.
     func mayShareKey(with other: PendingRequest) -> Bool {
-        // A part of a line may have many keys.
+        // Part of a multi-key retrieval can have any number of keys.
         if isPart || other.isPart { return true }
         if readCount == 1 && other.readCount == 1 { return hash == other.hash }
         return keyBits & other.keyBits != 0
     }
 
-    /// Returns true if `other` is of the same connection and may be on the same key.
+    /// Returns true if `other` is on the same connection and may share a key with this request.
     func isBeside(_ other: PendingRequest) -> Bool {
         connection == other.connection && mayShareKey(with: other)
     }
 
-    /// Returns true if it came after `other` on the same connection, and may be on the same key.
+    /// Returns true if this request came after `other` on the same connection and may share a key.
     func follows(_ other: PendingRequest) -> Bool { slot > other.slot && isBeside(other) }
 
-    // MARK: Times of further attempts
+    // MARK: Retry timing
 
-    /// The time that an unsettled change is given before a request is sent again, at least and
-    /// at most: a hand-off takes a few milliseconds, other changes more.
+    /// The shortest and longest delay before retrying a request while an ownership change settles.
+    ///
+    /// A hand-off takes a few milliseconds, and other changes take longer.
     private static let patienceNanoseconds: ClosedRange<Int64> = 3_000_000...50_000_000
-    /// The part of the time it has waited for which it waits again: so much longer than the change
-    /// takes, and no more, its client waits.
+    /// The retry delay is the time already waited divided by this, which bounds the extra latency.
     private static let patienceDivisor: Int64 = 4
-    /// The part of its time that has to be left: a slow answer is no dead link.
+    /// The time that must remain for a retry, so that a slow reply is not mistaken for a dead link.
     private static let marginNanoseconds: Int64 = 400_000_000
 
-    /// After this moment it is not sent any more.
+    /// The latest time at which the request may be sent.
     var lastSending: Instant {
         Instant(nanoseconds: deadline.nanoseconds - Self.marginNanoseconds)
     }
 
-    /// Returns the time at which it is sent again to an owner that may not serve it yet.
+    /// Returns the time at which to retry with an owner that may not serve the key yet.
     func nextSending(at now: Instant) -> Instant {
         let waited = now.nanoseconds - beganAt.nanoseconds
         let (least, most) = (
@@ -130,21 +131,21 @@ struct PendingRequest: Sendable {
     }
 }
 
-/// A command for another node, as its client asked for it.
+/// A client's command to be forwarded to another node.
 public struct PeerCommand: Sendable {
-    /// The command, as latencies are counted.
+    /// The command under which latency is recorded.
     public let verb: Verb
-    /// The hash of its key; of the last one, if it has several.
+    /// The hash of the key, or of the last key if there are several.
     public let hash: KeyHash
-    /// The answer to its client if it fails.
+    /// How a failure is reported to the client.
     public let failure: ForwardFailure
-    /// True if the node that is asked holds a copy, and is not the owner.
+    /// True if the command goes to a holder instead of the owner.
     public var isToHolder = false
-    /// True if its client may get the right to fill the key.
+    /// True if the command may win a fill lease.
     public var mayFill: Bool
-    /// True if it would rather wait than be told that another client has that right.
+    /// True if the command waits when another client holds the fill lease.
     var waitsForFill = false
-    /// The parts of a meta get that its reply repeats, whatever becomes of it.
+    /// The flags that any reply to a meta get must echo.
     public var echo: [UInt8]?
 
     /// Creates a command.
@@ -155,7 +156,7 @@ public struct PeerCommand: Sendable {
         mayFill = verb == .metaGet
     }
 
-    /// Describes a command on one key, whose ranges are offsets into `line`.
+    /// Creates a command from a parsed single-key command whose ranges refer to `line`.
     public init(_ command: borrowing Command, _ hash: KeyHash, in line: RawSpan) {
         self.init(command.verb, hash, ForwardFailure(command))
         echo = command.echo(in: line)
@@ -163,7 +164,7 @@ public struct PeerCommand: Sendable {
 }
 
 extension Verb {
-    /// True if a reply may hold a value, and be of any length.
+    /// True if the reply may contain a value, and so can be arbitrarily large.
     public var mayReturnValue: Bool {
         switch self {
         case .get, .gets, .gat, .gats, .touch, .metaGet: true

@@ -1,30 +1,29 @@
-// Requests that were not executed because the table had just changed: sent again, to whom the
-// newer table names.
+// Requests that were refused because the routing table had just changed. They are resent to the
+// owner in the newer table.
 //
-// An owner that refuses gives the request back with its refusal, so a home node keeps no copy of
-// what it forwards. Two moments are bridged: the home node's table is older than the owner's (the
-// key has moved), and the new owner may not serve the arc yet, since the former one might (the
-// change is not settled). What has no answer is never sent again.
+// An owner returns the request along with its refusal, so the home node keeps no copy of what it
+// forwards. Retries cover two cases: the key has moved and the home node's table is out of date, or
+// the change has not settled and the new owner must wait until the previous one has stopped
+// serving. A request that got no reply is never resent.
 //
-// Commands of one connection on one key keep their order: what changes an item is sent again when
-// nothing else of them is under way, and what came behind it after it was answered. A read behind
-// it that its owner has executed meanwhile is a miss: it has not seen the change.
+// Commands on the same connection and key keep their order. A write is resent only when no other
+// such command is in flight, and later commands are resent after it is answered. A later read that
+// the owner has already executed becomes a miss, because it did not see the write.
 internal import Primitives
 
 /// A request that waits to be sent again.
 struct Retry: Sendable {
     let request: PendingRequest
     let text: [UInt8]
-    /// It is not sent before this moment.
+    /// The earliest time at which to resend the request.
     let due: Instant
-    /// Nor is it before the loop has the table of this epoch.
+    /// The request is not resent until the event loop has a routing table with at least this epoch.
     let epoch: UInt64
 }
 
-/// The requests of a loop that wait to be sent again, those of one connection on one key in the
-/// order of their commands.
+/// An event loop's requests that are waiting for a retry, in command order within each connection.
 struct RetryList {
-    /// Requests and bytes that wait, at most; more fail at once.
+    /// The maximum number and total size of waiting requests; further requests fail immediately.
     private static let (limit, bytesLimit) = (1_024, 4 << 20)
 
     private(set) var waiting: [Retry] = []
@@ -32,13 +31,13 @@ struct RetryList {
 
     var isEmpty: Bool { waiting.isEmpty }
 
-    /// Keeps a request; returns false if there is no room.
+    /// Adds a request, or returns false if the list is full.
     mutating func add(_ retry: Retry) -> Bool {
         guard waiting.count < Self.limit, bytes + retry.text.count <= Self.bytesLimit else {
             return false
         }
-        // One that was refused again has others behind it. A part of a line may share its keys with
-        // any of them, so that all of a connection stand in the order of their commands.
+        // A request refused a second time may precede others already listed. Keep all requests of a
+        // connection in command order, because a multi-key part may share keys with any of them.
         let place =
             waiting.firstIndex {
                 $0.request.connection == retry.request.connection
@@ -49,23 +48,24 @@ struct RetryList {
         return true
     }
 
-    /// Takes the requests that wait although this later one, maybe on the same key, was executed.
+    /// Removes and returns the earlier requests that `request` has overtaken.
     mutating func take(before request: PendingRequest) -> [PendingRequest] {
         take { retry, _ in request.follows(retry.request) }.map(\.request)
     }
 
-    /// Returns true if a request waits that came before this one and may be on the same key.
+    /// Returns true if an earlier request on the same connection, possibly for the same key, is
+    /// waiting.
     func holds(before request: PendingRequest) -> Bool {
         waiting.contains { request.follows($0.request) }
     }
 
-    /// Takes those that may be sent now, and those that have waited too long.
+    /// Removes the requests that can be resent now and those that have waited too long.
     ///
     /// - Parameters:
-    ///   - now: The time.
-    ///   - epoch: That of the loop's table.
-    ///   - isBeside: Tells if something else of the same connection and key is under way.
-    /// - Returns: Those, in their order.
+    ///   - now: The current time.
+    ///   - epoch: The epoch of the event loop's routing table.
+    ///   - isBeside: Returns true if another command on the same connection and key is in flight.
+    /// - Returns: The removed requests, in order.
     mutating func take(
         at now: Instant, epoch: UInt64, _ isBeside: (PendingRequest) -> Bool
     ) -> [Retry] {
@@ -77,7 +77,8 @@ struct RetryList {
         }
     }
 
-    /// Takes those that `isWanted` says, which is also told all that stand before each.
+    /// Removes and returns the entries that match `isWanted`, which also gets the preceding
+    /// entries.
     private mutating func take(
         _ isWanted: (Retry, ArraySlice<Retry>) -> Bool
     ) -> [Retry] {

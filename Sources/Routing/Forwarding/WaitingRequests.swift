@@ -1,24 +1,24 @@
-// Requests that came before a link to another node was open.
+// Requests that arrived before their link to another node was open.
 internal import Primitives
 
-/// Requests that wait for their link, the oldest first.
+/// The requests waiting for a link to open, oldest first.
 struct WaitingRequests {
-    /// The number that may wait, and that of their bytes.
+    /// The maximum number and total size of waiting requests.
     static let (countLimit, bytesLimit) = (1_024, 4 << 20)
 
     private(set) var items: [(request: PendingRequest, text: [UInt8])] = []
     private var bytes = 0
 
-    /// True if no more may wait.
+    /// True if no more requests can be added.
     var isFull: Bool { items.count >= Self.countLimit || bytes >= Self.bytesLimit }
 
-    /// Keeps a request until the link is open.
+    /// Queues a request until the link opens.
     mutating func add(_ request: PendingRequest, _ text: UnsafeRawBufferPointer) {
         items.append((request, Array(text)))
         bytes += text.count
     }
 
-    /// Takes those whose time is over: they came in its order.
+    /// Removes and returns the requests that have timed out, which are always at the front.
     mutating func takeOverdue(at now: Instant) -> [PendingRequest] {
         let overdue = items.prefix { $0.request.deadline <= now }
         guard !overdue.isEmpty else { return [] }
@@ -27,7 +27,7 @@ struct WaitingRequests {
         return overdue.map(\.request)
     }
 
-    /// Returns true if one of them is of the same connection as `request`, and maybe on the same
+    /// Returns true if a waiting request is on the same connection as `request` and may share a
     /// key.
     func hasBeside(_ request: PendingRequest) -> Bool {
         items.contains { $0.request.isBeside(request) }

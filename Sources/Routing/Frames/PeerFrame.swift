@@ -1,57 +1,57 @@
-// Messages between nodes: a fixed header, then bytes as the client sent them or as it will be sent
-// them.
+// The frames that nodes exchange: a fixed header and a payload. Requests and replies use the client
+// protocol as their payload.
 public import Primitives
 
 /// The header of a message between nodes: 32 bytes, little-endian.
 public struct PeerFrame: Equatable, Sendable {
-    /// The meaning of a frame.
+    /// The kind of frame.
     public enum Kind: UInt8, Sendable {
-        /// The caller's name; the first frame of a link.
+        /// The first frame on a link, which identifies the caller.
         case hello = 1
-        /// The end of a greeting: the caller may go on.
+        /// The listener accepts the caller, which completes the greeting.
         case welcome
-        /// The answer to a caller that may not; the payload gives the reason.
+        /// The listener rejects the caller; the payload gives the reason.
         case refused
-        /// A client's command, for the owner of its keys; without one, a question for the time.
+        /// A client's command for the owner of its keys, or a clock probe if the payload is empty.
         case request
-        /// The reply to it, as the client gets it.
+        /// The reply to a request, in the form that the client receives.
         case reply
         /// The request was not executed: the payload's first byte gives the reason.
         case notExecuted
-        /// The listener's answer to a hello.
+        /// The listener's reply to `hello`.
         case challenge
-        /// The caller's answer to that.
+        /// The caller's reply to `challenge`.
         case proof
-        /// A message about hot copies.
+        /// A message about copies of hot keys or fill leases.
         case coherence
-        /// Arcs on their way to another owner.
+        /// A hand-off message.
         case handOff
-        /// A request like the others, of reads that wait for nothing: their client has no change of
-        /// these keys under way.
+        /// A request that contains only reads whose client has no pending write to the same keys.
         case unorderedRead
     }
 
-    /// Bytes of a header.
+    /// The size of a header in bytes.
     @inlinable
     public static var headerBytes: Int { 32 }
-    /// The version of all greetings (``PeerVersions/oldest``).
+    /// The protocol version in which all greetings are written (``PeerVersions/oldest``).
     public static let greetingVersion: UInt16 = 4
-    /// Most bytes of a payload: a batch of the largest values.
+    /// The maximum payload size, enough for a batch of the largest values.
     public static let payloadLimit = 1 << 31
 
-    /// The meaning of the frame.
+    /// The kind of frame.
     public var kind: Kind
-    /// The version a greeting is written in: the oldest that the sender speaks.
+    /// In a greeting, the oldest protocol version that the sender supports.
     public var version = greetingVersion
-    /// Bytes behind the header.
+    /// The size of the payload in bytes.
     public var payloadCount: Int
-    /// The number of the request that is meant.
+    /// The request number.
     public var identifier: UInt64
-    /// The epoch of the sender's table.
+    /// The epoch of the sender's routing table.
     public var epoch: UInt64
-    /// The time at which a request is void, on the receiver's clock.
+    /// The time after which a request must not be executed, on the receiver's clock.
     ///
-    /// In an answer, and in a welcome, it is the sender's clock when that was written, or earlier.
+    /// In a reply or a `welcome`, this is instead the sender's clock at or before the time of
+    /// writing.
     public var deadline: Instant
 
     /// Appends the header to `writer`.
@@ -64,7 +64,7 @@ public struct PeerFrame: Equatable, Sendable {
         writer.appendReserved(word: UInt64(bitPattern: deadline.nanoseconds), length: 8)
     }
 
-    /// Appends the header, with the length of `payload`, and that behind it.
+    /// Appends the header, with its length set from `payload`, followed by the payload.
     public func encode(with payload: [UInt8], into writer: inout ByteWriter) {
         var header = self
         header.payloadCount = payload.count
@@ -72,9 +72,9 @@ public struct PeerFrame: Equatable, Sendable {
         writer.append(payload.span.bytes)
     }
 
-    /// Reads the header at `start`; returns nil if no node would have sent it.
+    /// Decodes the header at `start`, or returns nil if it is invalid.
     ///
-    /// - Precondition: There are ``headerBytes`` bytes.
+    /// - Precondition: At least ``headerBytes`` bytes are readable.
     public init?(at start: UnsafeRawPointer) {
         func word(_ offset: Int) -> UInt64 {
             UInt64(littleEndian: start.loadUnaligned(fromByteOffset: offset, as: UInt64.self))

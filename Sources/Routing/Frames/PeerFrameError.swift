@@ -1,31 +1,30 @@
-// Another node broke the protocol.
+// Violations of the peer protocol.
 //
-// A node is trusted with its cluster's keys, and may still be of another release, or broken: what
-// it sends is judged before anything is done with it, and no check of this room's own state depends
-// on it.
+// A peer is trusted with the cluster's data, but it may run another release or be faulty. Its input
+// is validated before use, and no assertion in this module depends on that input.
 
-/// Bytes from another node that no node sends.
+/// An invalid frame or a refusal received from another node.
 ///
-/// The link ends; the node at its other end is told ``description``.
+/// The link is closed, and the peer is sent ``description``.
 public enum PeerFrameError: Error, Equatable, Sendable {
-    /// The bytes are no frame.
+    /// The bytes are not a valid frame.
     case noFrame
-    /// A frame of a kind, or a length, that nobody asks for.
+    /// The frame has an unexpected kind or size.
     case unexpected(payloadCount: Int)
-    /// An answer on a link that asks for none.
+    /// The frame is not expected on this link.
     case unasked
-    /// A request with more than one command, or more than reads.
+    /// A request has several commands, which is allowed only for plain reads.
     case severalCommands
-    /// A request whose command does not end with it.
+    /// A request ends in the middle of a command.
     case cutCommand
-    /// A message that can't be decoded.
+    /// A message cannot be decoded.
     case unreadable
-    /// The other node's reason for not going on with this one.
+    /// The peer refused this node for the given reason.
     case refused(String)
 }
 
 extension PeerFrameError: CustomStringConvertible {
-    /// The reason, as the other node and the log are told it.
+    /// The reason, as logged and sent to the peer.
     public var description: String {
         switch self {
         case .noFrame: "it does not speak the protocol of kiln's nodes"

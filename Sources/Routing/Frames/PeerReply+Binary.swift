@@ -1,15 +1,15 @@
-// Replies that were composed as text, made responses for clients of the binary protocol.
+// Converts text protocol replies into binary protocol responses.
 internal import DataPlane
 public import MemcacheProtocol
 internal import Primitives
 
-/// The parts of a binary request that turn a reply of text into its response.
+/// The parts of a binary request needed to convert a text reply into its response.
 public struct AwaitedResponse {
     let head: BinaryHead
-    /// The key, where the response repeats it.
+    /// The key, if the response includes it.
     let key: [UInt8]
 
-    /// Takes the parts of a request with that head and key.
+    /// Saves the needed parts of a request.
     public init(_ head: BinaryHead, key: UnsafeRawBufferPointer) {
         self.head = head
         self.key = head.repeatsKey ? Array(key) : []
@@ -17,7 +17,7 @@ public struct AwaitedResponse {
 }
 
 extension PeerReply {
-    /// Appends the response that means the same as this reply to
+    /// Appends the binary equivalent of this reply to a command built by
     /// ``Command/appendText(key:value:to:)``.
     public func append(as response: AwaitedResponse, to output: inout [UInt8]) {
         var start = ByteWriter(capacity: 512)
@@ -26,7 +26,7 @@ extension PeerReply {
         output.append(contentsOf: value)
     }
 
-    /// Appends the response but for its value.
+    /// Appends the response without its value, and returns the value.
     private func append(
         as response: AwaitedResponse, to output: inout ByteWriter
     ) -> UnsafeRawBufferPointer {
@@ -52,8 +52,7 @@ extension PeerReply {
         return none
     }
 
-    /// Appends the response to a command that was carried out; gives the value that belongs behind
-    /// it.
+    /// Appends the response to a successful command, and returns the value that must follow it.
     private func appendSuccess(
         _ response: AwaitedResponse, to output: inout ByteWriter
     ) -> UnsafeRawBufferPointer {
@@ -71,7 +70,7 @@ extension PeerReply {
             }
             return none
         }
-        // A key that a client may fill, or is filling, has no item yet.
+        // An empty value with a fill lease is a stub, which is a miss to a binary client.
         guard found.value.count > 0 || found.isStale || fill == .none else {
             head.appendMiss(key: response.key.span.bytes, to: &output)
             return none
@@ -82,8 +81,8 @@ extension PeerReply {
         return found.value
     }
 
-    /// The item as the first line of a hit describes it, `VALUE key 7 5 12` or `VA 5 f7 c12`, and
-    /// the value behind it.
+    /// The item parsed from a hit, whose first line has the form `VALUE key 7 5 12` or `VA 5 f7
+    /// c12`.
     private var item: Item? {
         guard let end = bytes.firstIndex(of: UInt8(ascii: "\n")), end > 0 else { return nil }
         let words = bytes[..<(end - 1)].split(separator: UInt8(ascii: " "))
@@ -108,18 +107,18 @@ extension PeerReply {
             value: UnsafeRawBufferPointer(rebasing: rest.prefix(Int(count))))
     }
 
-    /// An item as a reply shows it.
+    /// An item parsed from a reply.
     private struct Item {
         let flags: UInt32
         let cas: UInt64
-        /// True if it was invalidated, and still has its old value.
+        /// True if the item is marked stale but still has its old value.
         let isStale: Bool
         let value: UnsafeRawBufferPointer
     }
 }
 
 extension BinaryOpcode {
-    /// True if the command answers with an item.
+    /// True if the command's response describes an item.
     fileprivate var isRead: Bool {
         switch self {
         case .get, .getWithKey, .getAndTouch, .getAndTouchWithKey, .touch: true
@@ -129,7 +128,7 @@ extension BinaryOpcode {
 }
 
 extension Sequence<UInt8> {
-    /// The number that these digits are.
+    /// The value of these ASCII digits.
     fileprivate var number: UInt64 {
         reduce(0) { $0 &* 10 &+ UInt64($1 &- UInt8(ascii: "0")) }
     }

@@ -1,19 +1,19 @@
-// The hits of another node's reply, one key after the other.
+// Splits another node's reply into the hits for each key.
 
 extension PeerReply {
-    /// Reads an owner's hits along with the keys that it was asked for.
+    /// Walks an owner's hits in step with the keys that were requested from it.
     ///
     /// Keys are compared eight bytes at a time.
     struct HitReader {
         private static let spaces: UInt64 = 0x2020_2020_2020_2020
         private static let ones: UInt64 = 0x0101_0101_0101_0101
         private static let highBits: UInt64 = 0x8080_8080_8080_8080
-        /// Bytes of `VALUE ` before a hit's key.
+        /// The length of `VALUE ` before a hit's key.
         private static let headBytes = 6
-        /// Bytes of the line end behind a value.
+        /// The length of the line ending after a value.
         private static let lineEndBytes = 2
 
-        /// The space before the next key; behind the last one there are ``HitMerge/padding`` more.
+        /// The space before the next key; the last key is followed by ``HitMerge/padding`` spaces.
         private var key: UnsafeRawPointer
         /// The next hit.
         private var hit: UnsafeRawPointer
@@ -25,7 +25,7 @@ extension PeerReply {
             end = hit + hits.count
         }
 
-        /// Takes the hits of the next `count` keys.
+        /// Consumes and returns the hits for the next `count` keys.
         mutating func take(_ count: Int) -> UnsafeRawBufferPointer {
             let start = hit
             for _ in 0..<count { takeKey() }
@@ -40,7 +40,8 @@ extension PeerReply {
             while true {
                 let asked = UInt64(
                     littleEndian: begin.loadUnaligned(fromByteOffset: offset, as: UInt64.self))
-                // The lowest byte found is exact, as borrows run upwards only.
+                // Find the first space. The lowest match is exact, because borrows only propagate
+                // upward.
                 let blank = asked ^ Self.spaces
                 let found = (blank &- Self.ones) & ~blank & Self.highBits
                 if isSame {
@@ -50,7 +51,8 @@ extension PeerReply {
                         let answered = UInt64(
                             littleEndian: other.loadUnaligned(
                                 fromByteOffset: offset, as: UInt64.self))
-                        // Bytes up to the space, or all of them.
+                        // Compare up to and including the space, or all eight bytes if there is
+                        // none.
                         let mask = found == 0 ? .max : found ^ (found &- 1)
                         isSame = (asked ^ answered) & mask == 0
                     }
@@ -66,12 +68,12 @@ extension PeerReply {
             if let next = endOfHit(other + offset + 1) {
                 hit = next
             } else {
-                // A cut hit is a miss, and so is all behind it.
+                // Treat a truncated hit and everything after it as misses.
                 end = hit
             }
         }
 
-        /// The end of the hit whose flags begin at `flags`; nil where it is cut.
+        /// Returns the end of the hit whose flags start at `flags`, or nil if it is truncated.
         private func endOfHit(_ flags: UnsafeRawPointer) -> UnsafeRawPointer? {
             var next = flags
             while next < end, next.load(as: UInt8.self) > UInt8(ascii: " ") { next += 1 }
@@ -83,7 +85,7 @@ extension PeerReply {
                 size = size &* 10 &+ digit
                 next += 1
             }
-            // `gets` has a version there.
+            // Skip the CAS in a reply to `gets`.
             while next < end, next.load(as: UInt8.self) != UInt8(ascii: "\n") { next += 1 }
             next += 1
             guard size >= 0, size <= end - next - Self.lineEndBytes else { return nil }

@@ -1,5 +1,5 @@
-// Replies that other nodes have composed. Only here the text of a reply says what happened: shards
-// and threads of this node return values.
+// Parses replies from other nodes. This is the only place that derives outcomes from reply text:
+// local shards and threads return structured results.
 public import DataPlane
 public import MemcacheProtocol
 
@@ -13,17 +13,18 @@ public struct PeerReply {
     /// Wraps the bytes of a reply, which the caller keeps valid.
     public init(_ bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
 
-    /// The hits of a retrieval without their `END`; empty where the reply is no list of hits.
+    /// The hits of a retrieval without the final `END`, or empty if the reply does not end in
+    /// `END`.
     public var hits: UnsafeRawBufferPointer {
         let count = Self.end.utf8CodeUnitCount
         let isList = bytes.suffix(count).elementsEqual("END\r\n".utf8)
         return UnsafeRawBufferPointer(rebasing: bytes.prefix(isList ? bytes.count - count : 0))
     }
 
-    /// The replies to so many retrievals that were asked for together.
+    /// Splits the reply to `count` joined retrievals into one reply each.
     ///
-    /// All that is left is the last one's: where they are fewer, or one can't be read, the others
-    /// are empty.
+    /// The last part gets all remaining bytes. If there are too few replies or one is malformed,
+    /// the parts after it are empty.
     public func parts(_ count: Int) -> [UnsafeRawBufferPointer] {
         var rest = bytes[...]
         return (1...count).map { number in
@@ -36,8 +37,8 @@ public struct PeerReply {
         }
     }
 
-    /// The bytes of the first hit, `VALUE key flags bytes cas` with its value and both line ends;
-    /// nil where it is cut, or says nonsense of its length.
+    /// Returns the size of the first hit, including its `VALUE` line and both line endings, or nil
+    /// if it is truncated or has an invalid length.
     private static func hitCount(_ bytes: Slice<UnsafeRawBufferPointer>) -> Int? {
         guard let end = bytes.firstIndex(of: UInt8(ascii: "\n")) else { return nil }
         let words = bytes[..<(end - 1)].split(separator: UInt8(ascii: " "))
@@ -49,13 +50,14 @@ public struct PeerReply {
         return lineCount + size + 2
     }
 
-    /// The right to fill the key of a meta get: `W` and `Z` are the last flags of the first line.
+    /// The fill lease state in the reply to a meta get, whose first line ends with the `W` or `Z`
+    /// flag.
     public var fill: CommandResult.Fill {
         guard bytes.count >= 6, let end = bytes.firstIndex(of: UInt8(ascii: "\n")), end >= 4,
             bytes[end - 3] == UInt8(ascii: " ")
         else { return .none }
         var flag = bytes[end - 2]
-        // The same of an item that was invalidated before it was filled.
+        // `X` follows the lease flag if the stub was marked stale before it was filled.
         if flag == UInt8(ascii: "X"), end >= 6, bytes[end - 5] == UInt8(ascii: " ") {
             flag = bytes[end - 4]
         }
@@ -66,10 +68,10 @@ public struct PeerReply {
         }
     }
 
-    /// Makes the reply to `mg key f c v` one to `get` or `gets`.
+    /// Converts the reply to `mg key f c v` into a reply to `get` or `gets`.
     ///
-    /// `VA 5 f7 c12` and the value become `VALUE key 7 5`, the value and `END`; anything without a
-    /// value is `END`.
+    /// `VA 5 f7 c12` and the value become `VALUE key 7 5`, the value and `END`. A reply without a
+    /// value becomes `END`.
     public func classic(_ verb: Verb, _ key: [UInt8]) -> [UInt8] {
         let end = Array("END\r\n".utf8)
         guard fill == .none, bytes.starts(with: "VA ".utf8),

@@ -1,46 +1,47 @@
-// The owner's side of forwarding: a request of another node, from its frame to the frame that
-// answers it.
+// The owner's side of forwarding, from receiving a request frame to sending its reply frame.
 internal import DataPlane
 internal import Placement
 internal import Primitives
 
-/// A request of another node that is being executed.
+/// A request from another node that is being executed.
 ///
-/// The frame of its answer is begun before, and ended behind what its commands have composed. One
-/// that turns out not to be executed is taken back, and the request goes back to its sender, who
-/// may send it to somebody else.
+/// The reply's frame header is written first, and its length is filled in after the commands have
+/// appended their output. If the request is refused, the output is discarded and the request is
+/// returned to its sender, which may retry it elsewhere.
 public struct ServedRequest: Sendable {
-    /// The longest reply to reads that went together: each of them is short, by what was seen of
-    /// others, and together they must not come near what a frame may have.
+    /// The maximum size of the reply to joined reads.
+    ///
+    /// Reads are joined only if recent replies were short, but their total must still stay well
+    /// below the frame size limit.
     private static let joinedReplyBytes = 64 << 20
 
-    /// The number by which its sender knows it.
+    /// The sender's request number.
     let identifier: UInt64
-    /// The time at which it is void.
+    /// The time after which the request must not be executed.
     let deadline: Instant
-    /// True if it is of reads that wait for nothing.
+    /// True if the request contains only reads that never wait.
     let isUnordered: Bool
-    /// True if its sender has given it up since the turn began: nothing more of it is executed.
+    /// True if the deadline has passed since the turn began, so nothing more may be executed.
     public let isOverdue: Bool
-    /// The reason why it is not executed, once there is one.
+    /// The reason for refusing the request, if any.
     var refusal: ServeGate.Refusal?
-    /// True if it waits for copies to end: it is answered when that is over.
+    /// True if the request waits for an invalidation and is answered afterwards.
     var isDeferred = false
-    /// True if its client changes keys too fast that go to another node: the answer is delayed.
+    /// True if the reply is delayed to throttle a client that outpaces a hand-off.
     var isSlowed = false
-    /// The place of its answer in the reply's bytes, and what had been composed before.
+    /// The offset of the reply frame in the buffer's bytes; `composed` also counts earlier splices.
     let start: Int
     private let composed: Int
 
-    /// Begins the answer to a request.
+    /// Starts the reply to a request.
     ///
     /// - Parameters:
-    ///   - identifier: The number by which its sender knows it.
-    ///   - deadline: The time at which it is void.
-    ///   - isUnordered: True if it is of reads that wait for nothing.
-    ///   - isOverdue: True if its sender has given it up already.
-    ///   - epoch: The epoch of this node's table.
-    ///   - now: This node's clock when the turn began.
+    ///   - identifier: The sender's request number.
+    ///   - deadline: The time after which the request must not be executed.
+    ///   - isUnordered: True if the request contains only reads that never wait.
+    ///   - isOverdue: True if the deadline has already passed.
+    ///   - epoch: The epoch of this node's routing table.
+    ///   - now: This node's clock at the start of the turn.
     ///   - reply: Receives the frame.
     init(
         _ identifier: UInt64, deadline: Instant, isUnordered: Bool, isOverdue: Bool,
@@ -57,14 +58,14 @@ public struct ServedRequest: Sendable {
         ).encode(into: &reply.bytes)
     }
 
-    /// Ends the answer: its length is known now.
+    /// Completes the reply frame, or replaces it with a refusal.
     ///
     /// - Parameters:
-    ///   - text: The request, which goes back to its sender if it was not executed.
-    ///   - epoch: The epoch of this node's table.
-    ///   - now: This node's clock when the turn began.
+    ///   - text: The request, which is returned to its sender if it was refused.
+    ///   - epoch: The epoch of this node's routing table.
+    ///   - now: This node's clock at the start of the turn.
     ///   - reply: Holds the frame.
-    /// - Returns: Values that are not sent after all: the caller gives their pins back.
+    /// - Returns: The discarded splices, whose pins the caller must release.
     consuming func finish(
         _ text: UnsafeRawBufferPointer, epoch: UInt64, at now: Instant,
         into reply: inout ReplyBuffer
@@ -80,17 +81,17 @@ public struct ServedRequest: Sendable {
         return []
     }
 
-    /// Returns the reason why a reply of that length is not sent, if there is one.
+    /// Returns a refusal if a reply of `count` bytes is too large to send.
     private static func objection(
         to count: Int, _ text: UnsafeRawBufferPointer, isUnordered: Bool
     ) -> ServeGate.Refusal? {
         guard count > joinedReplyBytes else { return nil }
-        // Reads that went together are each sent again.
+        // `moved` makes the sender retry each joined read separately.
         if isUnordered && text.dropLast().contains(UInt8(ascii: "\n")) { return .moved }
         return count > ReplyOrder.replyLimit ? .withheld : nil
     }
 
-    /// Appends the refusal of a request, with the request itself behind the reason.
+    /// Appends a refusal frame, whose payload is the reason followed by the original request.
     static func refuse(
         _ identifier: UInt64, _ reason: ServeGate.Refusal, _ text: UnsafeRawBufferPointer,
         epoch: UInt64, at now: Instant, into output: inout ByteWriter
@@ -105,25 +106,25 @@ public struct ServedRequest: Sendable {
 }
 
 extension PeerFrame {
-    /// The part of a node that a frame is for.
+    /// How an incoming frame is to be handled.
     public enum Purpose: Sendable {
-        /// A command of a client.
+        /// A client's command.
         case request
-        /// A command whose value is larger than this node stores: its line is answered, the rest is
-        /// swallowed.
+        /// A command whose value is too large for this node: its command line is answered and the
+        /// value is discarded.
         case largeRequest
-        /// A message about copies or hand-offs.
+        /// A coherence or hand-off message.
         case message
     }
 
-    /// Judges a frame that another node has sent unasked.
+    /// Validates and classifies a frame on an incoming link.
     ///
     /// - Parameters:
-    ///   - requestLimit: Bytes that a command may have here.
-    ///   - handOffLimit: Bytes that a message of a hand-off may have: its source may allow larger
-    ///     items, and one that this node does not store is a miss, but it has to be told of.
-    /// - Returns: The part of this node that it is for.
-    /// - Throws: ``PeerFrameError/unexpected(payloadCount:)`` for what no node sends.
+    ///   - requestLimit: The maximum size of a command on this node.
+    ///   - handOffLimit: The maximum size of a hand-off message. The source may allow larger items
+    ///     than this node does. Such an item becomes a miss, but its message must still be read.
+    /// - Returns: How to handle the frame.
+    /// - Throws: ``PeerFrameError/unexpected(payloadCount:)`` if the kind or size is invalid.
     public func purpose(
         requestLimit: Int, handOffLimit: Int
     ) throws(PeerFrameError) -> Purpose {

@@ -1,40 +1,39 @@
 internal import Placement
 internal import Primitives
 
-/// Arcs that leave a node, as one of its loops looks after them.
+/// One event loop's state for an outgoing hand-off.
 struct HandOffDeparture: Sendable {
-    /// The times for which a hand-off may stand still: if its target can't be reached, and if it
-    /// only says nothing.
+    /// How long a hand-off may stall if its target is unreachable, and if it is connected but
+    /// silent.
     private static let (lostNanoseconds, silentNanoseconds): (Int64, Int64) = (
         5_000_000_000, 30_000_000_000
     )
-    /// The time for which the target may say that it is not ready: it has to look through all that
-    /// it holds for what it must forget first.
+    /// How long the target may report that it is not ready, while it scans its items to purge them.
     private static let forgettingNanoseconds: Int64 = 300_000_000_000
-    /// The openings of a link after which it breaks because of what is sent: that would go on for
-    /// ever.
+    /// After this many reconnects in a row, sending no longer counts as progress.
+    ///
+    /// The hand-off's own data is then probably what breaks the link, which would repeat forever.
     private static let attemptLimit = 32
     /// The interval between reports to the control plane.
     private static let reportNanoseconds: Int64 = 1_000_000_000
 
-    /// The hand-off's number.
+    /// The hand-off ID.
     let id: UInt64
-    /// The node that the arcs go to.
+    /// The node that receives the arcs.
     let target: NodeID
-    /// True if the table says that the target owns the arcs.
+    /// True if the routing table lists the target as the owner of the arcs.
     var isSwitched = false
-    /// True once nothing of the arcs is served here any more.
+    /// True once this node has stopped serving the arcs.
     var isFinishing = false
-    /// True if its keys were changed faster than they were sent.
+    /// True if keys were changing faster than they were sent.
     var isFallingBehind = false
-    /// The number of the link's opening that its streams use.
+    /// The link's opening count when the streams were last started.
     private var opening = 0
-    /// The number of recent openings, each soon after the one before, and the time of the last:
-    /// each begins anew with what was in flight.
+    /// The number of reconnects in quick succession, each of which resends the data in flight.
     private var attempts = 0
     private var openedAt: Instant
     private let beganAt: Instant
-    /// The time at which something was sent last, or nothing was left to send.
+    /// The last time that data was sent or nothing was left to send.
     private var movedAt: Instant
 
     init(id: UInt64, target: NodeID, at now: Instant) {
@@ -45,7 +44,7 @@ struct HandOffDeparture: Sendable {
         beganAt = now
     }
 
-    /// Takes another opening of the link; returns false if it is the one before.
+    /// Records the link's opening count, and returns true if the link has been reopened.
     mutating func take(opening: Int, at now: Instant) -> Bool {
         guard opening != self.opening else { return false }
         self.opening = opening
@@ -55,17 +54,18 @@ struct HandOffDeparture: Sendable {
         return true
     }
 
-    /// Notes that something was sent, or nothing is left to be.
+    /// Records that data was sent or nothing is left to send.
     mutating func noteProgress(at now: Instant) {
         if attempts <= Self.attemptLimit { movedAt = now }
     }
 
-    /// Notes that the target is there, and not ready yet.
+    /// Records that the target responded but is not ready yet.
     mutating func noteWaiting(at now: Instant) {
         if now.nanoseconds - beganAt.nanoseconds < Self.forgettingNanoseconds { movedAt = now }
     }
 
-    /// Returns true now and then if it is to be called off, as nothing moves.
+    /// Returns true, at most once per report interval, if the hand-off has stalled and should be
+    /// cancelled.
     mutating func isStuck(isReachable: Bool, at now: Instant) -> Bool {
         guard !isFinishing else { return false }
         let patience = isReachable ? Self.silentNanoseconds : Self.lostNanoseconds

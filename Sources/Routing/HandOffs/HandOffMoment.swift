@@ -1,25 +1,27 @@
-/// A place in a hand-off at which tests end a node, to see what the others make of it.
+/// A point in a hand-off at which tests can kill a node, to check how the other nodes recover.
 public enum HandOffMoment: String, Sendable {
-    /// The source has the table that begins a hand-off.
+    /// The source has installed the routing table that starts the hand-off.
     case sourceBegins = "source-begins"
-    /// It has sent its first items, some more, and nearly all.
+    /// The source has sent its first items (`sourceSends`), or more than 64 KiB (`sourceGoesOn`).
     case sourceSends = "source-sends", sourceGoesOn = "source-goes-on"
-    /// Its loops have little left to send.
+    /// All of the source's event loops have little left to send.
     case sourceCaughtUp = "source-caught-up"
-    /// One of its loops has the table with the new owner; all have, and nothing is served any more.
+    /// One of the source's event loops has the table with the new owner (`sourceSwitches`), or all
+    /// do and the source has stopped serving the arcs (`sourceStops`).
     case sourceSwitches = "source-switches", sourceStops = "source-stops"
-    /// It has sent the last changes.
+    /// The source has sent the last changes.
     case sourceEnds = "source-ends"
-    /// The target has the table that begins a hand-off, and has forgotten what it held of the arcs.
+    /// The target has installed the table that starts the hand-off (`targetBegins`), or has purged
+    /// its old items (`targetReady`).
     case targetBegins = "target-begins", targetReady = "target-ready"
-    /// It has applied the first items.
+    /// The target has applied the first items.
     case targetApplies = "target-applies"
-    /// One of its loops has the table that makes it the owner.
+    /// One of the target's event loops has the table that makes it the owner.
     case targetSwitches = "target-switches"
-    /// It has everything, and has not said so yet.
+    /// The target has received everything but has not reported that yet.
     case targetComplete = "target-complete"
-    /// The leader knows of its own decision, the others may not: to begin, to switch, to end.
+    /// The leader has decided to start or switch the hand-off, but other nodes may not know yet.
     case leaderBegins = "leader-begins", leaderSwitches = "leader-switches"
-    /// See ``leaderBegins``.
+    /// The leader has decided to end the hand-off, but other nodes may not know yet.
     case leaderEnds = "leader-ends"
 }

@@ -1,26 +1,26 @@
-// What the loops of a node know together of the hand-offs that it takes part in.
+// The hand-off state that all event loops of a node share.
 internal import DataPlane
 internal import Placement
 internal import Primitives
 
-/// The progress of a node's hand-offs, over all its loops.
+/// The progress of a node's hand-offs across all its event loops.
 public struct HandOffProgress: Sendable {
-    /// The interval between equal reports to the control plane.
+    /// The interval at which a report to the control plane is repeated.
     private static let reportNanoseconds: Int64 = 200_000_000
-    /// The time after which a silent source counts as gone, with the last changes, when its arcs
-    /// are this node's.
+    /// How long the source may be silent after the switch before its last changes are considered
+    /// lost.
     private static let silenceNanoseconds: Int64 = 500_000_000
-    /// The time that the last changes may take at most, whatever is heard: nobody serves the arcs
-    /// meanwhile.
+    /// The maximum wait for the last changes even if the source is responding, since no node serves
+    /// the arcs in the meantime.
     ///
-    /// It is longer than any lease by which the source could still serve them.
+    /// This is longer than any lease under which the source could still be serving them.
     private static let patienceNanoseconds: Int64 = 3_000_000_000
 
-    /// Arcs that come to this node.
+    /// An incoming hand-off.
     private struct Arrival {
         enum State {
             case underWay
-            /// All has come, and the shards are yet to be told.
+            /// Everything has arrived, but the shards have not been notified yet.
             case complete
             case delivered, undelivered
         }
@@ -28,18 +28,18 @@ public struct HandOffProgress: Sendable {
         let id: UInt64
         var warmReturn: WarmReturn
         var state = State.underWay
-        /// The source's shards that have sent their last message.
+        /// The source's shards that have sent their final message.
         var complete: Set<Int> = []
         var lastHeard: Instant
-        /// The time at which the arcs became this node's.
+        /// The time at which this node became the owner of the arcs.
         var switched: Instant?
         var nextReport = Instant(nanoseconds: 0)
     }
 
-    /// Arcs that leave this node.
+    /// An outgoing hand-off.
     private struct Departure {
         let id: UInt64
-        /// Loops whose shards have little left to send: a bit for each.
+        /// A bit mask of the event loops whose shards have little left to send.
         var ready: UInt64 = 0
         var nextReport = Instant(nanoseconds: 0)
     }
@@ -47,12 +47,13 @@ public struct HandOffProgress: Sendable {
     private var arrival: Arrival?
     private var departures: [Departure] = []
 
-    /// Begins without hand-offs.
+    /// Creates the state with no hand-offs.
     public init() {}
 
     // MARK: The target
 
-    /// Takes up what the table says comes to this node, some of it back.
+    /// Registers the incoming hand-off from a routing table; `returning` lists the arcs that this
+    /// node owned before.
     mutating func expect(
         _ handOff: HandOff, _ returning: [ReturningArcs], on kind: RingSettings.Kind,
         at now: Instant
@@ -64,7 +65,7 @@ public struct HandOffProgress: Sendable {
         if handOff.phase == .switched && arrival?.switched == nil { arrival?.switched = now }
     }
 
-    /// Notes that the source has said something; returns the answer if that is of no use.
+    /// Records a message from the source, or returns the reply to send if it cannot be accepted.
     mutating func hear(_ header: HandOffHeader, at now: Instant) -> HandOffHeader.Kind? {
         guard arrival?.id == header.id else { return .notReady }
         guard arrival?.state == .underWay else { return .refused }
@@ -78,15 +79,15 @@ public struct HandOffProgress: Sendable {
         return arrival?.warmReturn.open(header) ?? .wait
     }
 
-    /// Takes the keys that were changed in one of the source's shards.
+    /// Merges the changed keys that one of the source's shards reported.
     mutating func takeChanges(_ header: HandOffHeader, _ bytes: RawSpan) {
         if arrival?.id == header.id { arrival?.warmReturn.take(header, bytes) }
     }
 
-    /// Notes that one of the source's shards has said its last.
+    /// Records the final message from one of the source's shards.
     ///
-    /// - Returns: True if that was the last of all: the shards are to take nothing more, and
-    ///   ``deliver(_:)`` is due.
+    /// - Returns: True if all shards have now finished. The caller must then end receiving in its
+    ///   shards and call ``deliver(_:)``.
     mutating func complete(_ header: HandOffHeader) -> Bool {
         guard arrival?.id == header.id, arrival?.state == .underWay else { return false }
         arrival?.complete.insert(header.stream)
@@ -95,12 +96,13 @@ public struct HandOffProgress: Sendable {
         return true
     }
 
-    /// Notes that all shards have what came: whoever hears of it may serve it.
+    /// Marks the hand-off as delivered to all shards, after which the arcs may be served.
     mutating func deliver(_ id: UInt64) {
         if arrival?.id == id, arrival?.state == .complete { arrival?.state = .delivered }
     }
 
-    /// Gives up waiting for a source that will not come back; returns true if that was now.
+    /// Stops waiting for a source that has left or timed out, and returns true if that happened in
+    /// this call.
     mutating func giveUpIfLost(isSourceMember: Bool, at now: Instant) -> Bool {
         guard let waiting = arrival, waiting.state == .underWay, let switched = waiting.switched
         else { return false }
@@ -114,7 +116,7 @@ public struct HandOffProgress: Sendable {
         return true
     }
 
-    /// Returns the news of an arrival that the control plane has to hear, or to hear again.
+    /// Returns the outcome of an incoming hand-off if it is time to report it to the control plane.
     mutating func takeNews(of id: UInt64, at now: Instant) -> HandOffReport.News? {
         guard let known = arrival, known.id == id, now >= known.nextReport,
             known.state == .delivered || known.state == .undelivered
@@ -125,8 +127,8 @@ public struct HandOffProgress: Sendable {
 
     // MARK: The source
 
-    /// Notes whether the shards of a loop have little left to send; returns true if those of all
-    /// have, and it is time to say so.
+    /// Records whether an event loop's shards have caught up, and returns true if all loops have
+    /// and a report is due.
     mutating func note(
         _ id: UInt64, loop: Int, isReady: Bool, of loops: Int, at now: Instant
     ) -> Bool {
@@ -140,12 +142,12 @@ public struct HandOffProgress: Sendable {
         return true
     }
 
-    /// Forgets what is over.
+    /// Removes the outgoing hand-offs that are not in `ids`.
     mutating func keep(_ ids: [UInt64]) { departures.removeAll { !ids.contains($0.id) } }
 }
 
-/// The place where a node's loops share their ``HandOffProgress``.
+/// Synchronized access to the ``HandOffProgress`` that a node's event loops share.
 public protocol SharedHandOffProgress {
-    /// Calls `body` while no other loop uses it.
+    /// Calls `body` with exclusive access to the progress.
     func use(_ body: (inout HandOffProgress) -> Void)
 }

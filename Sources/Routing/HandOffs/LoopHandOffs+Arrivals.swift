@@ -1,27 +1,28 @@
-// The target's side of a hand-off: what comes over any of the source's links is applied at once.
+// The target's side of a hand-off. Messages are applied as soon as they arrive, on any of the
+// source's links.
 internal import DataPlane
 internal import Placement
 internal import Primitives
 
 extension LoopHandOffs {
-    /// Takes a message from the source of a hand-off.
+    /// Handles a message from the source of a hand-off.
     ///
     /// - Parameters:
     ///   - payload: The message.
-    ///   - node: The node that has sent it.
-    ///   - moment: The time that this node's clock had certainly reached when it was written.
+    ///   - node: The sender.
+    ///   - moment: A lower bound on this node's clock at the time the message was written.
     ///   - shards: The node's shards.
-    ///   - progress: What its loops know together.
-    ///   - now: The time of the turn.
-    ///   - effects: Receives what the caller has to do before it answers.
-    /// - Returns: The answer; nil if the message can't be read, or is another node's to send.
+    ///   - progress: The hand-off state shared by all event loops.
+    ///   - now: The time of the current turn.
+    ///   - effects: Receives the actions that the caller must carry out before replying.
+    /// - Returns: The reply, or nil if the message is malformed or the sender is not the source.
     mutating func receive(
         _ payload: RawSpan, from node: NodeID?, written moment: Instant,
         in shards: borrowing some ShardSet, _ progress: borrowing some SharedHandOffProgress,
         at now: Instant, effects: inout [Effect]
     ) -> HandOffHeader? {
         guard let header = HandOffHeader(payload) else { return nil }
-        // This loop's table may be older than the source's.
+        // The source may be unknown, because this loop's table can be older than the sender's.
         let source = sources.first { $0.id == header.id }?.node
         guard source == nil || source == node,
             let kind = answer(
@@ -51,7 +52,7 @@ extension LoopHandOffs {
             return .applied
         case .final:
             guard apply(header, bytes, written: moment, shards, at: now) else { return nil }
-            // What a broken link brings late is not all: another attempt is under way.
+            // Ignore a late final message from a broken link: a newer attempt is in progress.
             guard shards.allSatisfy({ $0.counts(header) }) else { return .applied }
             var isComplete = false
             progress.use { isComplete = $0.complete(header) }
@@ -69,7 +70,7 @@ extension LoopHandOffs {
         }
     }
 
-    /// Returns the answer for one of the source's shards that is about to send.
+    /// Returns the reply to a source shard that asks to start sending.
     private func open(
         _ header: HandOffHeader, _ shards: borrowing some ShardSet,
         _ progress: borrowing some SharedHandOffProgress, _ effects: inout [Effect]
@@ -87,7 +88,7 @@ extension LoopHandOffs {
         return .ready
     }
 
-    /// Applies all elements of a message; returns false if one can't be read.
+    /// Applies all elements of a message, and returns false if one is malformed.
     private func apply(
         _ header: HandOffHeader, _ bytes: RawSpan, written moment: Instant,
         _ shards: borrowing some ShardSet, at now: Instant
@@ -107,8 +108,8 @@ extension LoopHandOffs {
         }
     }
 
-    /// Looks whether the source is still there, and repeats what the control plane has to know; one
-    /// loop of a node does so for all.
+    /// Checks whether the source is lost and repeats reports to the control plane; one event loop
+    /// does this for the whole node.
     mutating func watch(
         in shards: borrowing some ShardSet, _ progress: borrowing some SharedHandOffProgress,
         at now: Instant, effects: inout [Effect]
@@ -119,7 +120,7 @@ extension LoopHandOffs {
             isLost = $0.giveUpIfLost(isSourceMember: incoming.hasSource, at: now)
         }
         if isLost {
-            // From now on nothing of the source's is taken, by any loop.
+            // From now on, all event loops ignore the source's messages.
             shards.forEach { $0.endReceiving(incoming.handOff.id, isDelivered: false) }
             isPurging = true
         }

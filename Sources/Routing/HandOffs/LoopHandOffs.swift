@@ -1,109 +1,109 @@
-// Arcs that change their owner together with their items.
+// Hand-offs move arcs to a new owner together with their items.
 //
-//     source   install ─▶ send: each loop what its own shards have, over its own link ─▶ caught up
-//     table    the target owns the arcs ─▶ finish ─▶ send: the last changes
-//     target   receive: what comes over any link is applied at once ─▶ delivered
+//     source   install ─▶ send: each loop sends its own shards over its own link ─▶ caught up
+//     table    the target owns the arcs ─▶ finish ─▶ send the last changes
+//     target   receive: messages from any link are applied immediately ─▶ delivered
 //
-// The rules:
+// Rules:
 //
-// 1. The source serves the arcs until the table names the target, and nothing of them from then on.
-// 2. The target serves them when it has the last changes, or when those will never come: then
-//    everything in the arcs is a miss.
-// 3. Each opening of a link begins anew; what an earlier one brings late does not count.
+// 1. The source serves the arcs until the routing table names the target, and never afterwards.
+// 2. The target serves the arcs once it has the last changes. If it gives up on them, it serves the
+//    arcs with every item treated as a miss.
+// 3. Each reopening of a link starts a new attempt. Late messages from earlier ones are ignored.
 internal import DataPlane
 public import Placement
 internal import Primitives
 
-/// One loop's part of the hand-offs of its node.
+/// One event loop's share of its node's hand-offs.
 public struct LoopHandOffs {
-    /// A request to the caller, to be carried out in its order.
+    /// An action for the caller, which must carry out effects in order.
     public enum Effect: Equatable, Sendable {
-        /// End the process here if a test wants that.
+        /// A crash point was reached: kill the process if a test has requested that.
         case reached(HandOffMoment)
-        /// Tell the control plane.
+        /// Send a report to the control plane.
         case report(HandOffReport)
-        /// Tell operators that a hand-off is called off, as its target takes nothing.
+        /// Tell operators that a hand-off is being cancelled because its target accepts no data.
         case stuck(UInt64)
     }
 
-    /// The way to the target of a hand-off, while it is open.
+    /// The open link to the target of a hand-off.
     struct Way {
-        /// The number of times that its link was opened.
+        /// The number of times the link has been opened.
         let opening: Int
-        /// The protocol that both ends speak.
+        /// The negotiated protocol version.
         let version: UInt16
-        /// The time that the target's clock has certainly reached.
+        /// A lower bound on the target's current clock.
         let clock: Instant
     }
 
-    /// The processor time spent in one go.
+    /// The CPU time spent on hand-offs in one slice.
     private static let sliceNanoseconds: Int64 = 150_000
-    /// The part of a loop's time without hand-offs, in slices for each one with them.
+    /// After each slice, the event loop pauses hand-offs for this many times the slice's duration.
     private static let restFactor: Int64 = 5
-    /// The messages sent in one go, while keys are not changed faster than they are sent: the
-    /// target takes them in one, too, while its clients wait.
+    /// The number of messages sent per slice, unless the hand-off is falling behind or finishing.
+    ///
+    /// The target applies a slice's messages in one go, while its clients wait.
     private static let messagesPerSlice = 1
-    /// The bytes for another node that the kernel has not taken yet, at most; clients' requests
-    /// wait behind them.
+    /// The maximum number of unsent bytes on the link, since client requests queue behind them.
     private static let backlogBytes = 128 << 10
-    /// The interval at which a loop looks after idle hand-offs.
+    /// The interval at which an event loop checks idle hand-offs.
     private static let idleMilliseconds: Int64 = 5
 
-    /// The number of this loop, and that of all; a loop looks after the shards with its number, and
-    /// so many further on.
+    /// This event loop's index and the number of loops; it handles every `loops`-th shard from
+    /// `loop`.
     let loop, loops: Int
-    /// The arcs that leave this node.
+    /// The outgoing hand-offs.
     private(set) var departures: [HandOffDeparture] = []
-    /// The arcs that come to it.
+    /// The incoming hand-off, if any.
     var incoming: OwnHandOffs.Incoming?
-    /// The sources of all hand-offs of the loop's table.
+    /// The source of each hand-off in the event loop's routing table.
     var sources: [(id: UInt64, node: NodeID)] = []
-    /// The epoch since which shards note changed keys for a node that may come back.
+    /// The epoch since which shards have been recording changed keys for a node that may return.
     private var changesNotedSince: UInt64?
-    /// True while the loop's shards may have something to forget.
+    /// True while the event loop's shards may have items to purge.
     var isPurging = false
-    /// The number of slices so far: each begins with another shard.
+    /// The number of slices so far, used to start each slice with a different shard.
     private var sliceCount = 0
     private var sliceStart = Instant(nanoseconds: 0)
-    /// True if the last slice left something to be done.
+    /// True if the last slice ended with work left.
     private var isBusy = false
     /// The time at which the next slice may begin.
     private var next = Instant(nanoseconds: 0)
-    /// The bytes sent so far.
+    /// The number of bytes sent so far.
     private var sentBytes = 0
 
-    /// Creates the part of a loop.
+    /// Creates the state for one event loop.
     init(loop: Int, of loops: Int) {
         self.loop = loop
         self.loops = loops
     }
 
-    /// True if there is anything to look after.
+    /// True if there is any hand-off or purge in progress.
     var isActive: Bool { !departures.isEmpty || incoming != nil || isPurging }
 
-    /// The time that the loop may wait for events.
+    /// How long the event loop may block.
     var waitMilliseconds: Int64 {
-        // Nobody serves what has still to be sent after the switch.
+        // After the switch, no node serves the arcs until the rest is sent, so do not wait.
         if isBusy && departures.contains(where: \.isFinishing) { return 0 }
         return isBusy ? 1 : Self.idleMilliseconds
     }
 
-    // MARK: Tables
+    // MARK: Routing tables
 
-    /// Begins the hand-offs that a table tells of, and ends those it does not.
+    /// Starts the hand-offs listed in a new routing table, and ends those no longer listed.
     ///
     /// - Parameters:
-    ///   - own: The node's hand-offs by that table.
+    ///   - own: This node's hand-offs in the new table.
     ///   - shards: The node's shards.
-    ///   - progress: What its loops know together.
-    ///   - now: The time.
-    ///   - effects: Receives what the caller has to do.
+    ///   - progress: The hand-off state shared by all event loops.
+    ///   - now: The current time.
+    ///   - effects: Receives the actions that the caller must carry out.
     mutating func install(
         _ own: OwnHandOffs, in shards: borrowing some ShardSet,
         _ progress: borrowing some SharedHandOffProgress, at now: Instant,
         effects: inout [Effect]
     ) {
-        // Any loop may change a key of any shard under its new table.
+        // Update all shards, because this loop may write to any of them under its new table.
         if own.inheritedSince != changesNotedSince {
             shards.forEach { $0.changes.begin(since: own.inheritedSince) }
         }
@@ -161,8 +161,10 @@ public struct LoopHandOffs {
         }
     }
 
-    /// Ends what the node had to do for arcs that it has just given away: no loop serves by an
-    /// older table any more, and nobody from copies, so that nothing of them changes here again.
+    /// Starts the final phase of the outgoing hand-offs whose ownership has switched.
+    ///
+    /// This is called once no event loop uses an older table and no copies are served, so the arcs
+    /// can no longer change on this node.
     mutating func finish(in shards: borrowing some ShardSet, effects: inout [Effect]) {
         for place in departures.indices
         where departures[place].isSwitched && !departures[place].isFinishing {
@@ -173,9 +175,9 @@ public struct LoopHandOffs {
         }
     }
 
-    // MARK: Slices of time
+    // MARK: Time slices
 
-    /// Gives hand-offs their part of the loop's time, if that is due.
+    /// Runs one time slice of hand-off work, if one is due.
     mutating func drive(_ host: any RouterHost, _ forwarder: borrowing Forwarder) {
         let (now, sentBefore, clock) = (forwarder.now, sentBytes, { host.now })
         guard beginSlice(at: now, clock) else { return }
@@ -201,12 +203,12 @@ public struct LoopHandOffs {
         for effect in effects { host.tell(.handOff(effect)) }
     }
 
-    /// Begins a slice of the loop's time.
+    /// Starts a time slice.
     ///
     /// - Parameters:
-    ///   - now: The time of the turn.
+    ///   - now: The time of the current turn.
     ///   - clock: Reads the clock.
-    /// - Returns: False if it is not due.
+    /// - Returns: False if no slice is due.
     mutating func beginSlice(at now: Instant, _ clock: () -> Instant) -> Bool {
         guard departures.contains(where: \.isFinishing) || now >= next else { return false }
         sliceStart = clock()
@@ -214,7 +216,7 @@ public struct LoopHandOffs {
         return true
     }
 
-    /// Ends the slice: the next one begins after a rest.
+    /// Ends the slice and schedules the next one after a proportional pause.
     mutating func endSlice(_ clock: () -> Instant) {
         sliceCount += 1
         let end = clock()
@@ -222,12 +224,12 @@ public struct LoopHandOffs {
         next = end.advanced(by: .nanoseconds(rest))
     }
 
-    /// Goes on forgetting what the loop's shards must not, or need not, hold.
+    /// Continues purging the items that the event loop's shards must not or need not keep.
     mutating func purge(
         in shards: borrowing some ShardSet, at now: Instant, _ clock: () -> Instant
     ) {
         guard isPurging else { return }
-        // What leaves has its part of the time, however much there is to forget.
+        // Leave half of the slice for outgoing hand-offs, however much there is to purge.
         let share = Self.sliceNanoseconds / (departures.isEmpty ? 1 : 2)
         let end = sliceStart.advanced(by: .nanoseconds(share))
         var (isDone, isWaiting) = (true, false)
@@ -249,19 +251,19 @@ public struct LoopHandOffs {
 
     // MARK: The source
 
-    /// Sends some of what the loop's shards have for the target of a hand-off.
+    /// Sends the next messages from this event loop's shards to the target of a hand-off.
     ///
     /// - Parameters:
-    ///   - place: The place of the hand-off among ``departures``.
-    ///   - way: The way to its target.
-    ///   - output: Bytes for that node; receives messages.
-    ///   - sent: The number of those bytes that have left.
-    ///   - epoch: The epoch of the loop's table.
+    ///   - place: The hand-off's index in ``departures``.
+    ///   - way: The link to the target.
+    ///   - output: The link's output buffer, which receives the messages.
+    ///   - sent: The number of bytes in `output` that have already been sent.
+    ///   - epoch: The epoch of the event loop's routing table.
     ///   - shards: The node's shards.
-    ///   - progress: What its loops know together.
-    ///   - now: The time of the turn.
+    ///   - progress: The hand-off state shared by all event loops.
+    ///   - now: The time of the current turn.
     ///   - clock: Reads the clock.
-    ///   - effects: Receives what the caller has to do.
+    ///   - effects: Receives the actions that the caller must carry out.
     mutating func send(
         _ place: Int, over way: Way, output: inout ByteWriter, sent: Int, epoch: UInt64,
         in shards: borrowing some ShardSet, _ progress: borrowing some SharedHandOffProgress,
@@ -278,7 +280,7 @@ public struct LoopHandOffs {
         review(place, isReachable: true, isReady: isReady, progress, at: now, &effects)
     }
 
-    /// Notes that the target of a hand-off can't be reached now.
+    /// Records that the target of a hand-off is currently unreachable.
     mutating func noteUnreachable(
         _ place: Int, _ progress: borrowing some SharedHandOffProgress, at now: Instant,
         effects: inout [Effect]
@@ -286,8 +288,8 @@ public struct LoopHandOffs {
         review(place, isReachable: false, isReady: false, progress, at: now, &effects)
     }
 
-    /// Composes messages until the slice is over, or there is nothing more to say; returns true if
-    /// little is left.
+    /// Builds messages until the slice ends or nothing is left to send, and returns true if the
+    /// shards have caught up.
     private mutating func compose(
         _ place: Int, _ frame: PeerFrame, _ version: UInt16, _ output: inout ByteWriter,
         _ sent: Int, _ shards: borrowing some ShardSet, at now: Instant, _ clock: () -> Instant,
@@ -337,8 +339,11 @@ public struct LoopHandOffs {
         return isReady
     }
 
-    /// Calls a hand-off off that gets nowhere, as its nodes could take part in no other; says that
-    /// the arcs may have their new owner, once all loops are ready.
+    /// Reports a hand-off as failed if it has stalled, or as ready to switch once all event loops
+    /// have caught up.
+    ///
+    /// A stalled hand-off must be cancelled because it keeps its nodes from taking part in any
+    /// other.
     private mutating func review(
         _ place: Int, isReachable: Bool, isReady: Bool,
         _ progress: borrowing some SharedHandOffProgress, at now: Instant,
@@ -359,7 +364,7 @@ public struct LoopHandOffs {
         effects.append(.report(HandOffReport(id: id, news: .caughtUp)))
     }
 
-    /// Takes an answer of a target; returns false if it can't be read.
+    /// Handles a reply from a target, and returns false if it is malformed.
     mutating func takeAnswer(
         _ payload: RawSpan, in shards: borrowing some ShardSet, at now: Instant,
         effects: inout [Effect]

@@ -1,41 +1,43 @@
 public import Placement
 internal import Primitives
 
-/// The hand-offs of a table in which one node takes part.
+/// The hand-offs in a routing table that involve one node.
 public struct OwnHandOffs: Sendable {
-    /// Arcs that leave the node.
+    /// A hand-off from this node.
     struct Outgoing: Sendable {
         let handOff: HandOff
         let arcs: ArcSet
-        /// The epoch since which it has had what of them was the target's before; nil if nothing
-        /// was.
+        /// The epoch since which this node has held the arcs that the target owned before, or nil
+        /// if the target owned none of them.
         let inheritedSince: UInt64?
     }
 
-    /// Arcs that come to the node.
+    /// A hand-off to this node.
     struct Incoming: Sendable {
         let handOff: HandOff
         let arcs: ArcSet
-        /// The part of them that was the node's before.
+        /// The arcs that this node owned before.
         let returning: [ReturningArcs]
-        /// True if the node that they come from is a member, in the life that began to send.
+        /// True if the source is still a member and has not restarted since the hand-off began.
         let hasSource: Bool
     }
 
     private(set) var outgoing: [Outgoing] = []
-    /// The arcs that come; there is one hand-off at a time.
+    /// The incoming hand-off; a node receives at most one at a time.
     private(set) var incoming: Incoming?
-    /// The epoch since which the node has had arcs of one that may come back; nil if it has none.
+    /// The epoch since which this node has held the arcs of a node that may return, or nil if it
+    /// holds none.
     let inheritedSince: UInt64?
     /// The sources of all hand-offs.
     let sources: [(id: UInt64, node: NodeID)]
-    /// The table, by which versions are judged.
+    /// The routing table, which determines the lowest valid version of each key.
     let table: RoutingTable
 
-    /// Looks for the hand-offs of the node that a table was made for, in this life of it.
+    /// Finds the hand-offs of the table's own node that belong to the process with boot ID `life`.
     ///
-    /// Until the table knows of its restart it names the former process, which took all that it had
-    /// to send along: this one, which has nothing, must not tell a target that it has it all.
+    /// After a restart the table still lists the previous process, whose unsent items were lost
+    /// with it. The new process has nothing to send, and must not tell a target that the hand-off
+    /// is complete.
     public init(_ table: RoutingTable, life: UInt64) {
         self.table = table
         let topology = table.topology
@@ -67,6 +69,6 @@ public struct OwnHandOffs: Sendable {
         }
     }
 
-    /// True if the node takes part in none.
+    /// True if the node is not involved in any hand-off.
     var isEmpty: Bool { outgoing.isEmpty && incoming == nil }
 }

@@ -1,34 +1,34 @@
 internal import Primitives
 
-/// The clients of one loop that change keys faster than they can be sent to their next owner.
+/// Throttles one event loop's clients that change keys faster than a hand-off can send them.
 struct SlowedClients {
-    /// The pause for such a client.
+    /// How long a throttled client is paused.
     private static let pauseNanoseconds: Int64 = 5_000_000
-    /// The interval between answers to clients behind another node, and the longest wait for one,
-    /// as that node would give up.
+    /// The spacing of delayed replies to other nodes, and the maximum delay, which must stay below
+    /// the sender's timeout.
     private static let (answerNanoseconds, longestNanoseconds): (Int64, Int64) = (
         80_000, 400_000_000
     )
 
-    /// Clients of this node, and when they go on.
+    /// The paused local clients, with the times at which they resume.
     private var paused: [(connection: ConnectionNumber, end: Instant)] = []
-    /// Answers to other nodes whose clients they are, and when they are sent.
+    /// The delayed replies to forwarded requests, with the times at which they are sent.
     private var answers: [(queue: ConnectionNumber, frame: [UInt8], end: Instant)] = []
 
-    /// True if anybody waits.
+    /// True if any client or reply is being held.
     var isActive: Bool { !paused.isEmpty || !answers.isEmpty }
 
-    /// Lets a client of this node wait.
+    /// Pauses a local client.
     mutating func pause(_ connection: ConnectionNumber, _ forwarder: inout Forwarder) {
-        // An answer of another node may have let it go on meanwhile.
+        // Always pause again: a reply from another node may have resumed the connection.
         forwarder.effects.append(.pause(connection))
         guard paused.last?.connection != connection else { return }
         paused.append((connection, forwarder.now.advanced(by: .nanoseconds(Self.pauseNanoseconds))))
     }
 
-    /// Keeps the answer to another node for a while.
+    /// Delays the reply to another node's request.
     ///
-    /// Clients may have many under way: they get their answers one after the other.
+    /// A client may have many requests in flight, so the replies are spaced out.
     mutating func delay(_ frame: [UInt8], to queue: ConnectionNumber, at now: Instant) {
         let last = answers.last?.end.nanoseconds ?? 0
         let wait = last + Self.answerNanoseconds - now.nanoseconds
@@ -37,7 +37,7 @@ struct SlowedClients {
         answers.append((queue, frame, end))
     }
 
-    /// Lets those go on that have waited long enough.
+    /// Sends the replies and resumes the clients whose delay has elapsed.
     mutating func release(_ forwarder: inout Forwarder) {
         let now = forwarder.now
         let (due, over) = (answers.prefix { $0.end <= now }, paused.prefix { $0.end <= now })

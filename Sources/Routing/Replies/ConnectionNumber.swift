@@ -1,25 +1,26 @@
-// Connections whose replies the router keeps in order, and their places in its memory.
+// Identifiers and storage for the connections whose replies the router keeps in order.
 
-/// The number of a client's connection, or of another node's, among those of one loop.
+/// Identifies a client connection or an incoming link within one event loop.
 ///
-/// Requests name their connection by it, however long they take: the number of a closed connection
-/// means nobody, although another one may have taken its place.
+/// It is an index plus a generation count. A slow request can safely keep the number of a closed
+/// connection, because it never matches a new connection that reuses the index.
 public struct ConnectionNumber: Hashable, Comparable, Sendable {
     let place: Int32
-    /// The number of connections that had the place before.
+    /// The generation: how many connections used this index before.
     let life: UInt32
 
-    /// Compares two places; of one place, the later connection is the higher one.
+    /// Orders numbers by index and then by generation.
     public static func < (one: ConnectionNumber, other: ConnectionNumber) -> Bool {
         (one.place, one.life) < (other.place, other.life)
     }
 }
 
-/// The queues of all connections that have needed one.
+/// The reply queues of all connections that have needed one.
 ///
-/// Public for its `deinit` alone: Swift 6.3 crashes where a public setter has to call a hidden one.
+/// This is public only for its `deinit`: Swift 6.3 crashes if a public setter must call a
+/// non-public one.
 public struct ConnectionTable: ~Copyable {
-    /// Each at an address of its own, so that opening one moves no other.
+    /// Each queue is allocated separately, so that adding one does not move the others.
     private var places: [UnsafeMutablePointer<ReplyQueue>] = []
     private var free: [Int32] = []
 
@@ -35,7 +36,7 @@ public struct ConnectionTable: ~Copyable {
     /// The queues of all open connections.
     var queues: [UnsafeMutablePointer<ReplyQueue>] { places.filter { $0.pointee.client != 0 } }
 
-    /// Gives a connection a queue.
+    /// Allocates a queue for a connection.
     mutating func open(_ client: UInt, isPeer: Bool) -> ConnectionNumber {
         precondition(client != 0, "0 stands for no client")
         if let place = free.popLast() {
@@ -51,14 +52,14 @@ public struct ConnectionTable: ~Copyable {
         return number
     }
 
-    /// Frees the place of a connection and all that was kept for it.
+    /// Releases a connection's queue and its buffered replies.
     mutating func close(_ number: ConnectionNumber) {
         guard let queue = find(number) else { return }
         queue.pointee = ReplyQueue(0, number)
         free.append(number.place)
     }
 
-    /// Returns the queue of a connection; nil if that has been closed.
+    /// Returns a connection's queue, or nil if the connection has been closed.
     @inline(__always)
     func find(_ number: ConnectionNumber) -> UnsafeMutablePointer<ReplyQueue>? {
         let queue = places[Int(number.place)]

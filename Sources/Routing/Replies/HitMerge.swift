@@ -1,30 +1,31 @@
-// The hits of a retrieval whose keys lie on several nodes, in the order of its keys.
+// Merges the hits of a retrieval whose keys are on several nodes, in the order of the keys.
 //
-// memcached answers `get a b c` in that order, and some clients walk along their list of keys with
-// the answer: hits in another order would give them the values of other keys. Each owner answers
-// its own keys in order, so that merging their answers takes one pass.
+// memcached answers `get a b c` in that order, and some clients rely on it: with hits in a
+// different order they would return the values of the wrong keys. Each owner answers its own keys
+// in order, so merging takes a single pass.
 
-/// The order in which the keys of a line were gathered: runs of neighbours that one node answers.
+/// The order of a retrieval's keys, as runs of adjacent keys that the same node answers.
 struct GatheredOrder: ~Copyable {
-    /// Neighbouring keys with one source.
+    /// Adjacent keys that one node answers.
     struct Run {
-        /// The part of the line that was sent to their owner; ``ownHits`` for this node.
+        /// The index of the request to the keys' owner, or ``ownHits`` for this node.
         var part: Int
-        /// The number of keys; for this node, the number of bytes its hits have.
+        /// The number of keys or, for this node, the size of its hits in bytes.
         var count: Int
     }
 
-    /// The part of a run that this node has answered itself.
+    /// The `part` of a run that this node answered itself.
     static let ownHits = -1
-    /// The keys gathered at worst: one of each owner, and hits of this node around them.
+    /// The maximum number of runs: one per remote key, with local hits before, between and after
+    /// them.
     private static let limit = 2 * ClusterRouter.gatheredLimit + 1
 
     private let space = UnsafeMutablePointer<Run>.allocate(capacity: limit)
     private var count = 0
-    /// The end of the replies composed for the line's client when its first key was gathered.
+    /// The size of the client's reply buffer when the first key was gathered.
     private(set) var start = 0
     private var end = 0
-    /// The number of owners that are asked, and that of their keys.
+    /// The number of owners asked; `keyCount` is the total number of their keys.
     private(set) var partCount = 0
     private(set) var keyCount = 0
 
@@ -32,23 +33,23 @@ struct GatheredOrder: ~Copyable {
 
     var runs: UnsafeBufferPointer<Run> { UnsafeBufferPointer(start: space, count: count) }
 
-    /// True if the owners' answers have to be merged: a line's only part is in order.
+    /// True if there are several runs, so the replies must be merged.
     var isMixed: Bool { count > 1 }
 
-    /// Begins with the first key that another node owns.
+    /// Starts a new order at the first key that another node owns.
     mutating func begin(at composed: Int) {
         (count, partCount, keyCount) = (0, 0, 0)
         start = composed
         end = composed
     }
 
-    /// The number of a further part.
+    /// Allocates the index for a new part.
     mutating func addPart() -> Int {
         partCount &+= 1
         return partCount &- 1
     }
 
-    /// Notes the next key of a part, after this node's hits in front of it.
+    /// Records the next key of a part, after any local hits that precede it.
     mutating func add(_ part: Int, at composed: Int) {
         if composed != end { addOwnHits(upTo: composed) }
         keyCount &+= 1
@@ -59,7 +60,7 @@ struct GatheredOrder: ~Copyable {
         }
     }
 
-    /// Notes what this node has answered since the last run.
+    /// Records the local hits appended since the last run.
     mutating func addOwnHits(upTo composed: Int) {
         guard composed > end else { return }
         append(Run(part: Self.ownHits, count: composed &- end))
@@ -73,29 +74,29 @@ struct GatheredOrder: ~Copyable {
     }
 }
 
-/// Puts the answers of a line's owners together once all are there.
+/// Merges the owners' replies to one retrieval once all have arrived.
 ///
-/// It holds what comes early; ``ReplyQueue`` counts that among the client's bytes.
+/// It buffers the replies that arrive first, which ``ReplyQueue`` counts toward the client's limit.
 final class HitMerge {
     private struct Part {
-        /// The offset of its keys in ``keys``.
+        /// The offset of the part's keys in ``keys``.
         var keys = 0
-        /// Its answer, in ``kept``; empty where it has failed or is the last one to come.
+        /// The range of the part's reply in ``kept``; empty if it failed or is the last to arrive.
         var hits = 0..<0
     }
 
-    /// Parts that have not been answered.
+    /// The number of parts not yet answered.
     @exclusivity(unchecked) private var missing = 0
     private let runs: [GatheredOrder.Run]
     @exclusivity(unchecked) private var parts: [Part]
-    /// The keys that the owners were asked for, with a space before each.
+    /// The keys requested from the owners, each preceded by a space.
     @exclusivity(unchecked) private var keys: [UInt8] = []
-    /// Spaces behind the last key: as many bytes as are read at once.
+    /// The number of spaces after the last key, so that eight-byte loads stay in bounds.
     static let padding = 8
-    /// This node's own hits, and the answers that have come.
+    /// The local hits, followed by the replies received so far.
     @exclusivity(unchecked) private var kept: [UInt8]
 
-    /// The number of bytes it holds.
+    /// The number of bytes buffered.
     var keptBytes: Int { kept.count }
 
     /// Creates a merge of `order`, whose owners are added by ``ask(_:_:)``.
@@ -105,15 +106,15 @@ final class HitMerge {
         parts = Array(repeating: Part(), count: order.partCount)
     }
 
-    /// Notes the keys that the owner of a part is asked for.
+    /// Records the keys requested in one part.
     func ask(_ part: Int, _ asked: UnsafeRawBufferPointer) {
         parts[part].keys = keys.count
         keys.append(contentsOf: asked)
         missing += 1
     }
 
-    /// Keeps the hits of a part; true where they were the last, and are to be given to
-    /// ``compose(_:_:into:)``.
+    /// Buffers the hits of a part, or returns true if it is the last part, whose hits the caller
+    /// must pass to ``compose(_:_:into:)``.
     func complete(_ part: Int, _ hits: UnsafeRawBufferPointer) -> Bool {
         missing -= 1
         guard missing > 0 else { return true }
@@ -127,7 +128,7 @@ final class HitMerge {
     ///
     /// - Parameters:
     ///   - last: The part that was answered last.
-    ///   - hits: Its hits, which are not kept.
+    ///   - hits: That part's hits, which were not buffered.
     ///   - output: Receives the hits.
     func compose(_ last: Int, _ hits: UnsafeRawBufferPointer, into output: inout [UInt8]) {
         keys.append(contentsOf: repeatElement(UInt8(ascii: " "), count: Self.padding))

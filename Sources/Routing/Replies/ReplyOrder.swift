@@ -1,63 +1,66 @@
-// Replies leave in the order of a connection's commands, whoever gives them.
+// Ensures that a connection's replies are sent in command order, whichever node produces them.
 internal import DataPlane
 public import Primitives
 
-/// The replies of a connection, as its caller sees them.
+/// The state of a connection's reply queue, as reported to the event loop.
 public struct ReplyProgress: Equatable, Sendable {
-    /// The name by which the caller knows the connection; 0 if it is closed.
+    /// The event loop's identifier for the connection, or 0 if it is closed.
     public var client: UInt = 0
-    /// True if replies can be taken.
+    /// True if replies are ready to send.
     public var hasReplies = false
-    /// True if nothing more will come: a command that wants no answer has failed.
+    /// True if the connection must be closed because a command that expects no reply has failed.
     public var mustClose = false
-    /// True if no reply is left, nor waited for.
+    /// True if no replies are buffered or awaited.
     public var isIdle = true
-    /// True if so much waits that its client has to be given up.
+    /// True if so many bytes are buffered that the client must be disconnected.
     public var isTooLong = false
-    /// The bytes that are kept more than when this was asked last.
+    /// The change in buffered bytes since the last report.
     public var growth = 0
 }
 
-/// The replies of a loop's connections that wait for each other, a ``ReplyQueue`` for each.
+/// The reply queues of an event loop's connections, one ``ReplyQueue`` each.
 ///
-/// A command that is answered elsewhere, or later, takes a place in its connection's queue. All
-/// that comes behind it waits there until that place is filled.
+/// A command that is answered by another node, or later, reserves a slot in its connection's queue.
+/// All later replies wait until that slot is filled.
 public struct ReplyOrder: ~Copyable {
-    /// Bytes of replies at which a client is given up, however many large values it has asked for.
+    /// The buffered reply bytes at which a client is disconnected, even if it asked for that much
+    /// data.
     @inlinable
     public static var replyLimit: Int { 256 << 20 }
 
-    /// Reads that a connection may have under way before the length of a reply is known.
+    /// The number of reads that a connection may have in flight before any reply size is known.
     @inlinable
     public static var firstReads: Int { 32 }
 
-    /// The time for which a node with a newer table waits: the table comes within a heartbeat or
-    /// two, unless this node can't be told of it.
+    /// How long a peer's request waits for this node to get a newer routing table, in nanoseconds.
+    ///
+    /// The table arrives within a heartbeat or two, unless this node is cut off from the leader.
     static let tablePatience: Int64 = 300_000_000
 
     var connections = ConnectionTable()
-    /// Connections whose replies the caller has yet to look at.
+    /// The connections whose queues have changed since the last flush.
     private(set) var dirty: [ConnectionNumber] = []
     /// Open connections on which a silent command has failed.
     ///
     /// The caller must close them before it executes another command.
     public private(set) var cut: [ConnectionNumber] = []
-    /// The end of the shortest wait for a newer table.
+    /// The earliest deadline among the links waiting for a newer routing table.
     private var tableDeadline: Instant?
 
     // MARK: Connections
 
-    /// Begins to keep the replies of a connection in order.
+    /// Creates a reply queue for a connection.
     ///
     /// - Parameters:
-    ///   - client: The name by which the caller knows it, which ``ReplyProgress`` tells; not 0.
-    ///   - isPeer: True if another node is at its far end.
-    /// - Returns: Its number.
+    ///   - client: The caller's nonzero identifier for the connection, returned in
+    ///     ``ReplyProgress``.
+    ///   - isPeer: True if the connection is a link from another node.
+    /// - Returns: The connection's number.
     public mutating func connect(_ client: UInt, isPeer: Bool = false) -> ConnectionNumber {
         connections.open(client, isPeer: isPeer)
     }
 
-    /// Forgets a connection and its replies.
+    /// Removes a connection and discards its replies.
     mutating func disconnect(_ connection: ConnectionNumber) {
         connections.close(connection)
         if !cut.isEmpty { cut.removeAll { $0 == connection } }
@@ -69,26 +72,26 @@ public struct ReplyOrder: ~Copyable {
         queue.pointee.cut(behind: slot)
     }
 
-    /// Returns true if another node is at the far end of a connection.
+    /// Returns true if a connection is a link from another node.
     func isPeer(_ connection: ConnectionNumber?) -> Bool {
         connection.flatMap { connections.find($0) }?.pointee.isPeer ?? false
     }
 
-    /// Returns the name by which the caller knows a connection; nil if it is closed.
+    /// Returns the caller's identifier for a connection, or nil if it is closed.
     public func client(of connection: ConnectionNumber) -> UInt? {
         connections.find(connection).map { $0.pointee.client }
     }
 
     // MARK: Replies
 
-    /// Adds a reply that this node has composed, behind those that are waited for.
+    /// Appends a locally built reply after any awaited replies.
     public mutating func append(_ reply: UnsafeRawBufferPointer, to connection: ConnectionNumber) {
         guard let queue = connections.find(connection) else { return }
         queue.pointee.append(reply)
         markDirty(queue)
     }
 
-    /// Moves what is composed for a connection behind its replies that wait.
+    /// Moves the contents of `reply` into a connection's queue, after any awaited replies.
     @inline(__always)
     mutating func append(
         _ reply: inout ReplyBuffer, to connection: ConnectionNumber, _ host: any RouterHost
@@ -97,19 +100,19 @@ public struct ReplyOrder: ~Copyable {
             append(reply.bytes.unsafeBytes, to: connection)
             return reply.removeAll()
         }
-        // A large value among forwarded ones is copied: pins are for what is sent at once.
+        // Copy spliced values, because pins are only for replies that are sent immediately.
         reply.flat.withUnsafeBytes { append($0, to: connection) }
         host.drop(&reply)
     }
 
-    /// Adds a frame for another node, behind its answers that wait.
+    /// Appends a frame to the queue of a link from another node.
     mutating func append(_ frame: PeerFrame, _ payload: [UInt8], to connection: ConnectionNumber) {
         var bytes = ByteWriter(capacity: PeerFrame.headerBytes + payload.count)
         frame.encode(with: payload, into: &bytes)
         append(bytes.unsafeBytes, to: connection)
     }
 
-    /// Gives the reply that was reserved.
+    /// Fills a reserved reply slot.
     mutating func complete(_ slot: Int, of connection: ConnectionNumber, with reply: [UInt8]) {
         guard let queue = connections.find(connection) else { return }
         reply.withUnsafeBytes { queue.pointee.complete(slot, with: $0) }
@@ -123,12 +126,12 @@ public struct ReplyOrder: ~Copyable {
         connections.find(connection).map { !$0.pointee.isEmpty || $0.pointee.isCut } ?? false
     }
 
-    /// Returns the number of bytes that are kept for a connection.
+    /// Returns the number of bytes buffered for a connection.
     public func byteCount(of connection: ConnectionNumber) -> Int {
         connections.find(connection).map { $0.pointee.byteCount } ?? 0
     }
 
-    /// Has the caller look at the replies of a connection before its turn ends.
+    /// Marks a connection so that the event loop checks its queue before the end of the turn.
     public mutating func review(_ connection: ConnectionNumber) {
         if let queue = connections.find(connection) { markDirty(queue) }
     }
@@ -140,7 +143,7 @@ public struct ReplyOrder: ~Copyable {
         dirty.append(queue.pointee.number)
     }
 
-    /// Appends an effect for each connection whose replies the caller has to look at.
+    /// Emits an effect for each connection whose queue has changed.
     mutating func flush(effects: inout [RouterEffect]) {
         for connection in dirty {
             guard let queue = connections.find(connection) else { continue }
@@ -150,7 +153,7 @@ public struct ReplyOrder: ~Copyable {
         dirty.removeAll(keepingCapacity: true)
     }
 
-    /// Tells how far the replies of a connection are.
+    /// Returns the state of a connection's queue.
     public mutating func progress(of connection: ConnectionNumber) -> ReplyProgress {
         guard let queue = connections.find(connection) else { return ReplyProgress() }
         return progress(queue)
@@ -165,7 +168,7 @@ public struct ReplyOrder: ~Copyable {
             growth: queue.pointee.takeGrowth())
     }
 
-    /// Appends the replies of a connection that may leave next to `output`: a megabyte at a time.
+    /// Appends up to a megabyte of a connection's ready replies to `output`.
     public mutating func takeReplies(
         of connection: ConnectionNumber, into output: inout ByteWriter
     ) -> ReplyProgress {
@@ -174,19 +177,19 @@ public struct ReplyOrder: ~Copyable {
         return progress(queue)
     }
 
-    // MARK: Commands that wait
+    // MARK: Pausing and ordering
 
-    /// Returns the number of reads that a connection may still have sent to other nodes.
+    /// Returns how many more reads a connection may forward.
     public func readRoom(of connection: ConnectionNumber) -> Int {
         connections.find(connection).map { $0.pointee.room } ?? Self.firstReads
     }
 
-    /// Returns true if so many replies wait that no further command may be read.
+    /// Returns true if a connection's queue is too full to read more commands.
     public func isFull(_ connection: ConnectionNumber) -> Bool {
         connections.find(connection)?.pointee.isFull ?? false
     }
 
-    /// Lets no further command be read of connections that wait for replies, before all have come.
+    /// Pauses every connection with awaited replies until all of them have arrived.
     mutating func pauseAllWaiting(effects: inout [RouterEffect]) {
         for queue in connections.queues where queue.pointee.waitingCount > 0 {
             queue.pointee.pauseUntilAnswered()
@@ -194,29 +197,32 @@ public struct ReplyOrder: ~Copyable {
         }
     }
 
-    /// Returns true if a connection that is paused may go on.
+    /// Returns true if a paused connection may resume.
     mutating func mayResume(_ connection: ConnectionNumber) -> Bool {
         connections.find(connection)?.pointee.mayResume() ?? true
     }
 
-    /// Returns true if a connection may wait for something of a key: what comes after it goes the
-    /// same way, so that it can't be overtaken.
+    /// Returns true if a connection may have a pending command on a key.
+    ///
+    /// Later commands on the key must then take the same route, so that they cannot overtake it.
     public func mustFollow(_ hash: KeyHash, of connection: ConnectionNumber) -> Bool {
         guard let queue = connections.find(connection) else { return false }
         return queue.pointee.keys.mayWait(for: hash) || queue.pointee.keys.isOrdered(hash)
     }
 
-    /// Returns true if a read of a key may be answered by a node that holds a copy: nothing else of
-    /// its connection is waited for, as that would go to the owner and keep its order there.
+    /// Returns true if a read of a key may go to a holder, which requires that the connection has
+    /// nothing else pending.
+    ///
+    /// Pending commands go to the owner, so only the owner can keep the read in order with them.
     func mayAskHolder(_ hash: KeyHash, of connection: ConnectionNumber) -> Bool {
         guard let queue = connections.find(connection) else { return true }
         return queue.pointee.isEmpty && !queue.pointee.keys.isOrdered(hash)
     }
 
-    // MARK: Nodes that are ahead
+    // MARK: Peers with a newer routing table
 
-    /// Lets all that another node asks wait until this one has its table; returns false if that has
-    /// taken too long.
+    /// Pauses a link until this node has the peer's routing table, or returns false if the wait has
+    /// timed out.
     mutating func pauseForTable(_ queue: UnsafeMutablePointer<ReplyQueue>, at now: Instant) -> Bool
     {
         guard queue.pointee.pauseForTable(at: now, patience: Self.tablePatience) else {
@@ -227,7 +233,7 @@ public struct ReplyOrder: ~Copyable {
         return true
     }
 
-    /// Lets nodes go on whose wait for a table is over by `now`.
+    /// Resumes the links whose wait for a routing table has timed out by `now`.
     mutating func resumeForTable(at now: Instant, effects: inout [RouterEffect]) {
         guard let first = tableDeadline, now >= first else { return }
         tableDeadline = nil
@@ -244,8 +250,8 @@ public struct ReplyOrder: ~Copyable {
 
     // MARK: Binary clients
 
-    /// Notes that the next reply to be expected is one to a binary request; nil takes that back, as
-    /// nothing was asked.
+    /// Marks the next reply slot as the response to a binary request; nil undoes this if no request
+    /// was sent.
     public mutating func awaitResponse(
         _ response: AwaitedResponse?, of connection: ConnectionNumber
     ) {

@@ -1,21 +1,21 @@
-// Replies of a connection, some of which another node still has to give: they leave in the order of
-// their commands.
+// A connection's replies, some of which are still awaited from other nodes. They are sent in
+// command order.
 internal import MemcacheProtocol
 internal import Primitives
 
-/// The replies of one connection that wait for each other.
+/// The queue that keeps one connection's replies in command order.
 struct ReplyQueue: ~Copyable {
-    /// One reply, or that of several keys.
+    /// The reply to one command, which may cover several keys.
     private struct Slot {
-        /// The state of the reply, with what there is of it.
+        /// The state of a reply, with any data received so far.
         enum Reply {
-            /// Its command waits on this node: the router's caller will give it.
+            /// The command is waiting on this node, which will supply the reply.
             case reserved
-            /// A request to another node will.
+            /// The reply will come from another node.
             case awaited
-            /// The answers of several nodes make it together.
+            /// The reply is being merged from several nodes.
             case merged(HitMerge)
-            /// It waits for those before it.
+            /// The reply is complete, but earlier replies are not.
             case ready([UInt8])
             case sent
         }
@@ -24,72 +24,70 @@ struct ReplyQueue: ~Copyable {
         var keyCount = 1
     }
 
-    /// The reason why a connection's commands are not read, if there is one.
+    /// Whether the connection's commands are being read, and if not, why.
     private enum Reads: Equatable {
         case going
-        /// Until half of what was waited for has come.
+        /// Paused until half of the awaited replies have arrived.
         case pausedForRoom
-        /// Until every reply has come: what follows must not overtake any of them.
+        /// Paused until all replies have arrived, so that later commands cannot overtake them.
         case pausedUntilAnswered
-        /// Until this node has the table of another one, which asks by it.
+        /// Paused until this node has the routing table that the peer is using.
         case pausedForTable
     }
 
-    /// Replies waited for or behind one that is, at most; above it nothing more is executed.
+    /// The number of pending replies at which the connection stops executing commands.
     static let slotLimit = 1024
-    /// Replies waited for that may hold values: at most so many, and as many as have about so many
-    /// bytes together.
+    /// The maximum number of reads in flight, and the target for the total size of their replies.
     private static let (readLimit, expectedBytes) = (256, 4 << 20)
-    /// Bytes kept; from there on nothing more is executed.
+    /// The number of buffered bytes at which the connection stops executing commands.
     static let byteLimit = 1 << 20
-    /// Bytes handed over at a time: a client that does not read them keeps no more of the loop's
-    /// memory than that.
+    /// The maximum bytes passed to the event loop at a time, which limits the loop's memory use for
+    /// a client that does not read.
     static let handedBytes = 1 << 20
-    /// Replies that may be waited for before the length of any is known.
+    /// The number of reads allowed in flight before any reply size is known.
     static let firstWindow = 32
 
-    /// The name by which the caller knows the connection; 0 if there is none.
+    /// The event loop's identifier for the connection, or 0 if the queue is unused.
     let client: UInt
     let number: ConnectionNumber
-    /// True if another node is at the far end.
+    /// True if the connection is a link from another node.
     let isPeer: Bool
-    /// True if the caller will look at this queue before its turn ends.
+    /// True if the event loop will check this queue before the end of the turn.
     var isDirty = false
-    /// The links that the connection waits for, as their nodes have much to answer: it may turn
-    /// from one to another.
+    /// The busy links that this connection is waiting for, of which there can be several.
     var blockedBy: [Int] = []
-    /// The time until which the table of another node is waited for, or was.
+    /// The deadline of the current or expired wait for a peer's newer routing table.
     private(set) var tableDeadline: Instant?
-    /// Commands that wait on this node for copies of their keys to end.
+    /// The commands waiting on this node for their keys' copies to be invalidated.
     var deferred: [DeferredCommand] = []
 
     private var reads = Reads.going
-    /// The keys that something is waited for.
+    /// The keys with pending commands.
     var keys = WaitingKeys()
-    /// Replies behind this one are never sent.
+    /// The last reply that may be sent; later replies are discarded.
     private var lastNumber = Int.max
 
-    /// Replies that may be sent, from ``handed`` on.
+    /// The replies that are ready to send, starting at offset ``handed``.
     private var readyBytes: [UInt8] = []
-    /// The number of their bytes that have been handed over.
+    /// The number of bytes of `readyBytes` already passed to the event loop.
     private var handed = 0
     private var slots: [Slot] = []
     private var head = 0
-    /// Keys of those slots, beside one of each.
+    /// The number of keys in pending slots beyond one per slot.
     private var furtherKeys = 0
-    /// The number of `slots[head]`.
+    /// The reply number of `slots[head]`.
     private var headNumber = 0
     private var keptBytes = 0
-    /// The number of replies that may be waited for before another read is sent.
+    /// The number of replies that may be pending before further reads must wait.
     ///
-    /// Their owners send them as fast as they can, however slowly the client reads: a thousand of
-    /// 1 MiB would take more memory than one client may have. How long they are is known when they
-    /// are here, so that this begins low, falls with long ones and rises with short ones.
+    /// Owners send replies as fast as they can, however slowly the client reads, and a thousand 1
+    /// MiB replies would exceed one client's memory limit. Sizes are unknown until replies arrive,
+    /// so the window starts small, shrinks with large replies and grows with small ones.
     private var window = Self.firstWindow
-    /// The responses that a binary client waits for, by the numbers of its replies, which other
-    /// nodes and shards compose as text; nil for all other clients.
+    /// The data needed to convert each pending text reply to a binary response, keyed by reply
+    /// number; nil unless the client uses the binary protocol.
     private var responses: [Int: AwaitedResponse]?
-    /// The bytes that the caller has been told of.
+    /// The buffered bytes last reported to the event loop.
     private(set) var notedBytes = 0
 
     init(_ client: UInt, _ number: ConnectionNumber, isPeer: Bool = false) {
@@ -98,12 +96,12 @@ struct ReplyQueue: ~Copyable {
         self.number = number
     }
 
-    /// True if a command that wants no answer has failed: the connection has to end.
+    /// True if a command that expects no reply has failed, so the connection must be closed.
     var isCut: Bool { lastNumber < .max }
-    /// Keys whose replies have not become ready yet.
+    /// The number of keys whose replies are not ready to send yet.
     var waitingCount: Int { slots.count - head + furtherKeys }
     var hasReady: Bool { handed < readyBytes.count }
-    /// True if no reply is waited for, or waits for another.
+    /// True if no reply is awaited or queued behind an awaited one.
     var isDrained: Bool { head == slots.count }
     var isEmpty: Bool { isDrained && !hasReady }
     var byteCount: Int { keptBytes + readyBytes.count - handed }
@@ -111,7 +109,7 @@ struct ReplyQueue: ~Copyable {
     /// The number of further reads that may be sent.
     var room: Int { window - waitingCount }
 
-    /// Returns how many more bytes are kept than at the last call.
+    /// Returns the change in buffered bytes since the last call.
     mutating func takeGrowth() -> Int {
         defer { notedBytes = byteCount }
         return byteCount - notedBytes
@@ -119,7 +117,7 @@ struct ReplyQueue: ~Copyable {
 
     // MARK: Replies
 
-    /// Adds a reply that is known.
+    /// Appends a reply that is already complete.
     mutating func append(_ bytes: UnsafeRawBufferPointer) {
         guard !isCut else { return }
         if isDrained { return readyBytes.append(contentsOf: bytes) }
@@ -127,17 +125,18 @@ struct ReplyQueue: ~Copyable {
         slots.append(Slot(reply: .ready(Array(bytes))))
     }
 
-    /// The number of the reply that is expected next.
+    /// The number that the next slot will get.
     var nextNumber: Int { headNumber + slots.count - head }
 
-    /// Adds a reply that is still to come, of `keyCount` keys that were noted.
+    /// Adds a slot for a reply from another node that covers `keyCount` keys, and returns its
+    /// number.
     mutating func expect(_ keyCount: Int = 1) -> Int {
         slots.append(Slot(reply: .awaited, keyCount: keyCount))
         furtherKeys += keyCount - 1
         return nextNumber - 1
     }
 
-    /// Adds a reply that other nodes' answers make together.
+    /// Adds a slot for a reply merged from several nodes, and returns its number.
     mutating func expect(_ keyCount: Int, from merge: HitMerge) -> Int {
         keptBytes += merge.keptBytes
         slots.append(Slot(reply: .merged(merge), keyCount: keyCount))
@@ -145,27 +144,27 @@ struct ReplyQueue: ~Copyable {
         return nextNumber - 1
     }
 
-    /// Adds a reply that the caller will give.
+    /// Adds a slot for a reply that this node will supply later, and returns its number.
     mutating func reserve() -> Int {
         slots.append(Slot(reply: .reserved))
         return nextNumber - 1
     }
 
-    /// Returns true if nothing came behind the reply of that number.
+    /// Returns true if this is the number of the last slot.
     func isLast(_ number: Int) -> Bool { number == nextNumber - 1 }
 
-    /// Passes a reserved reply to a request, or back.
+    /// Switches a slot between waiting on this node and waiting for another node.
     mutating func setReserved(_ number: Int, _ isReserved: Bool) {
         slots[position(of: number)].reply = isReserved ? .reserved : .awaited
     }
 
-    /// Takes the reply of that number; or those of `count`, joined.
+    /// Fills a slot with its reply, or `count` consecutive slots with the reply to joined reads.
     mutating func complete(_ number: Int, with bytes: UnsafeRawBufferPointer, count: Int = 1) {
         if responses != nil { return completeResponses(number, PeerReply(bytes), count) }
         complete(number, count: count) { $0.append(contentsOf: bytes) }
     }
 
-    /// Does the same for a client that speaks the binary protocol.
+    /// Fills slots for a binary client, converting each reply to a binary response.
     @inline(never)
     private mutating func completeResponses(_ number: Int, _ reply: PeerReply, _ count: Int) {
         for (place, part) in reply.parts(count).enumerated() {
@@ -180,7 +179,7 @@ struct ReplyQueue: ~Copyable {
         }
     }
 
-    /// Takes the hits of one part of a merged line; the last one makes the reply.
+    /// Adds the hits of one part of a merged reply, and fills the slot if it is the last part.
     mutating func complete(_ number: Int, part: Int, with hits: UnsafeRawBufferPointer) {
         guard case .merged(let merge) = slots[position(of: number)].reply else {
             preconditionFailure("reply \(number) is not merged")
@@ -197,7 +196,7 @@ struct ReplyQueue: ~Copyable {
         return head + number - headNumber
     }
 
-    /// Takes a reply that `compose` appends.
+    /// Fills a slot with the bytes that `compose` appends.
     @inline(__always)
     private mutating func complete(
         _ number: Int, count: Int = 1, _ compose: (inout [UInt8]) -> Void
@@ -238,14 +237,15 @@ struct ReplyQueue: ~Copyable {
         headNumber += 1
     }
 
-    /// Sends no reply behind that of this number: its command has failed without an answer, and a
-    /// later answer would be taken for a sign that it was done.
+    /// Discards all replies after slot `number`, whose command failed silently.
+    ///
+    /// The client would take any later reply as a sign that the command had succeeded.
     mutating func cut(behind number: Int) { lastNumber = min(lastNumber, number) }
 
     /// Returns true if a silent command before this reply has failed.
     func isBehindCut(_ number: Int) -> Bool { number > lastNumber }
 
-    /// Hands over the replies that may be sent next.
+    /// Moves the next batch of ready replies to `output`.
     mutating func takeReady(into output: inout ByteWriter) {
         let end = min(readyBytes.count, handed + Self.handedBytes)
         readyBytes.withUnsafeBytes {
@@ -259,11 +259,11 @@ struct ReplyQueue: ~Copyable {
 
     // MARK: Binary clients
 
-    /// True if a client of the binary protocol waits for anything.
+    /// True if the client uses the binary protocol and has had a pending request.
     var awaitsResponses: Bool { responses != nil }
 
-    /// Notes that the next reply to be expected is one to a binary request; nil takes that back, as
-    /// nothing was asked.
+    /// Marks the next slot as the response to a binary request; nil undoes this if no request was
+    /// sent.
     mutating func awaitNext(_ response: AwaitedResponse?) {
         let next = nextNumber
         responses = responses ?? [:]
@@ -274,19 +274,20 @@ struct ReplyQueue: ~Copyable {
 // MARK: Back-pressure
 
 extension ReplyQueue {
-    /// Returns true if its client's next command has to wait, after a read or something else.
+    /// Returns true if the client's next command must wait; `isRead` describes the command just
+    /// sent.
     mutating func isFull(afterRead isRead: Bool) -> Bool {
         if isRead && room <= 0 && reads == .going { reads = .pausedForRoom }
         return reads != .going || isFull
     }
 
-    /// True if no command is to be read.
+    /// True if reading commands is paused.
     var isPaused: Bool { reads != .going }
 
-    /// Lets no command be read before all replies have come.
+    /// Pauses reading commands until all replies have arrived.
     mutating func pauseUntilAnswered() { reads = .pausedUntilAnswered }
 
-    /// Returns true if it has drained so far that the connection's commands may go on.
+    /// Resumes the connection and returns true if the queue has drained far enough.
     mutating func mayResume() -> Bool {
         let limit: Int
         switch reads {
@@ -300,11 +301,11 @@ extension ReplyQueue {
         return true
     }
 
-    /// Lets as many reads be sent as fit into memory, if replies are like those that came last.
+    /// Adjusts the read window so that replies of the size just received fit in memory.
     ///
     /// - Parameters:
-    ///   - bytes: The length of all of them.
-    ///   - count: Their number.
+    ///   - bytes: The total size of the replies just received.
+    ///   - count: The number of those replies.
     mutating func fit(_ bytes: Int, _ count: Int) {
         let fitting =
             bytes <= count * (Self.expectedBytes / Self.readLimit)
@@ -312,7 +313,8 @@ extension ReplyQueue {
         window = min(window + count, fitting)
     }
 
-    /// Waits for the table that another node asks by; returns false if that has taken too long.
+    /// Pauses until this node has the peer's routing table, or returns false if the wait has timed
+    /// out.
     mutating func pauseForTable(at now: Instant, patience: Int64) -> Bool {
         let deadline = tableDeadline ?? Instant(nanoseconds: now.nanoseconds + patience)
         tableDeadline = deadline
@@ -321,20 +323,20 @@ extension ReplyQueue {
         return true
     }
 
-    /// Forgets that a table was waited for: what is asked is of one that this node has.
+    /// Clears the wait deadline, because the peer is using a routing table that this node has.
     mutating func noteCommonTable() { tableDeadline = nil }
 
-    /// The time until which its reads are paused for a table; nil if they are not.
+    /// The deadline of the wait for a routing table, or nil if the link is not paused for one.
     var pausedForTable: Instant? { reads == .pausedForTable ? tableDeadline : nil }
 
-    /// Goes on, with the table or without it.
+    /// Ends the wait for a routing table, whether or not it has arrived.
     mutating func endPauseForTable() { if reads == .pausedForTable { reads = .going } }
 }
 
 // MARK: Invariants
 
 extension ReplyQueue {
-    /// The numbers of replies that a request to another node is to give, in their order.
+    /// The numbers of the slots awaiting replies from other nodes, in order.
     var awaitedNumbers: [Int] {
         numbers { reply in
             switch reply {
@@ -344,7 +346,7 @@ extension ReplyQueue {
         }
     }
 
-    /// The numbers of replies that the router's caller is to give.
+    /// The numbers of the slots that this node will fill.
     var reservedNumbers: [Int] {
         numbers { if case .reserved = $0 { true } else { false } }
     }
@@ -354,13 +356,13 @@ extension ReplyQueue {
             .map { headNumber + $0 - head }
     }
 
-    /// True if something will let the connection's commands go on, once its client has read what
-    /// there is.
+    /// True if some pending event will resume the connection, provided that its client reads its
+    /// replies.
     private var willResume: Bool {
         waitingCount > 0 || hasReady || isDirty || pausedForTable != nil || !blockedBy.isEmpty
     }
 
-    /// The first of this queue's own rules that does not hold.
+    /// A description of the queue's first violated invariant, or nil if all hold.
     var brokenInvariant: String? {
         var (bytes, further) = (0, 0)
         for slot in slots.dropFirst(head) {

@@ -1,68 +1,72 @@
-// Which keys a connection waits for something of: what comes behind must not overtake it.
+// Tracks the keys with pending commands on a connection, so that later commands do not overtake
+// them.
 internal import Primitives
 
-/// The keys with commands of one connection under way, told apart by a few bits of their hashes.
+/// An approximate set of the keys with pending commands on one connection, using a few hash bits
+/// per key.
 ///
-/// Now and then it takes a key for another one: a command then keeps its place although it need
-/// not.
+/// False positives are possible, and only keep a command in order unnecessarily.
 struct WaitingKeys {
-    /// A bit for each key that something is waited for; all clear when nothing is.
+    /// A bit for each key with a pending command; all bits are cleared when nothing is pending.
     private var waiting = InlineArray<4, UInt64>(repeating: 0)
-    /// A bit for each key with a command under way that may have to wait at its owner.
+    /// A bit for each key with a pending command that may have to wait at its owner.
     ///
-    /// A read behind it must not overtake it. Most connections have none.
+    /// Later reads must not overtake such a command. Most connections have none.
     private var ordered = InlineArray<4, UInt64>(repeating: 0)
     private var hasOrdered = false
-    /// True while keys are noted that will be asked for at the end of their line: until then they
-    /// are not forgotten, although nothing may be waited for yet, or any more.
+    /// True while the keys of a multi-key command are being gathered.
+    ///
+    /// They are not sent until the end of the line, so they must not be cleared even if nothing
+    /// else is pending.
     private(set) var isInLine = false
-    /// True if that line's reads are unordered: no key was ordered when it began.
+    /// True if the gathered reads are unordered, because no key was ordered when the line began.
     private(set) var isLineUnordered = false
-    /// The key of what was asked when nothing else was waited for, and whether more of that key
-    /// came behind it.
+    /// The key of the command that was sent while nothing else was pending, and whether another
+    /// command on that key has followed it.
     private var first: (hash: KeyHash, isFollowed: Bool) = (KeyHash(value: 0), false)
 
-    /// Returns true if something of a key may be waited for.
+    /// Returns true if a command on this key may be pending.
     func mayWait(for hash: KeyHash) -> Bool {
         waiting[Int(hash.value & 3)] & 1 &<< (hash.value &>> 2) != 0
     }
 
-    /// Notes that something of a key will be waited for.
+    /// Records a pending command on a key.
     mutating func note(_ hash: KeyHash) {
         waiting[Int(hash.value & 3)] |= 1 &<< (hash.value &>> 2)
         if first.hash == hash { first.isFollowed = true }
     }
 
-    /// Returns true if a read of this key has to keep its place behind something else.
+    /// Returns true if a read of this key must stay in order behind a pending command.
     func isOrdered(_ hash: KeyHash) -> Bool {
         hasOrdered && ordered[Int(hash.value & 3)] & 1 &<< (hash.value &>> 2) != 0
     }
 
-    /// Notes a change, or a read that has to keep its place behind one.
+    /// Records a write, or a read that must stay in order behind a write.
     mutating func markOrdered(_ hash: KeyHash) {
         hasOrdered = true
         ordered[Int(hash.value & 3)] |= 1 &<< (hash.value &>> 2)
     }
 
-    /// Notes that what is asked now, of this key, comes alone.
+    /// Records that the command being sent for this key is the only pending command.
     mutating func begin(_ hash: KeyHash) { first = (hash, false) }
 
-    /// Returns true if what came alone was of this key, and something else of it came behind.
+    /// Returns true if the command recorded by ``begin(_:)`` was for this key and another command
+    /// on the key has followed it.
     func isFollowed(_ hash: KeyHash) -> Bool { first.isFollowed && first.hash == hash }
 
-    /// Begins a line whose keys are asked for at its end.
+    /// Starts gathering the keys of a multi-key command.
     mutating func beginLine() {
         if !isInLine { isLineUnordered = !hasOrdered }
         isInLine = true
     }
 
-    /// Ends that line; nothing may be waited for if `isIdle` says so.
+    /// Finishes gathering keys, and clears the set if `isIdle` says that nothing is pending.
     mutating func endLine(isIdle: Bool) {
         isInLine = false
         if isIdle { forget() }
     }
 
-    /// Forgets all keys, as nothing is waited for; not in the middle of a line.
+    /// Clears the set because nothing is pending, unless keys are being gathered.
     mutating func forget() {
         guard !isInLine else { return }
         waiting = InlineArray(repeating: 0)
