@@ -20,7 +20,7 @@ package: build  ## build, and make a Debian package of it in dist, and the Pytho
 	scripts/package
 	scripts/wheel
 
-package-test:  ## before a release: the package in a plain Debian, a program with a node in it, the README's first screen
+package-test:  ## before a release: the package in a plain Debian, the image's build, a program with a node in it, the README's first screen
 	scripts/package-test
 
 demo:  ## a short tour of a cluster of three: a hot key is copied, a node is killed

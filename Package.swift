@@ -1,14 +1,14 @@
 // swift-tools-version: 6.2
-// The rooms of Kiln and who may import whom; ARCHITECTURE.md is the map.
+// Kiln's modules and their dependencies. ARCHITECTURE.md explains the layers.
 import PackageDescription
 
-/// Settings every room shares: warnings are errors, imports are explicit.
+/// Settings for all modules: warnings are errors, and imports are explicit.
 let strict: [SwiftSetting] = [
     .treatAllWarnings(as: .error),
     .enableUpcomingFeature("ExistentialAny"),
     .enableUpcomingFeature("InternalImportsByDefault"),
     .enableUpcomingFeature("MemberImportVisibility"),
-    // `@_lifetime`: spans out of the rooms that own memory.
+    // `@_lifetime` lets modules that own memory return spans of it.
     .enableExperimentalFeature("Lifetimes"),
 ]
 
@@ -16,7 +16,7 @@ let strict: [SwiftSetting] = [
 let sanitized: [SwiftSetting] =
     Context.environment["KILN_THREAD_SANITIZER"] == nil ? [] : [.define("KILN_THREAD_SANITIZER")]
 
-/// Builds for tests have nodes that can be told to break their promises (`UnsafeSwitches`).
+/// Test builds include switches that make a node violate its guarantees (`UnsafeSwitches`).
 let switched: [SwiftSetting] =
     Context.environment["KILN_TEST_SWITCHES"] == nil ? [] : [.define("KILN_TEST_SWITCHES")]
 
@@ -35,26 +35,43 @@ let package = Package(
         // Reads keys from a node's memory; docs/near-clients.md.
         .library(name: "KilnNear", targets: ["KilnNear"]),
     ],
+    // Each dependency is limited to the minor version that Kiln was tested with, so that a fresh
+    // build gets only its bug fixes.
     dependencies: [
-        .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
-        .package(url: "https://github.com/apple/swift-algorithms", from: "1.2.1"),
-        .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
-        .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
-        .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
-        // No traits: full Foundation and configuration files are none of the node's business.
         .package(
-            url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1", traits: []),
-        .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
-        .package(url: "https://github.com/apple/swift-http-types", from: "1.8.0", traits: []),
+            url: "https://github.com/apple/swift-argument-parser",
+            .upToNextMinor(from: "1.8.2")),
+        .package(
+            url: "https://github.com/apple/swift-algorithms",
+            .upToNextMinor(from: "1.2.1")),
+        .package(
+            url: "https://github.com/apple/swift-collections",
+            .upToNextMinor(from: "1.6.0")),
+        .package(
+            url: "https://github.com/apple/swift-log",
+            .upToNextMinor(from: "1.16.2")),
+        .package(
+            url: "https://github.com/HdrHistogram/hdrhistogram-swift",
+            .upToNextMinor(from: "0.2.0")),
+        // Traits are off: a node needs neither full Foundation nor Hummingbird's configuration.
+        .package(
+            url: "https://github.com/hummingbird-project/hummingbird",
+            .upToNextMinor(from: "2.28.1"), traits: []),
+        .package(
+            url: "https://github.com/apple/swift-nio",
+            .upToNextMinor(from: "2.101.2")),
+        .package(
+            url: "https://github.com/apple/swift-http-types",
+            .upToNextMinor(from: "1.8.0"), traits: []),
     ],
     targets: [
         // r0
         .systemLibrary(name: "CXXHash"),
         .systemLibrary(name: "CIntrinsics"),
         .systemLibrary(name: "CLinux"),
-        // Programs in C include its headers: hence the folder.
+        // The headers have their own folder because C programs include them.
         .systemLibrary(name: "CNear", path: "Sources/CNear/include"),
-        // Attaches to it; also the library that programs in C and the Python package have.
+        // The reader of a node's shared memory, also used by C programs and the Python package.
         .target(name: "CNearClient", cSettings: [.headerSearchPath("../CNear/include")]),
         .systemLibrary(name: "COpenSSL", pkgConfig: "libssl", providers: [.apt(["libssl-dev"])]),
         // r1
@@ -212,7 +229,7 @@ let package = Package(
                 "Primitives",
             ],
             swiftSettings: tests),
-        // The targets of `make fuzz`, with the inputs that are kept.
+        // Runs the targets of `make fuzz` on the saved corpus.
         .testTarget(
             name: "FuzzTests",
             dependencies: [
@@ -273,7 +290,7 @@ let package = Package(
             ],
             swiftSettings: tests),
         .testTarget(name: "KilnNodeTests", dependencies: ["KilnNode"], swiftSettings: tests),
-        // Writes a region as a node does; the Python suite of near clients has it, too.
+        // Writes a region as a node does. The Python tests of near clients also use it.
         .target(
             name: "ToyRegion", path: "Tests/ToyRegion",
             cSettings: [.headerSearchPath("../../Sources/CNear/include")]),
@@ -288,7 +305,7 @@ let package = Package(
             swiftSettings: tests),
         // Compares what we write with the schemas in proto.
         .target(name: "SchemaChecks", path: "Tests/SchemaChecks", swiftSettings: strict),
-        // Scripts that one pure value plays.
+        // Runs scripted scenarios against a single state machine.
         .target(name: "TestScripts", path: "Tests/TestScripts", swiftSettings: strict),
         // Programs that read a simulated node's memory.
         .systemLibrary(name: "CNearReader", path: "Tests/CNearReader"),
@@ -316,7 +333,7 @@ let package = Package(
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "Logging", package: "swift-log"),
             ], swiftSettings: tests),
-        // It starts the built executable: hence the dependency.
+        // These tests start the built executable, so they depend on it.
         .testTarget(name: "NodeTests", dependencies: ["kiln"], swiftSettings: tests),
         .testTarget(name: "TidyTests", swiftSettings: tests),
     ],
