@@ -35,6 +35,8 @@ def test_the_package_has_everything_in_debians_places(package: Path, tmp_path: P
     version = subprocess.run([kiln_binary(), "--version"], capture_output=True, text=True, check=True).stdout
     assert f"kiln {control['Version']}\n" == version.replace("-", "~")
     assert "libc6 (>= 2" in control["Depends"]
+    # The unit reloads with /bin/kill.
+    assert "procps" in control["Depends"].split(", ")
     assert (tree / "DEBIAN/conffiles").read_text() == "/etc/kiln/kiln.conf\n"
     for path in (
         "usr/bin/kiln", "usr/lib/systemd/system/kiln.service", "usr/lib/sysusers.d/kiln.conf",
@@ -49,6 +51,13 @@ def test_the_package_has_everything_in_debians_places(package: Path, tmp_path: P
     listed = subprocess.run(["dpkg-deb", "--contents", package], capture_output=True, text=True, check=True).stdout
     for line in listed.splitlines():
         assert line.split()[1] == "root/root" and (line[0] == "l" or line[8] != "w"), line
+
+
+def test_lintian_finds_no_errors(package: Path) -> None:
+    done = subprocess.run(
+        ["lintian", "--allow-root", "--fail-on", "error", package], capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0 and "changelog" not in done.stdout, done.stdout + done.stderr
 
 
 def test_what_needs_the_compilers_libraries_is_not_installed(tmp_path: Path) -> None:

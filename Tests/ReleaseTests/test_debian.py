@@ -19,6 +19,10 @@ kill %1 && wait
 """
 
 
+def test_lintian_finds_no_errors_in_the_release(package: Path) -> None:
+    subprocess.run(["lintian", "--allow-root", "--fail-on", "error", package], check=True, timeout=300)
+
+
 def test_the_package_comes_changes_and_goes(debian: Debian, package: Path, former_package: Path) -> None:
     for name, file in {"new.deb": package, "former.deb": former_package}.items():
         shutil.copy(file, debian.root / "root" / name)
