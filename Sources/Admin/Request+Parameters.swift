@@ -13,7 +13,11 @@ extension Request {
     }
 
     /// All query parameters as `name=value` arguments for an admin command.
+    ///
+    /// The value of `filter` stays percent-encoded, because the node decodes keys itself.
     var parameterWords: [String] {
-        uri.queryParameters.map { "\($0.key)=\($0.value)" }
+        uri.queryParameters.map { name, value in
+            "\(name)=\((name == "filter" ? encodedParameter("filter") : nil) ?? String(value))"
+        }
     }
 }

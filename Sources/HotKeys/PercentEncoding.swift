@@ -30,6 +30,16 @@ public func percentDecoded(_ text: String) -> [UInt8]? {
     return bytes
 }
 
+/// Decodes a percent-encoded prefix, with or without a final `*`.
+///
+/// Returns nil if the encoding is invalid or there is a `*` before the end, because only prefixes
+/// can be matched. A literal star is written `%2A`.
+public func decodedPrefix(_ pattern: String) -> [UInt8]? {
+    let star = UInt8(ascii: "*")
+    let prefix = pattern.utf8.dropLast(pattern.utf8.last == star ? 1 : 0)
+    return prefix.contains(star) ? nil : percentDecoded(String(decoding: prefix, as: UTF8.self))
+}
+
 private func hexadecimalDigit(_ byte: UInt8) -> UInt8? {
     switch byte {
     case UInt8(ascii: "0")...UInt8(ascii: "9"): byte - UInt8(ascii: "0")

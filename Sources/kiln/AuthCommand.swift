@@ -1,7 +1,6 @@
 import ArgumentParser
 import CacheNode
 import Console
-import HotKeys
 
 /// `kiln auth`: makes lines for the file of `--auth-file`.
 struct AuthCommand: ParsableCommand {
@@ -34,9 +33,11 @@ struct AuthCommand: ParsableCommand {
 
         @Option(
             help: ArgumentHelp(
-                "What all keys of the user begin with; bytes that are not printable as %XX.",
+                "Limit the user to keys with this prefix.",
                 valueName: "text"))
         var prefix: String?
+
+        @OptionGroup var keyOptions: KeyOptions
 
         @Option(help: ArgumentHelp("File whose first line is the password.", valueName: "path"))
         var passwordFile: String?
@@ -52,15 +53,14 @@ struct AuthCommand: ParsableCommand {
                 throw ValidationError(
                     "--rights: some of \(Rights.allWords.joined(separator: ",")), by commas")
             }
-            if let prefix {
-                let isWord = !prefix.isEmpty && !prefix.utf8.contains { $0 <= 0x20 }
-                guard isWord, percentDecoded(prefix) != nil else {
-                    throw ValidationError("--prefix: at least one byte, spaces as %20, % as %25")
-                }
-            }
+            if prefix?.isEmpty == true { throw ValidationError("--prefix must not be empty") }
         }
 
         func run() throws {
+            let prefix = try prefix.map(keyOptions.word)
+            if prefix?.contains("*") == true {
+                complain("kiln: note: the * in --prefix is taken literally, not as a wildcard")
+            }
             try reporting { () throws(ConsoleError) in
                 let hash = PasswordHash(of: try Password.read(passwordFile, isNew: true))
                 var line = "\(user):\(hash.text)"

@@ -40,12 +40,12 @@ struct GetCommand: ParsableCommand {
     @Flag(help: "Print the values alone, byte for byte.")
     var raw = false
 
+    @OptionGroup var keyOptions: KeyOptions
+
     @OptionGroup var options: ReadingOptions
 
     func run() throws {
-        try reporting { () throws(ConsoleError) in
-            for key in keys { try MemcachedClient.check(key) }
-        }
+        let keys = try keys.map(keyOptions.textKey)
         var isComplete = true
         try options.show { (client, server) throws(ConsoleError) in
             var found: [(key: String, item: FetchedItem?)] = []
@@ -81,11 +81,13 @@ struct SetCommand: ParsableCommand {
     @Option(help: "The client flags to store, 0 through 4294967295.")
     var flags: UInt32 = 0
 
+    @OptionGroup var keyOptions: KeyOptions
+
     @OptionGroup var options: ReadingOptions
 
     func run() throws {
+        let key = try keyOptions.textKey(key)
         try reporting { () throws(ConsoleError) in
-            try MemcachedClient.check(key)
             let address = try options.server.address(options.client)
             let bytes = try valueBytes()
             var client = try MemcachedClient(to: address)
@@ -116,12 +118,12 @@ struct DeleteCommand: ParsableCommand {
     @Argument(help: "The keys to delete.")
     var keys: [String]
 
+    @OptionGroup var keyOptions: KeyOptions
+
     @OptionGroup var options: ReadingOptions
 
     func run() throws {
-        try reporting { () throws(ConsoleError) in
-            for key in keys { try MemcachedClient.check(key) }
-        }
+        let keys = try keys.map(keyOptions.textKey)
         var isComplete = true
         try options.show { (client, server) throws(ConsoleError) in
             var changes: [(key: String, status: String)] = []

@@ -48,12 +48,16 @@ struct RingCommand: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "locate", abstract: "Show the owners of keys.")
 
-        @Argument(help: "Keys; bytes that are not printable as %XX.")
+        @Argument(help: "The keys.")
         var keys: [String]
+
+        @OptionGroup var keyOptions: KeyOptions
 
         @OptionGroup var options: ReadingOptions
 
-        func run() throws { try showCluster(.locations, ["ring", "locate"] + keys, options) }
+        func run() throws {
+            try showCluster(.locations, ["ring", "locate"] + keys.map(keyOptions.word), options)
+        }
     }
 
     /// `kiln ring split`.
@@ -66,12 +70,16 @@ struct RingCommand: ParsableCommand {
                 machine only.
                 """)
 
-        @Argument(help: "The key; bytes that are not printable as %XX.")
+        @Argument(help: "The key.")
         var key: String
+
+        @OptionGroup var keyOptions: KeyOptions
 
         @OptionGroup var options: ReadingOptions
 
-        func run() throws { try showCluster(.change, ["ring", "split", key], options) }
+        func run() throws {
+            try showCluster(.change, ["ring", "split", keyOptions.word(key)], options)
+        }
     }
 }
 

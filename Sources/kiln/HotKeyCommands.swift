@@ -21,7 +21,7 @@ struct PinCommand: ParsableCommand {
             written too often has none while it is. From a member's own machine only.
             """)
 
-    @Argument(help: "The key; bytes that are not printable as %XX.")
+    @Argument(help: "The key.")
     var key: String
 
     @Option(
@@ -30,6 +30,8 @@ struct PinCommand: ParsableCommand {
             valueName: "count"))
     var copies: Int
 
+    @OptionGroup var keyOptions: KeyOptions
+
     @OptionGroup var options: ReadingOptions
 
     func validate() throws {
@@ -37,6 +39,7 @@ struct PinCommand: ParsableCommand {
     }
 
     func run() throws {
+        let key = try keyOptions.word(key)
         try showCluster(.change, ["hotkeys", "pin", key, "copies=\(copies)"], options)
     }
 }
@@ -48,12 +51,16 @@ struct UnpinCommand: ParsableCommand {
         abstract: "Let a key's traffic decide again whether it has copies.",
         discussion: "From a member's own machine only.")
 
-    @Argument(help: "The key; bytes that are not printable as %XX.")
+    @Argument(help: "The key.")
     var key: String
+
+    @OptionGroup var keyOptions: KeyOptions
 
     @OptionGroup var options: ReadingOptions
 
-    func run() throws { try showCluster(.change, ["hotkeys", "unpin", key], options) }
+    func run() throws {
+        try showCluster(.change, ["hotkeys", "unpin", keyOptions.word(key)], options)
+    }
 }
 
 /// `kiln hotkeys list`, the default subcommand of `kiln hotkeys`.
@@ -95,25 +102,31 @@ struct HotKeyListCommand: ParsableCommand {
     @Flag(help: "Ask again every second, until interrupted.")
     var watch = false
 
+    @OptionGroup var keyOptions: KeyOptions
+
     @OptionGroup var options: ReadingOptions
 
     func validate() throws {
         guard (1...1000).contains(count) else { throw ValidationError("-n: 1 through 1000") }
     }
 
-    /// The words of the request.
-    private var question: [String] {
+    /// Returns the words of the request.
+    private func request() throws -> [String] {
         var words = ["hotkeys", "n=\(count)", "sort=\(sort.rawValue)"]
-        if let filter { words.append("filter=\(filter)") }
-        if let group { words.append("group=\(group)") }
+        if let filter { words.append("filter=\(try keyOptions.word(filter))") }
+        if let group {
+            let patterns = try group.split(separator: ",").map { try keyOptions.pattern("\($0)") }
+            words.append("group=\(patterns.joined(separator: ","))")
+        }
         if let history { words.append("history=\(history.seconds)") }
         return words
     }
 
     func run() throws {
+        let request = try request()
         try options.show { (client, server) throws(ConsoleError) in
             while true {
-                let report = try ClusterReport(.hotKeys, try client.ask(question), server: server)
+                let report = try ClusterReport(.hotKeys, try client.ask(request), server: server)
                 guard watch else { return report }
                 try options.output.show(report)
                 if options.output == .table { try Terminal.write("\n") }
@@ -143,12 +156,14 @@ struct WhyCommand: ParsableCommand {
         commandName: "why",
         abstract: "Show why a key is hot, or is not.")
 
-    @Argument(help: "The key; bytes that are not printable as %XX.")
+    @Argument(help: "The key.")
     var key: String
+
+    @OptionGroup var keyOptions: KeyOptions
 
     @OptionGroup var options: ReadingOptions
 
-    func run() throws { try showCluster(.why, ["why", key], options) }
+    func run() throws { try showCluster(.why, ["why", keyOptions.word(key)], options) }
 }
 
 /// `kiln top`: shows hot keys and load on a live screen.

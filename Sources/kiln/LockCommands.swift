@@ -28,6 +28,8 @@ struct LockCommand: ParsableCommand {
             "How long the lock outlives this machine's last word.", valueName: "seconds"))
     var ttl = 10
 
+    @OptionGroup var keyOptions: KeyOptions
+
     @OptionGroup var server: AskedServer
 
     @OptionGroup var client: ClientSecurityOptions
@@ -44,6 +46,7 @@ struct LockCommand: ParsableCommand {
     }
 
     func run() throws {
+        let name = try keyOptions.textKey(name)
         let outcome = try reporting { () throws(ConsoleError) in
             try LockedCommand(
                 name: name, seconds: ttl, waitSeconds: wait, words: command,
@@ -91,11 +94,15 @@ struct LocksCommand: ParsableCommand {
                 is told at its next renewal. From a member's own machine only.
                 """)
 
-        @Argument(help: "The lock's name; bytes that are not printable as %XX.")
+        @Argument(help: "The lock's name.")
         var name: String
+
+        @OptionGroup var keyOptions: KeyOptions
 
         @OptionGroup var options: ReadingOptions
 
-        func run() throws { try showCluster(.change, ["locks", "break", name], options) }
+        func run() throws {
+            try showCluster(.change, ["locks", "break", keyOptions.word(name)], options)
+        }
     }
 }

@@ -15,9 +15,11 @@ struct FlushCommand: ParsableCommand {
 
     @Argument(
         help: ArgumentHelp(
-            "What the keys begin with, and a *; bytes that are not printable as %XX.",
+            "The prefix of the keys, followed by *.",
             valueName: "prefix*"))
     var prefix: String
+
+    @OptionGroup var keyOptions: KeyOptions
 
     @OptionGroup var options: ReadingOptions
 
@@ -30,7 +32,14 @@ struct FlushCommand: ParsableCommand {
         }
     }
 
-    func run() throws { try showCluster(.flush, ["flush", prefix], options) }
+    func run() throws {
+        let pattern = try keyOptions.pattern(prefix)
+        // Keys made from URLs contain these characters, so they cannot be refused.
+        if !keyOptions.encoded, prefix.contains(where: "?[".contains) {
+            complain("kiln: note: ? and [ are taken literally; the only wildcard is the final *")
+        }
+        try showCluster(.flush, ["flush", pattern], options)
+    }
 }
 
 /// `kiln usage`: which keys take the memory.
@@ -45,14 +54,15 @@ struct UsageCommand: ParsableCommand {
 
     @Argument(
         help: ArgumentHelp(
-            "Only keys that begin with this, by their next part; bytes that are not printable as"
-                + " %XX.", valueName: "prefix"))
+            "Show only keys with this prefix, grouped by their next part.", valueName: "prefix"))
     var prefix: String?
+
+    @OptionGroup var keyOptions: KeyOptions
 
     @OptionGroup var options: ReadingOptions
 
     func run() throws {
-        let words = prefix.map { $0.isEmpty ? [] : [$0] } ?? []
+        let words = try prefix.map { $0.isEmpty ? [] : [try keyOptions.pattern($0)] } ?? []
         try showCluster(.usage, ["usage"] + words, options)
     }
 }

@@ -61,7 +61,7 @@ def test_the_verb_ends_what_begins_so_and_nothing_else(connection: Connection) -
     assert left(connection) == (without(b"user:2") - {b"user:1:name", b"user:1:cart", b"user:1:*"}) | {b"user:2:name"}
 
 
-@pytest.mark.parametrize("word", [b"user:", b"*", b"%zz*", b"", b"a* b*", b"x" * 251 + b"*"])
+@pytest.mark.parametrize("word", [b"user:", b"*", b"%zz*", b"", b"a* b*", b"user:*:c*", b"**", b"x" * 251 + b"*"])
 def test_what_is_no_prefix_is_refused(connection: Connection, word: bytes) -> None:
     assert flush(connection, word).startswith(b"CLIENT_ERROR kiln: flush: ")
     assert left(connection) == set(KEYS)
@@ -87,6 +87,12 @@ def test_deleting_a_key_that_ends_in_a_star(connection: Connection, request_: by
 )
 def test_conditions_are_refused(connection: Connection, request_: bytes) -> None:
     assert connection.ask_line(request_ + b"\r\n").startswith(b"CLIENT_ERROR ")
+    assert left(connection) == set(KEYS)
+
+
+@pytest.mark.parametrize("request_", [b"delete user:*:c*", b"md *:cart*", b"delete **"])
+def test_a_star_before_the_end_is_refused(connection: Connection, request_: bytes) -> None:
+    assert connection.ask_line(request_ + b"\r\n") == b"CLIENT_ERROR * is allowed only at the end of a prefix"
     assert left(connection) == set(KEYS)
 
 

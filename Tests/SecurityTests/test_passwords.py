@@ -342,7 +342,9 @@ def test_a_wrong_file_is_told(tmp_path: Path, text: str, words: str) -> None:
     assert "chmod 600" in done.stderr
 
 
-@pytest.mark.parametrize("words", [("#bob",), ("b:c",), ("bob", "--prefix", "50%"), ("bob", "--rights", "fly")])
+@pytest.mark.parametrize(
+    "words", [("#bob",), ("b:c",), ("bob", "--encoded", "--prefix", "50%"), ("bob", "--rights", "fly")]
+)
 def test_no_line_is_printed_that_a_node_would_refuse(words: tuple[str, ...]) -> None:
     done = subprocess.run([kiln_binary(), "auth", "hash", *words], capture_output=True, text=True, timeout=20)
     assert done.returncode == 64

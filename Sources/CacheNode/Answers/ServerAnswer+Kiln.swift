@@ -9,6 +9,12 @@ internal import Primitives
 extension ServerAnswer {
     /// Answers `VALUE kiln 0 <bytes>`, the JSON and `END`, or one error line.
     mutating func answerKiln() {
+        // Invalid UTF-8 has been replaced with U+FFFD, so the word would name a different key.
+        if words.contains(where: { $0.unicodeScalars.contains("\u{FFFD}") }),
+            NodeVerb(of: words) != nil
+        {
+            return refuse("\(words[0]): write bytes that are no UTF-8 as %XX")
+        }
         switch words.first {
         case "hotkeys" where ["pin", "unpin"].contains(words.dropFirst().first):
             askCluster()
@@ -111,11 +117,12 @@ extension ServerAnswer {
 
     /// `kiln flush PREFIX*`.
     private mutating func answerFlush() {
-        // Bytes that are no UTF-8 have become this one, which is another prefix.
-        let isRepaired = words.contains { $0.unicodeScalars.contains { $0 == "\u{FFFD}" } }
-        guard !isRepaired else { return refuse("flush: write bytes that are no UTF-8 as %XX") }
-        guard words.count == 2, words[1].last == "*",
-            let prefix = percentDecoded(String(words[1].dropLast())),
+        if words.count == 2, words[1].last == "*",
+            words[1].utf8.dropLast().contains(UInt8(ascii: "*"))
+        {
+            return refuse("flush: * is allowed only at the end; write a literal * as %2A")
+        }
+        guard words.count == 2, words[1].last == "*", let prefix = decodedPrefix(words[1]),
             (1...PrefixFlush.prefixLimit).contains(prefix.count)
         else {
             return refuse("flush: a prefix of 1 through 250 bytes, percent-encoded, and a *")

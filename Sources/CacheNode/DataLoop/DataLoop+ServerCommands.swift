@@ -90,6 +90,11 @@ extension DataLoop {
             return clients.refuseFlush(
                 "a lone * is no prefix: flush_all deletes everything", isSilent)
         }
+        // A star in the account's own prefix is literal.
+        let ownBytes = connection.pointee.limits?.prefix.count ?? 0
+        guard !key.dropLast().dropFirst(ownBytes).contains(UInt8(ascii: "*")) else {
+            return clients.refuseFlush("* is allowed only at the end of a prefix", isSilent)
+        }
         guard command.deletesAtOnce else {
             return clients.refuseFlush(
                 "a key that ends in * is deleted without conditions", isSilent)

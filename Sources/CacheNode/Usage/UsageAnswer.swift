@@ -13,8 +13,7 @@ enum UsageAnswer {
     /// The prefix that somebody asks about: percent-encoded, with or without a `*` behind it; nil
     /// where it is none.
     static func prefix(_ word: String) -> [UInt8]? {
-        let text = word.hasSuffix("*") ? String(word.dropLast()) : word
-        return percentDecoded(text).flatMap { $0.count <= ProtocolLimits.keyBytes ? $0 : nil }
+        decodedPrefix(word).flatMap { $0.count <= ProtocolLimits.keyBytes ? $0 : nil }
     }
 
     /// Adds up what nodes have told.

@@ -47,11 +47,12 @@ package struct HotKeyQuestion: Equatable, Sendable {
                     return (nil, "sort: ops, bytes or writes")
                 }
                 question.order = order
-            case "filter": question.filter = value
+            case "filter": question.filter = asListed(value)
             case "group":
-                question.groups = value.split(separator: ",").map(String.init)
-                guard (1...groupLimit).contains(question.groups.count),
-                    question.groups.allSatisfy({ $0.hasSuffix("*") })
+                let patterns = value.split(separator: ",").map(String.init)
+                question.groups = patterns.map(asListed)
+                guard (1...groupLimit).contains(patterns.count),
+                    patterns.allSatisfy({ $0.hasSuffix("*") && !$0.dropLast().contains("*") })
                 else { return (nil, "group: prefixes that end in *, at most \(groupLimit)") }
             case "history":
                 guard let seconds = Int(value), (1...HotKeyHistory.seconds).contains(seconds) else {
@@ -62,6 +63,14 @@ package struct HotKeyQuestion: Equatable, Sendable {
             }
         }
         return (question, "")
+    }
+
+    /// Converts percent-encoded text to the encoding of listed names, so that the two can be
+    /// compared.
+    ///
+    /// Text with an incomplete escape, which a user of `kiln top` is still typing, stays unchanged.
+    private static func asListed(_ text: String) -> String {
+        percentDecoded(text).map(percentEncoded) ?? text
     }
 
     package init() {}

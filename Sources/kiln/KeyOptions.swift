@@ -1,0 +1,83 @@
+import ArgumentParser
+import Console
+import HotKeys
+
+/// Reads the keys, prefixes and lock names on a command line, in the same way for every command.
+///
+/// An argument is taken literally, as a memcached client would send it. With `--encoded` it is
+/// percent-encoded, which is how a node lists keys and how the `kiln` verbs on the client port take
+/// them.
+struct KeyOptions: ParsableArguments {
+    @Flag(
+        help: ArgumentHelp(
+            "Keys, prefixes and lock names are percent-encoded (%XX), as Kiln lists them. Without"
+                + " this option they are taken literally."))
+    var encoded = false
+
+    private static let star = UInt8(ascii: "*")
+
+    /// Returns the bytes that an argument stands for.
+    func bytes(of argument: String) throws -> [UInt8] {
+        // Swift replaces invalid UTF-8 in arguments with U+FFFD, which would name another key.
+        guard !argument.unicodeScalars.contains("\u{FFFD}") else {
+            throw ValidationError(
+                "\(printable(argument)) is not valid UTF-8: use --encoded and write such bytes as"
+                    + " %XX")
+        }
+        guard encoded else { return Array(argument.utf8) }
+        guard let bytes = percentDecoded(argument) else {
+            throw ValidationError(
+                "\(printable(argument)): with --encoded, each % needs two hexadecimal digits;"
+                    + " write a percent sign as %25")
+        }
+        return bytes
+    }
+
+    /// Returns a key for a command of memcached's text protocol.
+    func textKey(_ argument: String) throws -> String {
+        guard let key = String(validating: try bytes(of: argument), as: UTF8.self) else {
+            throw ValidationError("\(printable(argument)): this command takes only UTF-8 keys")
+        }
+        try reporting { () throws(ConsoleError) in try MemcachedClient.check(key) }
+        return key
+    }
+
+    /// Returns a key as a percent-encoded word for a `kiln` verb.
+    func word(_ argument: String) throws -> String {
+        let bytes = try bytes(of: argument)
+        guard bytes.count <= MemcachedClient.keyLimitBytes else {
+            throw ValidationError(
+                "a key or prefix has at most \(MemcachedClient.keyLimitBytes) bytes; this one has"
+                    + " \(bytes.count)")
+        }
+        if !encoded, Self.looksListed(argument) {
+            complain(
+                "kiln: note: \(printable(argument)) is taken literally; add --encoded if you"
+                    + " copied it from Kiln's output")
+        }
+        return percentEncoded(bytes)
+    }
+
+    /// Returns `PREFIX` or `PREFIX*` as a percent-encoded word for a `kiln` verb.
+    ///
+    /// - Throws: A `ValidationError` if there is a `*` before the end, because Kiln matches
+    ///   only prefixes.
+    func pattern(_ argument: String) throws -> String {
+        let hasStar = argument.utf8.last == Self.star
+        let prefix = String(decoding: argument.utf8.dropLast(hasStar ? 1 : 0), as: UTF8.self)
+        guard !prefix.utf8.contains(Self.star) else {
+            throw ValidationError(
+                "\(printable(argument)): Kiln matches only prefixes, so * is allowed only at the"
+                    + " end; for a literal *, use --encoded and write %2A")
+        }
+        // To a node, a star is a wildcard and a comma separates patterns.
+        let escapes: [Character: String] = ["*": "%2A", ",": "%2C"]
+        return try word(prefix).map { escapes[$0] ?? String($0) }.joined() + (hasStar ? "*" : "")
+    }
+
+    /// Returns true if `argument` has escapes and is exactly how a node would list some key.
+    private static func looksListed(_ argument: String) -> Bool {
+        argument.utf8.contains(UInt8(ascii: "%"))
+            && percentDecoded(argument).map(percentEncoded) == argument
+    }
+}
