@@ -3,6 +3,7 @@
 #define KILN_CLINUX_SHIM_H
 
 #include <errno.h>
+#include <fcntl.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <pthread.h>
@@ -61,6 +62,17 @@ static inline void kiln_give_way(void) {
     syscall(SYS_sched_setattr, 0, &attributes, 0);
 }
 
+/// Returns 1 if the kernel skips the core dump of a process whose limit is 1 byte. It does for files and pipes, but
+/// not for a core_pattern that names a socket ("@path").
+static inline int kiln_limit_stops_dumps(void) {
+    char first = '@';
+    int pattern = open("/proc/sys/kernel/core_pattern", O_RDONLY | O_CLOEXEC);
+    if (pattern < 0) return 0;
+    int is_read = read(pattern, &first, 1) == 1;
+    close(pattern);
+    return is_read && first != '@';
+}
+
 /// Prevents core dumps, and keeps programs that the process starts from gaining rights. A dump would contain keys and
 /// values, and writing its gigabytes would keep the sockets open meanwhile.
 ///
@@ -70,12 +82,18 @@ static inline int kiln_keep_secrets(int dumps) {
     struct rlimit limit;
     int known = getrlimit(RLIMIT_CORE, &limit) == 0;
     if (known) {
-        limit.rlim_cur = dumps ? limit.rlim_max : 0;
-        setrlimit(RLIMIT_CORE, &limit);
+        // The kernel ignores a limit of 0 if dumps are piped to a program; only a limit of 1 stops those.
+        limit.rlim_cur = dumps || limit.rlim_max == 0 ? limit.rlim_max : 1;
+        known = setrlimit(RLIMIT_CORE, &limit) == 0;
     }
-    if (dumps) prctl(PR_SET_DUMPABLE, 1UL, 0UL, 0UL, 0UL);
+    if (dumps) {
+        prctl(PR_SET_DUMPABLE, 1UL, 0UL, 0UL, 0UL);
+    } else if (!known || limit.rlim_cur != 1 || !kiln_limit_stops_dumps()) {
+        // This is the last resort, because it also locks out profilers and `kiln bench` of the same user.
+        prctl(PR_SET_DUMPABLE, 0UL, 0UL, 0UL, 0UL);
+    }
     prctl(PR_SET_NO_NEW_PRIVS, 1UL, 0UL, 0UL, 0UL);
-    return known && limit.rlim_cur > 0;
+    return dumps && known && limit.rlim_cur > 0;
 }
 
 /// Makes the calling process the parent of all orphans among its descendants.

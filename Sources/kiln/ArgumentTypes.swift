@@ -2,12 +2,18 @@ public import ArgumentParser
 internal import CacheNode
 import NodeTransport
 
-/// A size in MiB: `-m 1024`.
+/// A size in MiB: `-m 1024` or `-m 1024m`.
+///
+/// memcached ignores whatever follows the number, so it reads `-m 2g` as 2 MiB. Kiln accepts only
+/// the units that agree with that reading.
 struct Mebibytes: ExpressibleByArgument, Equatable {
     let bytes: Int
 
     init?(argument: String) {
-        guard let count = Int(argument), count >= 0 else { return nil }
+        let number = argument.prefix { !$0.isLetter }
+        let unit = argument[number.endIndex...].lowercased()
+        guard ["", "m", "mb", "mi", "mib"].contains(unit), let count = Int(number), count >= 0
+        else { return nil }
         let (bytes, overflow) = count.multipliedReportingOverflow(by: 1 << 20)
         guard !overflow else { return nil }
         self.bytes = bytes

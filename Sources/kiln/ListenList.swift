@@ -24,6 +24,21 @@ struct ListenList: ExplainedArgument, Equatable {
         self.tags = tags
     }
 
+    /// Returns the addresses of all lists without repetitions, which memcached also skips.
+    ///
+    /// `port` is the port of addresses that name none. Each explicit port 0 gets its own free port,
+    /// so it is never a repetition.
+    static func distinct(_ lists: [ListenList], port: Int) -> [ListenAddress] {
+        var seen: [ListenAddress] = []
+        return lists.flatMap(\.addresses).filter { address in
+            guard address.port != 0 else { return true }
+            var complete = address
+            complete.port = address.port ?? port
+            defer { seen.append(complete) }
+            return !seen.contains(complete)
+        }
+    }
+
     // MARK: Prefixes of an address
 
     /// Reads one of memcached's prefixes; returns false if there is none.

@@ -117,7 +117,7 @@ struct NetworkOptions: ParsableArguments {
 
     func apply(to node: inout NodeConfiguration) {
         if let port { node.port = port }
-        if !listen.isEmpty { node.listen = listen.flatMap(\.addresses) }
+        if !listen.isEmpty { node.listen = ListenList.distinct(listen, port: node.port) }
         node.ignoredOptions += listen.flatMap(\.tags).map { "-l \($0)" }
         if let clientProtocol { node.clientProtocol = clientProtocol }
         if let unixSocket { node.unixSocketPath = unixSocket }
@@ -156,7 +156,7 @@ struct LimitOptions: ParsableArguments {
 
     @Option(
         name: [.customShort("t"), .customLong("threads")],
-        help: "Event loops. (default: the cores, at most 4)")
+        help: "Event loops. (default: the usable cores, at most 4)")
     var threads: Int?
 
     @Option(

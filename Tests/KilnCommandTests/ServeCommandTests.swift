@@ -36,6 +36,8 @@ import Testing
         Case("--port 11300") { $0.port = 11300 },
         Case("--port=11300") { $0.port = 11300 },
         Case("-p -1") { $0.port = -1 },
+        Case("-l a -l a,a:11211") { $0.listen = [ListenAddress(host: "a")] },
+        Case("-l a:0 -l a:0") { $0.listen = Array(repeating: .init(host: "a", port: 0), count: 2) },
         Case("-l 0.0.0.0") { $0.listen = [ListenAddress(host: "0.0.0.0")] },
         Case("-l 127.0.0.1,[::1]:12 --listen localhost:0 -l ::") {
             $0.listen = [
@@ -207,7 +209,7 @@ import Testing
     }
 
     @Test(arguments: [
-        "-U 11211", "-U", "-p x", "-p", "-Q", "--no-such", "extra", "-m 64m", "-m -5", "-I 1g",
+        "-U 11211", "-U", "-p x", "-p", "-Q", "--no-such", "extra", "-m 2g", "-m -5", "-I 1g",
         "-I x", "-a 9", "-l ,", "-l [::1", "-l a:b", "-l a:65536", "-o idle_timeout=x",
         "-o idle_timeout", "-m 99999999999999", "--ports-file", "-S", "--tls-verify no",
         "-o ssl_verify_mode=9", "-o ssl_min_version=tlsv1.1", "-o ssl_min_version=1",
@@ -220,6 +222,11 @@ import Testing
         var code: ExitCode?
         do { _ = try configuration(line) } catch { code = ServeCommand.exitCode(for: error) }
         #expect(code == ExitCode(64), "\(line)")
+    }
+
+    @Test(arguments: ["512", "512m", "512M", "512MB", "512Mi", "512MiB"])
+    func theMemoryLimitMayNameItsUnit(_ size: String) throws {
+        #expect(try configuration("-m \(size)").memoryLimitBytes == 512 << 20)
     }
 
     static let proofs: [(String, PeerTLSSettings.Proof?)] = [

@@ -47,7 +47,7 @@ import TextFiles
         ("redact-keys = perhaps", "1: redact-keys = perhaps: it must be true or false"),
         ("verbose = 4", "1: verbose = 4: it must be 0, 1, 2 or 3"),
         ("listen = a:b", "1: listen = a:b: the port of a:b must be a number"),
-        ("memory-limit = 64m", "1: memory-limit = 64m: it must be a number from 1 through 4194304"),
+        ("memory-limit = 64g", "1: memory-limit = 64g: it must be a number from 1 through 4194304"),
         ("zone = \"a", "1: zone: the closing quotation mark is missing"),
         ("port = 1\nport = 2", "2: port is set in line 1 already"),
     ])
@@ -69,6 +69,20 @@ import TextFiles
         let settings = ServeSettings(file: file)
         #expect(settings.problems.isEmpty)
         #expect(settings.settings["zone"]?.values == [value])
+    }
+
+    @Test func aMemcachedFileIsTranslated() {
+        let lines = ["-d", "logfile /a", "-v", "-v # more", "-m 1", "-m2 -M", "-l a", "-l b", "-Q"]
+        let expected = [
+            "verbose = 2", "memory-limit = 2", "disable-evictions = true", "listen = a",
+            "listen = b", "# logfile: Kiln logs to standard error",
+            "# daemon = true: Kiln stays in the foreground", "# -Q: Kiln has no such setting",
+        ]
+        #expect(MemcachedFile.translation(of: lines) == expected)
+        #expect(MemcachedFile.translation(of: ["-m 1"])?.last?.hasPrefix("# listen: ") == true)
+        #expect(MemcachedFile.translation(of: ["-m 1", "port = 1"]) == nil)
+        let key = String(repeating: "5f", count: 32)
+        #expect(MemcachedFile.translation(of: ["--cluster-key-file \(key)"]) == nil)
     }
 
     @Test func variablesOfOthersAreLeftAloneAndSlipsAreTold() {

@@ -115,6 +115,33 @@ def test_settings_that_contradict_each_other_are_a_bad_file(tmp_path: Path) -> N
     assert run("config", "check", str(file)).returncode == 0
 
 
+def test_debians_memcached_conf_is_translated(tmp_path: Path) -> None:
+    file = tmp_path / "memcached.conf"
+    file.write_text("# Debian\n-d\n\nlogfile /m.log\n-m 64\n-p 11211\n-u memcache\n-l 127.0.0.1\n-P /run/m.pid\n")
+    done = run("config", "check", str(file))
+    message, *translation = done.stderr.splitlines()
+    assert done.returncode == 78 and "The equivalent kiln.conf is:" in message
+    assert translation[:3] == ["memory-limit = 64", "port = 11211", "listen = 127.0.0.1"]
+    file.write_text("\n".join(translation))
+    assert run("config", "check", str(file)).stdout.endswith("3 settings, good\n")
+
+
+@pytest.mark.parametrize(
+    ("setting", "warning"),
+    [
+        ("memory-limit = 4194304", "-m 4194304 is too large"),
+        ("hot-keys-policy = user:*=never", "--hot-keys-policy takes a prefix, not a pattern"),
+        ("fill-wait = user:*=50", "--fill-wait takes a prefix, not a pattern"),
+        ("usage-prefix = user:*", "--usage-prefix takes a prefix, not a pattern"),
+    ],
+)
+def test_a_check_warns_of_settings_that_cannot_work(tmp_path: Path, setting: str, warning: str) -> None:
+    file = tmp_path / "kiln.conf"
+    file.write_text(f"port = 0\n{setting}\n")
+    done = run("config", "check", str(file))
+    assert done.returncode == 0 and warning in done.stderr
+
+
 def free_port(ports: range) -> int:
     """One of them that nobody has."""
     for port in ports:

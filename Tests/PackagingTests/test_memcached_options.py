@@ -14,6 +14,7 @@ import pytest
 from blackbox.certificates import Authority, tls_options
 from blackbox.servers import Server, kiln_binary
 from blackbox.wire import Connection, ServerClosed
+from image import Image
 
 
 def writable_bytes(server: Server) -> int:
@@ -73,8 +74,28 @@ def test_a_crash_leaves_a_core_dump_only_where_it_is_asked_for(flags: tuple[str,
     with Server("kiln", "-t", "1", *flags) as server:
         limits = Path(f"/proc/{server.process.pid}/limits").read_text()
         soft, hard = re.search(r"^Max core file size +(\S+) +(\S+)", limits, re.MULTILINE).groups()
-        assert soft == (hard if flags else "0")
+        # Linux ignores a limit of 0 if dumps are piped to a program. A limit of 1 stops those too.
+        assert soft == (hard if flags or hard == "0" else "1")
         assert ("no core dump" in server.log()) == (bool(flags) and hard == "0")
+
+
+def test_a_node_that_cannot_set_a_core_limit_of_1_is_not_dumpable(image: Image) -> None:
+    node = image.words([*image.entry, "-p", "0", "-t", "1", "--http-listen", "off"])
+    with subprocess.Popen(["prlimit", "--core=0:0", *node], stderr=subprocess.PIPE) as process:
+        try:
+            assert b"serving on" in process.stderr.readline()
+            status = Path(f"/proc/{process.pid}/status")
+            assert "Uid:\t11211\t" in status.read_text()
+            # Root owns the files of a process that is not dumpable; see proc(5).
+            assert status.stat().st_uid == 0
+        finally:
+            process.terminate()
+
+
+def test_a_unit_after_the_memory_limit_and_a_repeated_address_are_accepted() -> None:
+    with Server("kiln", "-t", "1", "-m", "200M", "-l", "127.0.0.1") as server:
+        assert server.statistics()["limit_maxbytes"] == str(200 << 20)
+        assert server.client_ports == [server.port]
 
 
 # MARK: Addresses with rules of their own

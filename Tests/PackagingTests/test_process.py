@@ -63,6 +63,24 @@ def test_fewer_clients_than_asked_for_are_told_with_both_numbers() -> None:
         assert "ulimit" not in server.log()
 
 
+def test_a_memory_limit_above_the_machines_memory_is_logged() -> None:
+    mebibytes = (os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGESIZE") >> 20) + 1
+    with Server("kiln", "-t", "1", "-m", str(mebibytes)) as server:
+        assert f"-m {mebibytes} is too large" in server.log()
+    with Server("kiln", "-t", "1") as server:
+        assert "too large" not in server.log()
+
+
+def test_the_default_number_of_threads_follows_the_usable_cores() -> None:
+    cores = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, {min(cores)})
+    try:
+        with Server("kiln") as server:
+            assert server.statistics()["threads"] == "1"
+    finally:
+        os.sched_setaffinity(0, cores)
+
+
 @pytest.mark.skipif(not shutil.which("cc"), reason="needs a C compiler")
 def test_the_time_a_node_has_run_does_not_follow_the_date(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     source, library, distance = tmp_path / "clock.c", tmp_path / "clock.so", tmp_path / "distance"

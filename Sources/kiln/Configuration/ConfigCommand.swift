@@ -57,7 +57,11 @@ struct ConfigCommand: ParsableCommand {
             let settings = try ServeStart.checked(
                 ServeSettings(file: ConfigurationFile(path: file)))
             do {
-                try CacheNodeMain.check(settings.nodeConfiguration(cores: ServeStart.cores))
+                let node = try settings.nodeConfiguration(cores: ServeStart.cores)
+                try CacheNodeMain.check(node)
+                for warning in ServeStart.warnings(for: node) {
+                    complain("kiln: \(printable(file)): warning: \(warning)")
+                }
             } catch {
                 complain("kiln: \(printable(file)): \(ServeCommand.message(for: error))")
                 throw ExitCode(78)

@@ -49,7 +49,19 @@ struct ConfigurationFile {
     }
 
     private mutating func read(_ text: TextFile) {
-        for line in text.lines where line.trimmed.first != UInt8(ascii: "#") {
+        let lines = text.lines.filter {
+            !$0.trimmed.isEmpty && $0.trimmed.first != UInt8(ascii: "#")
+        }
+        let texts = lines.map { String(decoding: $0.trimmed, as: UTF8.self) }
+        if let first = lines.first, let translation = MemcachedFile.translation(of: texts) {
+            let reason =
+                "a line is `name = value`, but this file is in the format of memcached.conf. The"
+                + " equivalent kiln.conf is:"
+            let message = ([reason] + translation).joined(separator: "\n")
+            return problems.append(
+                ConfigurationProblem(place: path, line: first.number, text: message))
+        }
+        for line in lines {
             do throws(TextProblem) { try read(line) } catch {
                 problems.append(
                     ConfigurationProblem(place: path, line: error.line, text: error.reason))

@@ -6,6 +6,7 @@ import Glibc
 import Logging
 internal import NodeControl
 import NodeTransport
+import NodeViews
 
 /// Starts a node from the parsed command line of `kiln serve`, with the settings from variables and
 /// the file.
@@ -38,7 +39,10 @@ struct ServeStart {
         let verbosity = LogVerbosity(node.verbosity)
         let format = command.process.logFormat
         let logger = Logger(label: "kiln") { _ in NodeLog(verbosity: verbosity, format: format) }
-        for warning in settings?.warnings ?? [] { logger.warning("\(warning)") }
+        var warnings = settings?.warnings ?? []
+        // An invalid configuration is reported as an error below.
+        if (try? node.validate()) != nil { warnings += Self.warnings(for: node) }
+        for warning in warnings { logger.warning("\(warning)") }
         do {
             let code = try CacheNodeMain.run(
                 node, verbosity: verbosity, logger: logger,
@@ -71,8 +75,21 @@ struct ServeStart {
         return settings
     }
 
-    /// The number of processor cores.
-    static var cores: Int { sysconf(Int32(_SC_NPROCESSORS_ONLN)) }
+    /// The number of CPU cores that this process may use.
+    static var cores: Int { ResourceLimits.current.cores }
+
+    /// Returns warnings about settings that are valid but probably not what the operator wants.
+    static func warnings(for node: NodeConfiguration) -> [String] {
+        let prefixes = [
+            ("--hot-keys-policy", node.hotKeyRules.map(\.prefix)),
+            ("--fill-wait", node.fillRules.map(\.prefix)),
+            ("--usage-prefix", node.usagePrefixes.map(\.bytes)),
+        ]
+        return ResourceLimits.current.warnings(for: node)
+            + prefixes.filter { $0.1.joined().contains(UInt8(ascii: "*")) }.map {
+                "\($0.0) takes a prefix, not a pattern: its * matches only a literal *"
+            }
+    }
 
     /// Returns all variables of the process.
     ///
@@ -116,6 +133,7 @@ struct ServeStart {
             for problem in problems { logger.error("settings not reloaded: \(problem)") }
             return nil
         }
+        for warning in Self.warnings(for: configuration) { logger.warning("\(warning)") }
         let changed = after.changes(since: before)
         // The use of TLS, for clients and between nodes, and the choice between certificates and
         // the cluster's key are fixed when a node starts.
