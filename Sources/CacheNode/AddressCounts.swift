@@ -1,13 +1,12 @@
-// How many connections each client address has, where that is limited.
+// Connection counts per client address, for the per-address limit.
 internal import NodeTransport
 internal import Synchronization
 
-/// Connections by the address they come from.
+/// Counts the connections from each client address.
 ///
-/// Loops take its lock once for each connection that comes or goes, and only where there is a
-/// limit.
+/// If a limit is set, a loop takes the lock once whenever a connection opens or closes.
 final class AddressCounts: Sendable {
-    /// Connections of one address; 0: any number.
+    /// The maximum number of connections per address; 0 means unlimited.
     let limit: Int
     private let counts = Mutex<[PeerAddress.Host: Int]>([:])
 
@@ -15,9 +14,10 @@ final class AddressCounts: Sendable {
         self.limit = limit
     }
 
-    /// Counts a connection; false where its address has as many as it may.
+    /// Counts a new connection, or returns false if its address is at the limit.
     ///
-    /// There are no more addresses than connections, so the table needs no bound of its own.
+    /// The table needs no size limit, because it never has more addresses than there are
+    /// connections.
     func enter(_ address: PeerAddress) -> Bool {
         guard limit > 0, let host = address.host else { return true }
         return counts.withLock { counts in
@@ -28,7 +28,7 @@ final class AddressCounts: Sendable {
         }
     }
 
-    /// A connection that was counted has gone.
+    /// Records that a counted connection has closed.
     func leave(_ address: PeerAddress) {
         guard limit > 0, let host = address.host else { return }
         counts.withLock { counts in

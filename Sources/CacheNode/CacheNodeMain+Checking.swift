@@ -1,17 +1,17 @@
-// What a configuration names has to be there: found out before anything is opened, or used up.
+// Checks the files and addresses in a configuration before the node opens or consumes anything.
 internal import Glibc
 internal import Logging
 internal import NodeControl
 public import NodeTransport
 
 extension CacheNodeMain {
-    /// Refuses what ``run(_:verbosity:logger:http:reload:)`` would refuse, without opening a port
+    /// Runs the startup checks of ``run(_:verbosity:logger:http:reload:)`` without opening a port
     /// or writing a file.
     ///
-    /// The process goes on as the user that the configuration names: only as that user can it tell
-    /// whether the node's files may be read.
+    /// The process switches permanently to the configured user, because only that user can tell
+    /// whether the node's files are readable.
     ///
-    /// - Throws: ``NodeError``, the first there is.
+    /// - Throws: The first ``NodeError`` found.
     public static func check(_ configuration: NodeConfiguration) throws(NodeError) {
         try configuration.validate()
         _ = try raiseDescriptorLimit(for: configuration)
@@ -25,13 +25,13 @@ extension CacheNodeMain {
         try checkFiles(configuration, listeners, sockets)
     }
 
-    /// Refuses a start that would fail behind the point at which it has used up what a former
-    /// process has left: that may be read once.
+    /// Fails early if startup would otherwise fail after consuming the previous process's items,
+    /// which can be restored only once.
     static func spareRemains(
         _ configuration: NodeConfiguration, _ listeners: [Listener], _ sockets: PeerSockets?
     ) throws(NodeError) {
         guard configuration.memoryFile != nil || configuration.saveFile != nil else { return }
-        // In a cluster, nothing is left without its directory.
+        // A cluster node without its data directory has no items to restore.
         if let path = configuration.cluster?.dataDirectory, access(path, F_OK) != 0 { return }
         try checkFiles(configuration, listeners, sockets)
     }

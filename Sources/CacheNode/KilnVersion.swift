@@ -1,12 +1,11 @@
-// What this build calls itself.
+// The version strings of this build.
 
-/// The build's version, and the one that clients are told.
+/// Kiln's own version and the memcached version that it reports to clients.
 public enum KilnVersion {
-    /// This build: `kiln_version` in `stats`, and the version of the package that is made of it.
+    /// Kiln's version, used for `kiln_version` in `stats` and for the package.
     public static let current = "0.1.0"
-    /// The answer to `version`: the memcached release whose protocol is spoken.
+    /// The reply to `version`: the memcached release whose protocol Kiln implements.
     ///
-    /// Clients compare it number by number to find out what the server knows, so it is digits and
-    /// dots alone.
+    /// It contains only digits and dots, because clients compare it numerically to detect features.
     public static let memcached: StaticString = "1.6.45"
 }

@@ -1,21 +1,20 @@
-// Opening the addresses that clients connect to.
+// Opens the listeners for clients.
 internal import Glibc
 internal import NodeTransport
 
 extension Listener {
-    /// Opens every address of the configuration.
+    /// Opens a listener for every configured address.
     static func openAll(
         _ configuration: NodeConfiguration, _ opening: Opening
     ) throws(NodeError) -> [Listener] {
         var open: [Listener] = []
         do throws(NodeError) {
-            // Other nodes' clients have to reach a node of a cluster: its first address is for
-            // them.
+            // Only a standalone node may skip TCP: remote clients must reach a cluster node.
             if let path = configuration.unixSocketPath, configuration.cluster == nil {
                 return [try openUnix(path, configuration, opening)]
             }
             for address in configuration.listen {
-                // With `-p 0` all addresses share the port that the first one was given.
+                // With `-p 0`, all addresses share the port assigned to the first one.
                 let port =
                     address.port ?? (configuration.port == 0 ? open.first?.port : nil)
                     ?? configuration.port

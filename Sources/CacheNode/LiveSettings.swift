@@ -1,23 +1,23 @@
-// What can change while a node serves.
+// Settings that can change while a node is running.
 internal import Synchronization
 
-/// The log's verbosity: 0 through 3, as `-v` counts; changed by `verbosity` and by a reload.
+/// The log verbosity from 0 through 3, set by `-v`, the `verbosity` command or a reload.
 public final class LogVerbosity: Sendable {
     private let level: Atomic<Int>
 
-    /// Begins with `level`.
+    /// Creates a verbosity with the given initial level.
     public init(_ level: Int) {
         self.level = Atomic(level)
     }
 
-    /// The level now.
+    /// The current level.
     public var value: Int {
         get { level.load(ordering: .relaxed) }
         set { level.store(min(max(newValue, 0), 3), ordering: .relaxed) }
     }
 }
 
-/// The settings that a reload changes, each a word that loops read when they need it.
+/// The settings that a reload can change, stored as atomics that the loops read on demand.
 final class LiveSettings: Sendable {
     let connectionLimit = Atomic(0)
     let idleTimeoutSeconds = Atomic(0)
@@ -26,8 +26,7 @@ final class LiveSettings: Sendable {
     let dumpEnabled = Atomic(false)
     let watchEnabled = Atomic(false)
 
-    /// Takes what `configuration` says; `connections` is its limit, or less where descriptors are
-    /// short.
+    /// Applies `configuration`, with `connections` as the limit that the file descriptors allow.
     func adopt(_ configuration: NodeConfiguration, connections: Int) {
         connectionLimit.store(connections, ordering: .relaxed)
         idleTimeoutSeconds.store(configuration.idleTimeoutSeconds, ordering: .relaxed)

@@ -1,4 +1,4 @@
-// What a loop counts: words that it alone writes and anybody may read.
+// Per-loop counters, written only by their loop and readable from any thread.
 internal import CIntrinsics
 internal import CLinux
 internal import Glibc
@@ -11,37 +11,36 @@ enum LoopCounter: Int, CaseIterable {
     case totalConnections
     /// Connections refused at the limit.
     case rejectedConnections
-    /// TLS handshakes that succeeded, and that failed.
+    /// Successful and failed TLS handshakes.
     case handshakes, handshakeErrors
-    /// Passwords that were judged, and that were wrong.
+    /// Login attempts and failed logins.
     case authCommands, authErrors
     /// Bytes received from clients.
     case bytesRead
     /// Bytes sent to clients.
     case bytesWritten
-    /// Turns in which a connection was left with commands unread, for the others' sake.
+    /// Times a connection's remaining commands were deferred so that others could run.
     case connectionYields
     /// Keys read from copies of other nodes' keys.
     case copyReads
-    /// Reads that programs of this machine have answered themselves, from memory that they share
-    /// with the node; estimated.
+    /// The estimated number of reads that local programs served from shared memory.
     case nearReads
-    /// Copies of other nodes' keys and fetches of them in the loop's part of the shards; keys there
-    /// of which other nodes have copies.
+    /// In the loop's shards: copies of other nodes' keys, including fetches in flight; and this
+    /// node's keys that other nodes hold copies of.
     case copies, heldKeys
-    /// Rounds that ended all copies of a key, and how often one had to wait for a lease to run out.
+    /// Invalidation rounds, and the number of times a round had to wait for a lease to expire.
     case copyRounds, copyRoundsSuspended
     /// Connections closed for being idle.
     case idleKicks
-    /// Connections closed because their clients let the node wait, or made nothing but errors.
+    /// Connections closed because the client stalled or sent too many invalid lines.
     case clientsGivenUp
-    /// The time of the loop's last upkeep, in nanoseconds of the node's clock.
+    /// The time of the loop's last housekeeping tick, in nanoseconds of the node's clock.
     case lastTurn
     /// `flush_all` commands.
     case flushCommands
-    /// Commands refused because of the protocol.
+    /// Commands rejected with a protocol error.
     case protocolErrors
-    /// Turns taken, for the mean batch.
+    /// Turns of the event loop, used to compute the mean batch size.
     case turns
     /// Keys looked up or changed.
     case keys
@@ -49,45 +48,45 @@ enum LoopCounter: Int, CaseIterable {
     case longestTurn
     /// Connections waiting for a client to read.
     case blockedConnections
-    /// Times accepting had to stop for want of descriptors.
+    /// Times accepting paused for lack of file descriptors.
     case acceptPauses
-    /// Microseconds spent so.
+    /// Microseconds during which accepting was paused.
     case acceptPausedMicroseconds
-    /// 1 while it is stopped.
+    /// 1 while accepting is paused.
     case acceptsPaused
     /// Bytes of receive and reply buffers, as of the last tick.
     case bufferBytes
-    /// Requests sent to other nodes for clients.
+    /// Client requests forwarded to other nodes.
     case forwardedRequests
-    /// Those sent again after a change of the table.
+    /// Forwarded requests that were resent after a routing table change.
     case resentRequests
-    /// The longest that one of them took until its answer, in nanoseconds.
+    /// The highest latency of a resent request, in nanoseconds.
     case longestResent
-    /// Bytes sent to the next owners of arcs, their items among them.
+    /// Bytes sent to hand-off targets, including items.
     case handOffBytes
-    /// Requests that owners have answered, have not executed, or have left without an answer.
+    /// Requests forwarded to owners that were answered, refused or never answered.
     case ownerAnswered, ownerRefused, ownerSilent
-    /// The same of requests sent to a node with a copy instead.
+    /// Requests forwarded to holders of a copy that were answered, refused or never answered.
     case holderAnswered, holderRefused, holderSilent
-    /// Most processor time of a storage command that made an index grow, in nanoseconds.
+    /// The highest CPU time of a storage command that grew an index, in nanoseconds.
     case indexGrowthPause
 }
 
-/// Commands whose latency is told apart.
+/// The groups of commands that have separate latency histograms.
 enum CommandGroup: Int, CaseIterable {
     case get, set, touch, delete, arithmetic, metaGet, metaSet, metaDelete, metaArithmetic, other
-    /// No command of its own: storage commands that made an index grow, in processor time.
+    /// A pseudo-group for the CPU time of storage commands that grew an index.
     case indexGrowth
 
-    /// True if a reply may hold a value, and be of any length.
+    /// True if a reply may contain a value and can therefore be large.
     var mayReturnValue: Bool { self == .get || self == .metaGet || self == .touch }
 }
 
-/// The node whose time a latency measures.
+/// The path that a command took, for latency measurements.
 enum CommandPath: Int, CaseIterable {
-    /// This node's: from a turn's last `recv` to its last `send`.
+    /// Handled on this node, measured from the turn's last `recv` to its last `send`.
     case here
-    /// That of a request to the key's owner, or to a node with a copy, until its answer.
+    /// Forwarded to the key's owner or to a holder of a copy, measured until the answer arrives.
     case owner, holder
 }
 
@@ -98,9 +97,9 @@ enum CommandPath: Int, CaseIterable {
 struct LoopCounters: @unchecked Sendable {
     private let words: UnsafeMutablePointer<UInt64>
 
-    /// Histogram buckets to a doubling; an estimate is at most 1/16 too high.
+    /// Histogram buckets per power of two, so an estimate is at most 1/16 too high.
     static let subBuckets = 16
-    /// Doublings covered: up to about 18 minutes.
+    /// The number of powers of two covered, up to about 18 minutes.
     static let doublings = 36
     static let histogramWords = doublings * subBuckets
 
@@ -110,14 +109,14 @@ struct LoopCounters: @unchecked Sendable {
     private static let byteCount = wordCount * MemoryLayout<UInt64>.size
 
     init() {
-        // Zero as the system gives it: pages of histograms that nobody writes take no memory.
+        // Fresh pages read as zero, so histograms that are never written use no memory.
         guard let start = kiln_reserve(UInt(Self.byteCount)) else {
             fatalError("the system refused \(Self.byteCount) bytes for a loop's counters")
         }
         words = start.bindMemory(to: UInt64.self, capacity: Self.wordCount)
     }
 
-    /// Gives the memory back; nobody may count any more.
+    /// Frees the memory; the counters must not be used afterwards.
     func release() { munmap(words, Self.byteCount) }
 
     @inline(__always)
@@ -131,12 +130,12 @@ struct LoopCounters: @unchecked Sendable {
         if kiln_load_relaxed(word) < value { kiln_store_relaxed(word, value) }
     }
 
-    /// Sets a counter that is a size, or begins a maximum anew.
+    /// Sets a gauge or resets a maximum.
     func set(_ counter: LoopCounter, to value: UInt64) {
         kiln_store_relaxed(words + counter.rawValue, value)
     }
 
-    /// Begins the counters anew that hold a highest value.
+    /// Resets the counters that track a maximum.
     func resetMaxima() {
         for counter in [LoopCounter.longestTurn, .longestResent, .indexGrowthPause] {
             set(counter, to: 0)
@@ -147,7 +146,7 @@ struct LoopCounters: @unchecked Sendable {
         kiln_load_relaxed(words + counter.rawValue)
     }
 
-    /// Notes that `count` commands of `group` took `nanoseconds`.
+    /// Records that `count` commands of `group` each took `nanoseconds`.
     func record(
         _ group: CommandGroup, _ path: CommandPath = .here, nanoseconds: UInt64, count: Int
     ) {
@@ -160,19 +159,19 @@ struct LoopCounters: @unchecked Sendable {
         return words + (Self.counterWords + histogram * Self.histogramWords)
     }
 
-    /// Returns the hits of each bucket of `group`.
+    /// Returns the bucket counts of `group`.
     func histogram(_ group: CommandGroup, _ path: CommandPath = .here) -> [UInt64] {
         let start = start(group, path)
         return (0..<Self.histogramWords).map { kiln_load_relaxed(start + $0) }
     }
 
-    /// Adds how often each bucket of `group` was hit.
+    /// Adds the bucket counts of `group` to `sum`.
     func addHistogram(_ group: CommandGroup, _ path: CommandPath, to sum: inout [UInt64]) {
         let start = start(group, path)
         for bucket in sum.indices { sum[bucket] &+= kiln_load_relaxed(start + bucket) }
     }
 
-    /// The bucket of a latency: log-linear, as HdrHistogram's.
+    /// Returns a latency's bucket on a log-linear scale, as in HdrHistogram.
     static func bucket(_ nanoseconds: UInt64) -> Int {
         guard nanoseconds >= UInt64(subBuckets) else { return Int(nanoseconds) }
         let log = 63 - nanoseconds.leadingZeroBitCount

@@ -1,4 +1,4 @@
-// What other threads of a node tell its loops.
+// The messages that other threads send to a node's event loops.
 internal import Coherence
 internal import NodeControl
 internal import NodeTransport
@@ -6,35 +6,35 @@ internal import NodeViews
 internal import Primitives
 internal import Routing
 
-/// A request of another thread to a loop.
+/// A request from another thread to an event loop.
 enum LoopMessage: Sendable {
-    /// Serve this connection, which is counted under that address.
+    /// Serve this connection, which has already been counted against `peer`'s limit.
     case adopt(descriptor: Int32, listener: Int, peer: PeerAddress)
-    /// The node is full: let strangers go.
+    /// Close unauthenticated connections, because the node is at its connection limit.
     case makeRoom
-    /// Let connections go and end.
+    /// Close all connections and exit.
     case stop
     /// List the loop's connections.
     case describe(ConnectionSurvey)
-    /// Do what the control thread orders.
+    /// Carry out an order from the control thread.
     case control(LoopOrder)
-    /// These keys of other nodes are hot.
+    /// Use this list of other nodes' hot keys.
     case hotKeys(HotDirectory)
-    /// Give this to the router, from that of another loop.
+    /// Deliver this message from another loop's router to this loop's router.
     case router(RouterMail)
-    /// Tell all other nodes this.
+    /// Send these bytes to all other nodes.
     case broadcast([UInt8])
-    /// Tell each of these nodes its own.
+    /// Send each payload to its receiver.
     case send([(receiver: NodeID, bytes: [UInt8])])
-    /// Tell that node of hot keys, with what is known of their items.
+    /// Send a hot-key report to a node after adding the item details.
     case tellAccount(CoherenceMessage.Account, to: NodeID)
-    /// End all copies of these keys: they are not hot any more.
+    /// Invalidate all copies of these keys, which are no longer hot.
     case coolDown([KeyHash])
-    /// Tell these holders that their sessions are over.
+    /// Notify these holders that their sessions have ended.
     case recall([(holder: NodeID, session: UInt64)])
-    /// Begin the counters anew that hold a highest value.
+    /// Reset the counters that track a maximum.
     case resetMaxima
-    /// Complete the picture by what this node's items look like, and hand it on.
+    /// Add the details of this node's items to the report and pass it to `then`.
     case describeItems(HotKeyReport, then: @Sendable (HotKeyReport) -> Void)
 }
 
@@ -42,13 +42,14 @@ enum LoopMessage: Sendable {
 typealias LoopInbox = Mailbox<LoopMessage>
 
 extension Mailbox<LoopMessage> {
-    /// Messages that wait while news are still taken.
+    /// The queue length at which periodic messages for other nodes are dropped.
     static var newsLimit: Int { 256 }
 
-    /// Leaves a message.
+    /// Posts a message, coalescing or dropping periodic updates.
     ///
-    /// Most are answers, or there can be but a few of their kind at once. News come for ever, also
-    /// while the loop stands still: the latest one counts, or another one will follow.
+    /// Most messages are answers or are naturally few. Periodic updates keep arriving even if the
+    /// loop stalls, so either a new one replaces the old, or it is dropped and another follows
+    /// later.
     func post(_ message: LoopMessage) {
         post(message) { waiting in
             switch message {
@@ -67,6 +68,6 @@ extension Mailbox<LoopMessage> {
         }
     }
 
-    /// Lets the loop look after what others have answered.
+    /// Wakes the loop to check for answers from other threads.
     func ring() { bell.ring() }
 }

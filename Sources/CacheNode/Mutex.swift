@@ -1,4 +1,4 @@
-// The lock that the thread sanitizer understands goes before that of Synchronization.
+// Under the thread sanitizer, use a mutex that it understands instead of Synchronization's.
 #if KILN_THREAD_SANITIZER
     package import NodeTransport
 

@@ -8,37 +8,37 @@ public import TLS
 
 /// The address of a node's admin pages.
 public enum HTTPListening: Equatable, Sendable {
-    /// On 127.0.0.1, ``HTTPListening/portDistance`` above the client port, or a free port where
-    /// that was one; nowhere where there is no such port, as nobody has asked for it.
+    /// Listens on 127.0.0.1 at the client port plus ``HTTPListening/portDistance`` (or a free port
+    /// with `-p 0`), and disables the pages if that port is unavailable.
     case automatic
-    /// Nowhere.
+    /// Disables the admin pages.
     case off
-    /// There, or the node does not start.
+    /// Listens on this address; the node fails to start if it cannot.
     case address(ListenAddress)
 
-    /// The distance between the client port and that of the admin pages.
+    /// The offset from the client port to the default port of the admin pages.
     public static let portDistance = 20_000
 }
 
-/// Everything a node is told before it starts.
+/// A node's startup settings.
 ///
-/// Values are as given; ``validate()`` judges them. The names follow memcached's options; each
-/// field says which flag sets it.
+/// Values are unchecked until ``validate()`` is called. The names follow memcached's options, and
+/// each field lists the flag that sets it.
 public struct NodeConfiguration: Equatable, Sendable {
-    /// Client port for every address that names none (`-p`); 0 takes a free one.
+    /// The client port for addresses that specify none (`-p`); 0 picks a free port.
     public var port = 11211
     /// Addresses to listen on (`-l`).
     ///
-    /// The default is loopback: a cache without authentication must not face a network unless told
-    /// to. Not used by a node without a cluster when ``unixSocketPath`` is set.
+    /// The default is loopback, so that an unauthenticated cache is never exposed by accident. A
+    /// standalone node ignores these addresses if ``unixSocketPath`` is set.
     public var listen = [ListenAddress(host: "127.0.0.1")]
     /// Memory for items, index and connection buffers, in bytes (`-m`, given in MiB).
     public var memoryLimitBytes = 64 << 20
-    /// Client connections held at once (`-c`).
+    /// The maximum number of client connections (`-c`).
     public var connectionLimit = 1024
-    /// Client connections from one address at once (`--conns-per-address`); 0: any number.
+    /// The maximum connections per client address (`--conns-per-address`); 0 means unlimited.
     public var connectionsPerAddress = 0
-    /// Event loops (`-t`); by default the processor's cores, at most 4.
+    /// The number of event loops (`-t`); by default one per CPU core, up to 4.
     public var threads: Int
     /// Largest value that is stored, in bytes (`-I`).
     public var itemSizeLimitBytes = 1 << 20
@@ -48,80 +48,77 @@ public struct NodeConfiguration: Equatable, Sendable {
     public var backlog = 1024
     /// Requests one connection may run before others get their turn (`-R`).
     ///
-    /// memcached's default is 20; here a turn takes at most 32 KiB from a connection anyway.
+    /// memcached's default is 20. Kiln's is higher, as a turn reads at most 32 KiB per connection.
     public var requestsPerEvent = 512
-    /// The protocol of memcached that clients speak (`-B`).
+    /// The memcached protocols that clients may use (`-B`).
     public var clientProtocol = ClientProtocol.auto
     /// The address of the admin pages (`--http-listen`).
     public var http = HTTPListening.automatic
-    /// Path of a unix socket (`-s`), or nil: instead of TCP, or, in a cluster, beside it.
+    /// The path of a Unix socket (`-s`), which replaces TCP unless the node is in a cluster.
     public var unixSocketPath: String?
-    /// Memory for each account's copies that programs of this machine read by themselves, in bytes
-    /// (`--near-memory`, given in MiB); a node of weight 0 with a unix socket has it.
+    /// Shared memory per account for the copies that local programs read directly, in bytes
+    /// (`--near-memory`, given in MiB); used only by a node of weight 0 with a Unix socket.
     public var nearMemoryBytes = 64 << 20
     /// File mode of the unix socket (`-a`, octal).
     public var unixSocketMask = 0o700
-    /// The encryption of clients' connections (`-Z` and `--tls-cert`), or nil.
+    /// The TLS settings for client connections (`-Z` and `--tls-cert`), or nil.
     public var tls: TLSSettings?
-    /// File of the users that clients log in as (`-Y`), or nil where nobody is asked.
+    /// The accounts file (`-Y`), or nil if clients need not log in.
     public var authFile: String?
-    /// True if addresses that a network reaches may be left without protection (`--insecure`).
+    /// True if non-loopback addresses are allowed without authentication (`--insecure`).
     public var isInsecure = false
     /// True if a client may stop the node with `shutdown` (`-A`).
     public var allowsShutdown = false
-    /// True where the deletion of a key that ends in `*` is that of all keys which begin so.
+    /// True if deleting a key that ends in `*` deletes all keys with that prefix.
     public var deletesPrefixes = false
-    /// True if `flush_all` is carried out (`-F` turns it off).
+    /// True if `flush_all` is allowed (`-F` turns it off).
     public var flushAllEnabled = true
     /// True if keys may be listed: `stats cachedump`, `lru_crawler metadump` (`-X` turns it off).
     public var dumpEnabled = true
-    /// True if `watch` is carried out (`-W` turns it off).
+    /// True if `watch` is allowed (`-W` turns it off).
     public var watchEnabled = true
     /// True if items are evicted when memory is full; otherwise writes fail (`-M`).
     public var evicts = true
-    /// File that items lie in, so that they survive the process (`-e`), or nil; `systemd` for one
+    /// The file that stores items so that they survive a restart (`-e`), or `systemd` for a file
     /// that the service manager keeps.
     public var memoryFile: String?
-    /// File that items are written to when the node is told to stop, and read back from by the next
-    /// process (`--save-to`), or nil.
+    /// The file that items are saved to at shutdown and restored from at startup (`--save-to`).
     public var saveFile: String?
-    /// Seconds that writing them may take (`--save-timeout`).
+    /// The timeout for saving items, in seconds (`--save-timeout`).
     public var saveSeconds = 10
     /// File that holds the process id while the node runs (`-P`), or nil.
     public var pidFile: String?
-    /// User to become after the sockets are open (`-u`), or nil; only root can change its user.
+    /// The user to switch to after opening the sockets (`-u`), which requires root.
     public var user: String?
-    /// True if a crash may leave a core dump, with all that is in memory (`-r`).
+    /// True if a crash may write a core dump, which contains all cached data (`-r`).
     public var leavesCoreDumps = false
-    /// The character that ends a key's prefix for `stats detail`, which then counts from the start
-    /// (`-D`); or nil.
+    /// The prefix delimiter for `stats detail` (`-D`); setting it enables those statistics.
     public var prefixDelimiter: UInt8?
-    /// Prefixes that there are metrics of (`--usage-prefix`).
+    /// The prefixes that get usage metrics (`--usage-prefix`).
     public var usagePrefixes: [UsagePrefix] = []
     /// True if `stats sizes` works from the start (`-o track_sizes`).
     public var tracksSizes = false
-    /// File that names the open ports, written when the node is ready (`--ports-file`), or nil.
+    /// The file that the open ports are written to once the node is ready (`--ports-file`).
     ///
-    /// With ``port`` 0 it is how a script learns the port. One line each: `client PORT`.
+    /// Scripts use it to find the port if ``port`` is 0. Each line has the form `client PORT`.
     public var portsFile: String?
-    /// Seconds without a byte after which a client's connection is closed; 0: never.
+    /// Seconds of inactivity after which a client connection is closed; 0 disables the timeout.
     public var idleTimeoutSeconds = 0
     /// The handling of hot keys (`--hot-keys`).
     public var hotKeys = HotKeysMode.on
     /// Rules for hot keys by their prefixes (`--hot-keys-policy`).
     public var hotKeyRules: [HotKeyRule] = []
-    /// Fills that may be under way at once in arcs that a node has just got (`--fill-limit`); 0:
-    /// any number.
+    /// The maximum concurrent fills in newly acquired arcs (`--fill-limit`); 0 means unlimited.
     public var fillLimit = 64
     /// Rules for plain reads that wait for another client's value (`--fill-wait`).
     public var fillRules: [FillRule] = []
-    /// The choice of a node for reads of hot keys (`--balance`).
+    /// The strategy for choosing the node that serves a hot-key read (`--balance`).
     public var balance = ReadBalance.twoChoices
     /// True if lists of hot keys show keyed hashes in place of the keys (`--redact-keys`).
     public var redactsKeys = false
-    /// The node's part in a cluster, or nil for a node that is alone.
+    /// The cluster settings, or nil for a standalone node.
     public var cluster: ClusterConfiguration?
-    /// Options accepted for memcached's sake that change nothing here, as the user wrote them.
+    /// The options that are accepted for memcached compatibility but ignored, as they were given.
     ///
     /// The node logs them in one line.
     public var ignoredOptions: [String] = []
@@ -131,35 +128,35 @@ public struct NodeConfiguration: Equatable, Sendable {
         threads = min(max(cores, 1), Self.defaultThreadsLimit)
     }
 
-    /// More loops than this rarely pay before they are asked for; memcached's default is 4, too.
+    /// The maximum default number of loops; more rarely help, and memcached also defaults to 4.
     public static let defaultThreadsLimit = 4
     /// The number of event loops that a node may have.
     public static let threadsRange = 1...NodeThread.loopLimit
-    /// 1 MiB through 4 TiB: the index names a segment by 24 bits, and a segment is at most 256 KiB.
+    /// 1 MiB through 4 TiB, because segment numbers have 24 bits and segments are at most 256 KiB.
     public static let memoryRangeBytes = (1 << 20)...(1 << 42)
     /// memcached's bounds for `-I`: 1 KiB through 1 GiB.
     public static let itemSizeRangeBytes = (1 << 10)...(1 << 30)
-    /// The largest `-I` of a cluster's node: other nodes are sent a value in one reply.
+    /// The largest `-I` in a cluster, where a value must fit in one reply to another node.
     public static let sharedItemSizeLimitBytes = 255 << 20
-    /// A connection costs a descriptor; Linux allows about a million per process (`fs.nr_open`).
+    /// Each connection needs a descriptor, and Linux allows about a million (`fs.nr_open`).
     public static let connectionRange = 1...1_048_576
-    /// Seconds: at the most as long as anybody waits for a process that stops.
+    /// The allowed save timeouts in seconds, up to one day.
     public static let saveRange = 1...86_400
-    /// Mebibytes: the least that has room for the largest values, and more than hot keys take.
+    /// The allowed `--near-memory` sizes in MiB; the minimum fits the largest shared values.
     public static let nearMemoryRange = 4...65_536
-    /// A cache holds this part of its memory in one item at most, as memcached demands.
+    /// An item may use at most the memory limit divided by this number, as in memcached.
     public static let itemShareOfMemory = 2
 
-    /// The settings of its memory.
+    /// The node's memory settings.
     var memory: MemorySettings {
         MemorySettings(
             limitBytes: memoryLimitBytes, threads: threads, itemSizeLimitBytes: itemSizeLimitBytes,
             memoryFile: memoryFile, saveFile: saveFile, isAlone: cluster == nil)
     }
 
-    /// True if the node is there for the programs of its own machine alone.
+    /// True for a near node, which serves only programs on its own machine.
     var isNear: Bool { cluster?.weight == 0 && unixSocketPath != nil }
-    /// True if they may read copies without asking it.
+    /// True if local programs may read copies directly from shared memory.
     var sharesMemory: Bool { isNear && hotKeys == .on }
 
     /// Throws when a setting is out of its range or two settings contradict each other.
@@ -202,7 +199,7 @@ public struct NodeConfiguration: Equatable, Sendable {
             throw .listenNeedsTLS(address: address.host)
         }
         if let path = unixSocketPath {
-            // `sockaddr_un` holds 108 bytes with the closing zero.
+            // `sockaddr_un` holds 108 bytes including the terminating NUL.
             try check("length of the -s path", path.utf8.count, in: 1...107)
         }
     }
@@ -217,11 +214,10 @@ public struct NodeConfiguration: Equatable, Sendable {
 }
 
 extension NodeConfiguration {
-    /// Bytes that another node's request may have: a command with the largest value and the longest
-    /// line.
+    /// The maximum size of a peer's request in bytes: the largest value plus the longest line.
     var requestLimitBytes: Int { itemSizeLimitBytes + HandOffSource.messageLimit }
 
-    /// Bytes that its message of a hand-off may have: the largest item that any node may store, and
-    /// as many others as may come with it.
+    /// The maximum size of a hand-off message in bytes: the largest item that any node can store,
+    /// plus the other items sent with it.
     static let handOffLimitBytes = itemSizeRangeBytes.upperBound + HandOffSource.messageLimit
 }

@@ -1,4 +1,4 @@
-// What the control thread of a clustered node asks of the rest, and tells it.
+// The interface through which the control thread queries and directs the rest of the node.
 internal import Coherence
 internal import Logging
 internal import NodeControl
@@ -15,7 +15,7 @@ extension NodeShared: ControlledNode {
 
     var upkeep: LoopUpkeep {
         let turns = counters.map { Int64(bitPattern: $0[.lastTurn]) }.filter { $0 != 0 }
-        // A loop that has said nothing yet counts as done: its shards are still empty.
+        // A loop that has not reported yet counts as swept, since its shards are still empty.
         let swept = summaries.map(\.value.sweptFlush).min() ?? .max
         return LoopUpkeep(
             oldestTurn: turns.min().map { Instant(nanoseconds: $0) },
@@ -65,7 +65,7 @@ extension NodeShared: ControlledNode {
         var told = ""
         for listener in listeners {
             let place = listener.name + (listener.isUnix ? "" : ":\(listener.port)")
-            // One name may have a socket for each family of addresses.
+            // One host name may have both an IPv4 and an IPv6 socket; log it once.
             if place != told { logger.notice("\(words) \(place)") }
             told = place
         }

@@ -1,4 +1,4 @@
-// What all loops of a node share.
+// The state shared by all event loops of a node.
 internal import CLinux
 internal import DataPlane
 internal import Glibc
@@ -21,57 +21,57 @@ final class NodeShared: Sendable {
     let listeners: [Listener]
     let inboxes: [LoopInbox]
     let counters: [LoopCounters]
-    /// Each loop's summary of its part of the shards.
+    /// Each loop's summary of the shards that it maintains.
     let summaries: [PublishedSummary]
     let logger: Logger
     let startedUnixSeconds: Int64
-    /// The time at which the node started, by the clock that no correction of the date moves.
+    /// The node's start time on the monotonic clock.
     private let started: Instant
     let processIdentifier: Int32
-    /// Connections open or about to be, over all loops.
+    /// The number of client connections on all loops, including those just accepted.
     let connections = Atomic<Int>(0)
     /// Connections by client address.
     let addresses: AddressCounts
     /// Settings that a reload may change.
     let live = LiveSettings()
-    /// Raised when the node is told to stop: others take over what it owns.
+    /// Set when shutdown begins, while other nodes take over this node's keys.
     let isLeaving = Atomic<Bool>(false)
-    /// Raised once: no new connections, let the others go.
+    /// Set when the loops must stop accepting and close their connections.
     let isStopping = Atomic<Bool>(false)
     let verbosity: LogVerbosity
-    /// Numbers connections over all loops.
+    /// The source of connection numbers that are unique across loops.
     let connectionNumbers = Atomic<Int>(0)
     /// Clients that watch events.
     let watchers: WatchHub
     /// The loops' reports on hot keys.
     let hotKeys: HotKeyAggregator
-    /// `stats detail`.
+    /// The per-prefix counters for `stats detail`.
     let prefixes: PrefixStatistics
     /// Samples for estimates by prefix.
     let usage: UsageBoard
-    /// Dumps of the keys, and what may be set about them.
+    /// The settings and counters of key dumps.
     let crawler = CrawlerControl()
     /// The counts at the last `stats reset`.
     let baseline = Mutex(StatisticsBaseline())
-    /// Peers that were refused, as they were logged: a peer that tries again is not news.
+    /// The peer rejections already logged, so that retries are not logged again.
     let refusals = Mutex<[String]>([])
-    /// Warnings of clients of the binary protocol, and of what is no client at all.
+    /// Rate limiters for warnings about binary clients, non-memcached clients and failed logins.
     let (binaryClients, strangers, failedLogins) = (RareWarning(), RareWarning(), RareWarning())
-    /// The state that loops share with the control thread; nil on a node that is alone.
+    /// The state that loops share with the control thread; nil on a standalone node.
     let cluster: ClusterShared?
-    /// Hot copies: those that others hold of this node's keys, and the other way round.
+    /// The state of hot-key copies, both those held here and those held by other nodes.
     let coherence: CoherenceShared?
-    /// Memory that programs of this machine read copies from; nil on all but near nodes.
+    /// The shared memory that local programs read copies from; nil except on near nodes.
     let regions: SharedRegions?
-    /// The certificates of encrypted connections; nil where there are none.
+    /// The TLS certificates for client connections; nil if TLS is off.
     let tls: ReloadableTLSContext?
-    /// The users who may log in; nil if nobody has to.
+    /// The users who may log in; nil if login is not required.
     let accounts: Accounts?
-    /// The thread for work that would hold loops up.
+    /// The thread for slow work that would block an event loop.
     let authWorker: AuthWorker
-    /// Held while all shards are told what is watched: taken before their locks, never under one.
+    /// Held while updating the shards' watch masks; always taken before any shard lock.
     private let watchLock = Mutex<Void>(())
-    /// Held while certificates, passwords and keys are read again.
+    /// Held while certificates, accounts and keys are reloaded.
     let reloading = Mutex<Void>(())
 
     init(
@@ -122,15 +122,15 @@ final class NodeShared: Sendable {
         nameUsage()
         if prefixes.isEnabled { applyWatching() }
         flushDue.store(shards.pool.flushDue, ordering: .relaxed)
-        // In a cluster, the nodes have to agree on it.
+        // In a cluster, an overdue flush must go through consensus instead.
         if cluster == nil, takeDueFlush(at: clock.reading) { flush(at: clock.reading) }
     }
 
-    /// Tells every shard what is watched now.
+    /// Tells every shard which events to record for watchers.
     func applyWatching() {
         watchLock.withLock { _ in
             var mask = watchers.interests.shardMask
-            // Prefixes are counted from what a look-up notes.
+            // Prefix statistics are computed from the events that lookups record.
             if prefixes.isEnabled { mask.insert(.fetchers) }
             for number in 0..<shards.access.count {
                 shards.access.withShard(number) { shard in
@@ -142,18 +142,18 @@ final class NodeShared: Sendable {
         }
     }
 
-    /// Returns the time for which the node has been running.
+    /// Returns the node's uptime in seconds.
     func uptimeSeconds(at now: Instant) -> Int64 {
         max(0, now.nanoseconds - started.nanoseconds) / 1_000_000_000
     }
 
-    /// The node's name, as clients know it.
+    /// The node's client address, which serves as its display name.
     var clientName: String {
         guard let listener = listeners.first else { return "-" }
         return listener.isUnix ? listener.name : "\(listener.name):\(listener.port)"
     }
 
-    /// The node that owns a key, as clients know it.
+    /// Returns the client address of the node that owns a key.
     func ownerName(of key: [UInt8]) -> String {
         guard let table = cluster?.table.withLock({ $0 }) else { return clientName }
         let routes = table.gate.table
@@ -161,7 +161,7 @@ final class NodeShared: Sendable {
         return routes.topology.members[Int(route.owner)].client.text
     }
 
-    /// The last hand-off that took a key along, as far as this node remembers.
+    /// Returns the last hand-off that moved a key, if this node still has a record of it.
     func lastMove(of key: [UInt8]) -> ArcMove? {
         let table = cluster?.table.withLock { $0 }?.gate.table
         let position = table?.position(of: key.span.bytes, KeyHash(of: key.span.bytes))
@@ -170,7 +170,7 @@ final class NodeShared: Sendable {
         }
     }
 
-    /// The other node that owns a key; nil where this one does, or is alone.
+    /// Returns a key's owner, or nil if this node owns the key or is standalone.
     func otherOwner(of key: [UInt8]) -> NodeID? {
         guard let table = cluster?.table.withLock({ $0 })?.gate.table, !table.owns(key) else {
             return nil
@@ -179,7 +179,7 @@ final class NodeShared: Sendable {
         return table.topology.members[Int(route.owner)].id
     }
 
-    /// A node, as clients know it; nil stands for one that is alone.
+    /// Returns a node's client address, or this node's if `node` is nil.
     func clientName(of node: NodeID?) -> String {
         guard let node, let topology = cluster?.table.withLock({ $0 })?.topology else {
             return clientName
@@ -188,14 +188,14 @@ final class NodeShared: Sendable {
         return index.map { topology.members[$0].client.text } ?? node.description
     }
 
-    /// `-c`, or less where the system allows fewer descriptors.
+    /// The connection limit: `-c`, or less if the system allows too few file descriptors.
     var connectionLimit: Int { live.connectionLimit.load(ordering: .relaxed) }
 
     /// True once a client has asked the node to stop.
     let stopIsAsked = Atomic<Bool>(false)
 
-    /// Stops the node for a client, as SIGTERM does; a second such wish changes nothing, where a
-    /// second signal would end the process at once.
+    /// Stops the node at a client's request by sending SIGTERM, at most once, because a second
+    /// signal would exit immediately.
     func askToStop() {
         guard !isLeaving.load(ordering: .relaxed),
             !stopIsAsked.exchange(true, ordering: .relaxed)
@@ -203,14 +203,14 @@ final class NodeShared: Sendable {
         kill(processIdentifier, SIGTERM)
     }
 
-    /// Asks every loop to let its connections go.
+    /// Asks every loop to close its connections.
     func stop() {
         guard !isStopping.exchange(true, ordering: .relaxed) else { return }
         for box in inboxes { box.post(.stop) }
         authWorker.stop()
     }
 
-    /// A counter over all loops.
+    /// Returns the sum of a counter over all loops.
     func total(_ counter: LoopCounter) -> UInt64 {
         counters.reduce(0) { $0 &+ $1[counter] }
     }
@@ -220,11 +220,11 @@ final class NodeShared: Sendable {
     /// The time at which a delayed flush is due, in nanoseconds of the node's clock; 0 for none.
     private let flushDue = Atomic<Int64>(0)
 
-    /// Held while a prefix is flushed on a node that is alone, and while a delayed flush is noted
-    /// for the next process.
+    /// Held during a standalone node's prefix flush, and while a delayed flush is recorded for the
+    /// next process.
     let flushLock = Mutex<Void>(())
 
-    /// Ends every item stored so far.
+    /// Invalidates every item stored so far.
     func flush(at now: ClockReading) {
         flushDue.store(0, ordering: .relaxed)
         for shard in 0..<shards.access.count {
@@ -233,22 +233,21 @@ final class NodeShared: Sendable {
         endDueFlush()
     }
 
-    /// Notes that a delayed flush was carried out: a process that is killed before leaves it to the
-    /// next one.
+    /// Records that a delayed flush is complete, so that the next process does not repeat it.
     func endDueFlush() {
         flushLock.withLock { _ in
-            // Another one may have been asked for meanwhile.
+            // Another delayed flush may have been scheduled in the meantime.
             if flushDue.load(ordering: .relaxed) == 0 { shards.pool.noteFlush(due: 0) }
         }
     }
 
-    /// Forgets a flush that is to come later.
+    /// Cancels a scheduled flush.
     func cancelFlush() {
         flushDue.store(0, ordering: .relaxed)
         endDueFlush()
     }
 
-    /// Flushes later; a later command replaces the time, as in memcached.
+    /// Schedules a delayed flush, replacing any earlier schedule as memcached does.
     func scheduleFlush(after exptime: Int64, from now: ClockReading) {
         let seconds = exptime > Self.relativeSeconds ? max(0, exptime - now.unixSeconds) : exptime
         let (distance, overflow) = seconds.multipliedReportingOverflow(by: 1_000_000_000)
@@ -259,7 +258,7 @@ final class NodeShared: Sendable {
         }
     }
 
-    /// Longest relative time; above it a number means the date.
+    /// The longest relative time; larger values are Unix timestamps.
     private static let relativeSeconds: Int64 = 60 * 60 * 24 * 30
 
     /// Returns true once for each delayed flush that is due.

@@ -1,14 +1,13 @@
-// Files that other programs find a node by: its unix socket and its pid file.
+// The files through which other programs find a node: its Unix socket and its pid file.
 internal import Glibc
 
-/// A file that this node has made, known by its number: another node may have made one of the same
-/// name since.
+/// A file that this node created, identified by inode because another node may have replaced it.
 struct OwnFile {
     let path: String
     private let device: dev_t
     private let number: ino_t
 
-    /// Notes the file that lies at `path` now; nil where there is none.
+    /// Records the file currently at `path`; fails if there is none.
     init?(_ path: String) {
         var status = stat()
         guard lstat(path, &status) == 0 else { return nil }

@@ -1,4 +1,4 @@
-// How clients find the nodes: in the form of ElastiCache, which many libraries read.
+// Node discovery in ElastiCache's format, which many client libraries support.
 internal import Glibc
 internal import MemcacheProtocol
 internal import NodeControl
@@ -7,14 +7,14 @@ internal import Placement
 internal import Primitives
 internal import Synchronization
 
-/// The nodes that clients may connect to: the list's number, then `host|address|port` of each.
+/// The nodes that clients may connect to: a version number, then `host|address|port` per node.
 struct ClusterDescription {
-    /// The key under which older clients of ElastiCache ask for it.
+    /// The key that older ElastiCache clients read to get the node list.
     static let key: StaticString = "AmazonElastiCache:cluster"
 
-    /// The list's number, which changes with the list.
+    /// The version number of the node list.
     let number: UInt64
-    /// The body of an answer: what stands between its first line and the line end that closes it.
+    /// The reply body, without the header line and the final line terminator.
     let text: [UInt8]
 
     private init(_ number: UInt64, _ nodes: [ClientNode]) {
@@ -23,12 +23,12 @@ struct ClusterDescription {
         text = Array("\(number)\n\(list.joined(separator: " "))\n".utf8)
     }
 
-    /// Describes the nodes for a client; nil where clients have no address to connect to.
+    /// Builds the node list for a client; fails if clients have no TCP address to connect to.
     init?(_ shared: NodeShared, for client: ConnectionPointer) {
         guard let listener = shared.listeners.first, !listener.isUnix else { return nil }
         if let cluster = shared.cluster {
             guard let topology = cluster.table.withLock({ $0 })?.topology else {
-                // Until it has joined a cluster, whose list replaces this one.
+                // The node lists only itself until it has joined a cluster.
                 let place = cluster.member.client
                 self.init(1, [ClientNode(place, address: place.host)])
                 return
@@ -44,8 +44,8 @@ struct ClusterDescription {
         }
     }
 
-    /// This node, without others, as a client knows it: where it listens may be every address of
-    /// the machine.
+    /// Returns this standalone node's address as the client sees it, since the listener may be
+    /// bound to a wildcard address.
     private static func loneNode(
         _ shared: NodeShared, as client: ConnectionPointer
     ) -> ClientNode? {
@@ -59,7 +59,7 @@ struct ClusterDescription {
         return ClientNode(NodeAddress(host: host, port: listener.port), address: near.hostText)
     }
 
-    /// Returns true if a key of a retrieval asks for it.
+    /// Returns true if a retrieval's key is ``key``.
     @inline(__always)
     static func isAskedFor(by start: UnsafeRawPointer, _ count: Int) -> Bool {
         count == key.utf8CodeUnitCount && isKey(start)
@@ -70,9 +70,9 @@ struct ClusterDescription {
         memcmp(start, key.utf8Start, key.utf8CodeUnitCount) == 0
     }
 
-    /// Appends it in the form of a hit.
+    /// Appends the node list, formatted as a cache hit.
     func append(as verb: Verb, to reply: inout ByteWriter) {
-        // The list's number changes with the list, as a CAS unique does with its item.
+        // The list's version number serves as the CAS unique.
         let version = verb == .gets || verb == .gats ? " \(number)" : ""
         reply.append(text: "VALUE \(Self.key) 0 \(text.count)\(version)\r\n")
         reply.append(text.span.bytes)

@@ -1,5 +1,5 @@
-// `stats`: memcached's names in memcached's order, then Kiln's own. docs/stats.md says what each
-// means here, and which of memcached's are left out.
+// `stats`: memcached's statistics in memcached's order, then Kiln's own. docs/stats.md defines each
+// one and lists those that Kiln omits.
 internal import CLinux
 internal import DataPlane
 internal import Glibc
@@ -91,7 +91,7 @@ extension ServerAnswer {
         text.appendStatistic(
             "hash_power_level", Int.bitWidth - 1 - buckets.leadingZeroBitCount)
         text.appendStatistic("hash_bytes", totals.store.indexBytes)
-        // The indexes grow a bucket at a time, never in one go.
+        // Indexes grow one bucket at a time, so there is no expansion phase.
         text.appendStatistic("hash_is_expanding", 0)
     }
 
@@ -142,8 +142,7 @@ extension ServerAnswer {
             ("kiln_blocked_connections", totals[.blockedConnections]),
             ("kiln_turns", totals[.turns]), ("kiln_keys", totals[.keys]),
             ("kiln_longest_turn_us", (totals[.longestTurn] + 999) / 1000),
-            // Not prefixed: scripts that load a server until its index has grown look for this
-            // name.
+            // No `kiln_` prefix: scripts that measure index growth look for this exact name.
             ("index_growth_pause_max_us", (totals[.indexGrowthPause] + 999) / 1000),
         ]
         for (name, value) in counts { text.appendStatistic(name, value) }

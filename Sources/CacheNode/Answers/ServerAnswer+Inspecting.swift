@@ -42,7 +42,7 @@ extension ServerAnswer {
         text.append(ReplyText.ok)
     }
 
-    /// Ended items come back without a crawl: there is nothing to start.
+    /// Acknowledges a crawl without starting one, because expired items are reclaimed anyway.
     private mutating func crawl(_ classes: String) {
         guard shared.crawler.isEnabled.load(ordering: .relaxed) else {
             return text.append(Self.crawlerDisabled)
@@ -77,8 +77,8 @@ extension ServerAnswer {
                 listing, ticket, under: visiblePrefix, limit: includesItems ? .max : 0))
     }
 
-    /// Returns true if a list of classes holds the one that all items are in; nil if it holds none
-    /// of memcached's.
+    /// Returns true if the list includes the class that holds all items, or nil if the list is
+    /// invalid.
     private static func includesItems(_ classes: String) -> Bool? {
         if classes == "all" || classes == "hash" { return true }
         var includes = false

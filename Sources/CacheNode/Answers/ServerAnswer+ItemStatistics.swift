@@ -1,8 +1,8 @@
 // `stats items`, `stats slabs` and `stats settings`.
 //
-// memcached keeps items of one size range in a slab class of pages and chunks. Here there is one
-// class, number 1: a page is a segment, and a chunk is an item of the mean size, so that what tools
-// compute of them (fill, pages, age) is true of the node as a whole.
+// memcached groups items by size into slab classes made of pages and chunks. Kiln reports a single
+// class, number 1, with segments as pages and the mean item size as the chunk size. The values that
+// tools derive (fill, pages, age) therefore describe the whole node.
 internal import DataPlane
 internal import Logging
 internal import MemcacheProtocol
@@ -93,7 +93,7 @@ extension ServerAnswer {
         let hosts = port == 0 ? "" : settings.listen.map(\.host).joined(separator: ",")
         text.appendStatistic("inter", text: hosts.isEmpty ? "NULL" : hosts)
         text.appendStatistic("verbosity", shared.verbosity.value)
-        // Items older than this many seconds are misses: none are, only a flush ends them.
+        // memcached's age cutoff for items, which Kiln does not use.
         text.appendStatistic("oldest", 0)
         text.appendStatistic("evictions", text: settings.evicts ? "on" : "off")
         text.appendStatistic("domain_socket", text: settings.unixSocketPath ?? "NULL")
@@ -118,7 +118,7 @@ extension ServerAnswer {
             flag: settings.authFile != nil && settings.clientProtocol != .ascii)
         text.appendStatistic("auth_enabled_ascii", text: settings.authFile ?? "no")
         text.appendStatistic("item_size_max", settings.itemSizeLimitBytes)
-        // A connection above the limit is told so and closed.
+        // A connection over the limit gets an error and is closed.
         text.appendStatistic("maxconns_fast", flag: true)
         text.appendStatistic("hashpower_init", 0)
         let crawler = shared.crawler
@@ -152,7 +152,7 @@ extension ServerAnswer {
         text.appendStatistic("kiln_watch_enabled", flag: settings.watchEnabled)
     }
 
-    /// OpenSSL's number for it, which memcached shows.
+    /// Returns OpenSSL's verify mode for `check`, as memcached reports it.
     private static func number(of check: TLSSettings.ClientCheck) -> Int {
         switch check {
         case .none: 0

@@ -1,4 +1,4 @@
-// `kiln <verb> [words]`: questions to the node itself, answered in JSON.
+// `kiln <verb> [words]`: requests to the node itself, answered in JSON.
 internal import HotKeys
 internal import MemcacheProtocol
 internal import NodeControl
@@ -66,7 +66,7 @@ extension ServerAnswer {
         ask(.list(question), .top)
     }
 
-    /// Leaves the question with the merging thread; the connection waits for the answer.
+    /// Sends a request to the hot-key thread; the connection waits for the answer.
     private mutating func ask(_ subject: HotKeySubject, _ verb: HotKeyStream.Verb) {
         let request = HotKeyRequest(subject, loop: loop)
         guard shared.hotKeys.ask(request) else {
@@ -82,7 +82,7 @@ extension ServerAnswer {
         guard let key = NodeVerb.key(word) else {
             return refuse("why: a key of 1 through 250 bytes, percent-encoded")
         }
-        // Its owner judges it, and knows why.
+        // Only the key's owner decides on promotion, so ask the owner.
         if let owner = shared.otherOwner(of: key) {
             return ask(.key(key, owner: owner), .why)
         }
@@ -103,7 +103,7 @@ extension ServerAnswer {
         rest = .stream(RegionStream(for: client.pointee.account))
     }
 
-    /// `kiln usage [PREFIX]`.
+    /// Answers `kiln usage [PREFIX]`.
     private mutating func answerUsage() {
         if let problem = shared.whyUsageIsUnknown { return refuse(problem) }
         let own = visiblePrefix
@@ -115,7 +115,7 @@ extension ServerAnswer {
         ask(.usage(asked), .usage)
     }
 
-    /// `kiln flush PREFIX*`.
+    /// Answers `kiln flush PREFIX*`.
     private mutating func answerFlush() {
         if words.count == 2, words[1].last == "*",
             words[1].utf8.dropLast().contains(UInt8(ascii: "*"))
@@ -138,7 +138,7 @@ extension ServerAnswer {
 
     // MARK: stats hotkeys
 
-    /// `STAT hotkeys:<rank>:<name> <value>`, for tools that read statistics only.
+    /// Appends `STAT hotkeys:<rank>:<name> <value>` lines, for tools that only read statistics.
     mutating func appendHotKeys() {
         let state = shared.hotKeys.current
         text.appendStatistic("hotkeys:mode", text: shared.hotKeys.mode.rawValue)

@@ -1,4 +1,4 @@
-// `stats` and its words.
+// `stats` and its subcommands.
 internal import Coherence
 internal import DataPlane
 internal import MemcacheProtocol
@@ -39,7 +39,7 @@ extension ServerAnswer {
             let survey = ConnectionSurvey(asking: client.pointee.number, loop: loop)
             rest = .stream(ConnectionStream(survey))
         case "cachedump": answerCachedump()
-        // memcached without external storage has nothing to tell of it either.
+        // memcached without external storage also returns an empty list.
         case "extstore": text.append(ReplyText.end)
         default: text.append(ReplyText.error)
         }
@@ -51,7 +51,7 @@ extension ServerAnswer {
     }
 
     private mutating func answerDetail() {
-        // Prefixes are parts of keys.
+        // Prefixes reveal parts of keys, so the dump setting applies.
         guard shared.live.dumpEnabled.load(ordering: .relaxed) else {
             return text.append(ReplyText.detailNotAllowed)
         }
@@ -73,7 +73,7 @@ extension ServerAnswer {
 
     private mutating func trackSizes(_ on: Bool) {
         shared.crawler.tracksSizes.store(on, ordering: .relaxed)
-        // memcached leaves out the END here, and its clients wait for none.
+        // memcached omits END here, and its clients do not expect it.
         text.appendStatistic("sizes_status", text: on ? "enabled" : "disabled")
     }
 
@@ -91,7 +91,7 @@ extension ServerAnswer {
         rest = .stream(SizesStream(ticket, itemSizeLimit: limit))
     }
 
-    /// Bytes that `stats cachedump` lists at the most, as in memcached.
+    /// The maximum size of a `stats cachedump` reply in bytes, as in memcached.
     private static let cachedumpBytes = 2 << 20
 
     private mutating func answerCachedump() {
@@ -113,7 +113,7 @@ extension ServerAnswer {
                 bytes: Self.cachedumpBytes))
     }
 
-    /// `stats` for somebody who has a part of the keys: of these alone.
+    /// Appends `stats` for an account limited to a prefix, covering only its own keys.
     mutating func appendOwnStatistics(_ prefix: [UInt8]) {
         let stored = shared.usage.total(under: prefix, at: now.instant)
         let counts = shared.usage.named.first { $0.prefix == prefix }
@@ -124,7 +124,7 @@ extension ServerAnswer {
         text.append(KilnVersion.memcached)
         text.append(ReplyText.lineEnd)
         guard shared.hotKeys.isOn else {
-            // Nothing is sampled: counts of 0 would look like an empty cache.
+            // Sampling is off. Omit the counts, since zeros would suggest an empty cache.
             text.appendStatistic("limit_maxbytes", shared.shards.pool.limitBytes)
             return text.append(ReplyText.end)
         }
@@ -140,7 +140,7 @@ extension ServerAnswer {
 
     // MARK: Latencies
 
-    /// `latency:<group>:<name>`: counts, and quantiles in microseconds, rounded up.
+    /// Appends `latency:<group>:<name>` lines: counts, and quantiles rounded up to microseconds.
     private mutating func appendLatencies() {
         let base = shared.baseline.withLock { $0.latencies }
         for group in CommandGroup.allCases {
@@ -174,7 +174,7 @@ extension ServerAnswer {
 }
 
 extension CommandGroup {
-    /// Its name in `stats latency`.
+    /// The group's name in `stats latency`.
     var word: StaticString {
         switch self {
         case .get: "get"
@@ -193,7 +193,7 @@ extension CommandGroup {
 }
 
 extension NodeShared {
-    /// Begins all counts anew; sizes stay.
+    /// Resets all counters; gauges keep their values.
     func resetStatistics() {
         let totals = NodeTotals(of: self)
         let latencies = CommandGroup.allCases.map {

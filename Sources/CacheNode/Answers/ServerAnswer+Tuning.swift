@@ -1,30 +1,30 @@
-// Commands that change how the node works, and those that memcached has and Kiln does not need.
+// Commands that change the node's settings, and memcached tuning commands that Kiln ignores.
 internal import MemcacheProtocol
 internal import Primitives
 internal import Synchronization
 
 extension ServerAnswer {
-    /// Answers a command that tells of success only where its client wants to know.
+    /// Runs a tuning command and replies unless the command has `noreply`.
     mutating func answerTuning(_ command: Command) {
         var answer: StaticString = "OK\r\n"
         switch command.verb {
         case .verbosity: shared.verbosity.value = Int(command.number)
         case .cacheMemlimit: answer = setMemoryLimit()
-        // Tuning of memcached's slabs and LRU has nothing to tune here: it is accepted.
+        // Kiln has no slabs or LRU to tune, so these commands are accepted and ignored.
         case .lru, .slabs, .extstore: if !isTuning { answer = "ERROR\r\n" }
         default: answer = "ERROR\r\n"
         }
         if !command.noreply { text.append(answer) }
     }
 
-    /// True if sub-command and arguments are complete.
+    /// True if the command has a subcommand with enough arguments.
     private var isTuning: Bool {
-        // Words that a sub-command needs behind it; what is unknown needs none and is an error.
+        // The number of arguments per subcommand. Unlisted subcommands need at least the name.
         let needed = ["mode": 1, "tune": 3, "temp_ttl": 1, "automove": 1, "reassign": 2]
         return words.first.map { words.count > needed[$0] ?? 0 } ?? false
     }
 
-    /// `cache_memlimit`: the memory limit in MiB, from now on.
+    /// Handles `cache_memlimit`, which sets the memory limit in MiB.
     private func setMemoryLimit() -> StaticString {
         guard let megabytes = words.first.flatMap({ Int($0) }) else { return "ERROR\r\n" }
         return switch megabytes {
@@ -35,7 +35,7 @@ extension ServerAnswer {
         }
     }
 
-    /// `shutdown` and `shutdown graceful`, which are the same here: a node always ends in peace.
+    /// Handles `shutdown` and `shutdown graceful`; a node shuts down gracefully in both cases.
     mutating func answerShutdown() {
         guard shared.live.allowsShutdown.load(ordering: .relaxed) else {
             return text.append(ReplyText.shutdownNotEnabled)
@@ -47,7 +47,7 @@ extension ServerAnswer {
         shared.askToStop()
     }
 
-    /// `config get cluster`: the nodes that clients may connect to.
+    /// Answers `config get cluster` with the nodes that clients may connect to.
     mutating func answerConfig(_ command: Command) {
         let asked = words.last ?? ""
         guard asked == "cluster" || asked == ClusterDescription.key.description,

@@ -1,20 +1,19 @@
-// Answers of a node about itself, and to commands that change something about it.
+// Replies to commands that inspect or configure the node.
 internal import MemcacheProtocol
 internal import NodeControl
 internal import Primitives
 
-/// The answer to a command about the node itself, as a value that its loop sends.
+/// The reply to a command about the node itself, which the event loop then sends.
 struct ServerAnswer: ~Copyable {
-    /// The part of an answer that comes after ``text``, or instead of it.
+    /// An action that follows or replaces ``text``.
     enum Rest {
-        /// An answer that comes in pieces.
+        /// Streams the reply in chunks.
         case stream(any ReplyStream)
-        /// A question to the control thread, whose answer is the client's.
+        /// Sends a request to the control thread and relays its answer to the client.
         case question(ControlQuestion)
-        /// The end of everything under a prefix, and what the client is told when all nodes have
-        /// done it.
+        /// Flushes a prefix and replies with `success` once all nodes have done so.
         case flush([UInt8], success: [UInt8])
-        /// The end of the connection.
+        /// Closes the connection.
         case end(CloseReason)
     }
 
@@ -22,14 +21,14 @@ struct ServerAnswer: ~Copyable {
     let now: ClockReading
     /// The number of the loop that answers.
     let loop: Int
-    /// The client; its connection is only read.
+    /// The client's connection, which this type never modifies.
     let client: ConnectionPointer
     /// The command's arguments.
     let words: [String]
     var text = ByteWriter(capacity: 4096)
     var rest: Rest?
 
-    /// The prefix of all keys that the client may be told of.
+    /// The prefix of the keys that the client may see.
     var visiblePrefix: [UInt8] { client.pointee.limits?.visiblePrefix ?? [] }
 
     init(

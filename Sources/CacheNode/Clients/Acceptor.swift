@@ -1,4 +1,4 @@
-// New connections: one loop accepts them for all.
+// Accepts new connections; one event loop does this for all loops.
 internal import CLinux
 internal import Glibc
 internal import Logging
@@ -6,7 +6,7 @@ internal import NodeTransport
 internal import Primitives
 internal import Synchronization
 
-/// Takes new connections and deals them to the loops in turn; only that of loop 0 is used.
+/// Accepts connections and distributes them round-robin to the loops; only loop 0 uses it.
 struct Acceptor {
     /// Connections accepted per listener and turn.
     private static let limitPerTurn = 64
@@ -15,7 +15,7 @@ struct Acceptor {
     private let epoll: Int32
     private let counters: LoopCounters
     private var nextLoop = 0
-    /// The time since which there are no descriptors for new connections; nil while there are.
+    /// The time when accepting paused for lack of file descriptors; nil if it is not paused.
     private var pausedAt: Instant?
 
     init(_ shared: NodeShared, epoll: Int32) {
@@ -24,7 +24,7 @@ struct Acceptor {
         counters = shared.counters[0]
     }
 
-    /// Asks epoll for new connections.
+    /// Registers the listeners with epoll.
     static func listen(_ shared: NodeShared, _ epoll: Int32) throws(NodeError) {
         for (position, listener) in shared.listeners.enumerated() {
             guard
@@ -34,7 +34,7 @@ struct Acceptor {
         }
     }
 
-    /// Accepts what waits at a listener; the connections of loop 0 are for `clients`.
+    /// Accepts a listener's pending connections; those assigned to loop 0 go to `clients`.
     mutating func accept(_ listener: Int, for clients: inout LoopClients) {
         for _ in 0..<Self.limitPerTurn {
             let descriptor = kiln_accept(shared.listeners[listener].descriptor)
@@ -51,7 +51,7 @@ struct Acceptor {
                 askForRoom()
                 continue
             }
-            // Asked for once: it has none any more as soon as it has hung up.
+            // Read the address once, now: it is unavailable after the peer disconnects.
             let peer = PeerAddress(farEndOf: descriptor)
             if !shared.addresses.enter(peer) {
                 refuse(descriptor, isPlain: !shared.listeners[listener].usesTLS)
@@ -69,14 +69,14 @@ struct Acceptor {
         }
     }
 
-    /// Has all loops let strangers go, where clients have to log in or to speak TLS: who only opens
-    /// connections must not keep others out.
+    /// Asks all loops to close connections that have not completed TLS or login, so that they
+    /// cannot crowd out real clients.
     private func askForRoom() {
         guard shared.accounts != nil || shared.tls != nil else { return }
         for inbox in shared.inboxes { inbox.post(.makeRoom) }
     }
 
-    /// Tells a client that the node is full, as memcached does.
+    /// Rejects a connection with memcached's "too many connections" error.
     private func refuse(_ descriptor: Int32, isPlain: Bool) {
         let text: StaticString = "ERROR Too many open connections\r\n"
         if isPlain {
@@ -88,7 +88,7 @@ struct Acceptor {
 
     // MARK: Pauses
 
-    /// Without descriptors `accept` would fail over and over: listen again after a tick.
+    /// Stops accepting until the next tick, since `accept` keeps failing without free descriptors.
     private mutating func pause() {
         guard pausedAt == nil else { return }
         counters.add(.acceptPauses, 1)
@@ -98,7 +98,7 @@ struct Acceptor {
         setListening(0)
     }
 
-    /// Listens again after a pause.
+    /// Resumes accepting after a pause.
     mutating func resume() {
         guard let pausedAt = pausedAt.take() else { return }
         counters.set(.acceptsPaused, to: 0)

@@ -1,50 +1,50 @@
-// Memory that clients hold by what they do not read, or do not finish.
+// Accounting for the memory held by unread replies and incomplete commands.
 internal import Routing
 
-/// The memory that the clients of one loop hold beside what is stored, and how much they may.
+/// The buffer memory used by one loop's clients, and its limits.
 struct ClientMemory {
-    /// Least bytes for partial commands: a few connections' worth.
+    /// The minimum of ``inputLimit``, enough for a few connections.
     private static let leastInputBytes = 1 << 20
-    /// Least of ``unreadLimit``: a few large values must pass through the smallest node.
+    /// The minimum of ``unreadLimit``, so that even the smallest node can send a few large values.
     private static let leastUnreadBytes = 16 << 20
-    /// Seconds in a row in which others find no room, until clients that read are closed as well.
+    /// Consecutive seconds of refused stores after which even clients that still read are closed.
     private static let patience: UInt32 = 2
 
-    /// The loop's part of the node's memory.
+    /// The loop's share of the node's memory, in bytes.
     let share: Int
-    /// Bytes of all buffers, and how many of them the pool knows of.
+    /// The total size of all buffers, and the part already charged to the segment pool.
     var bufferBytes = 0
     private var chargedBytes = 0
-    /// Bytes of partial commands, and how many there may be.
+    /// The bytes held by partial commands, and their limit.
     var inputBytes = 0
     let inputLimit: Int
-    /// Bytes of replies that clients have not read, and how many there may be before those that do
-    /// not read are closed.
+    /// The bytes of unread replies, and the limit above which clients that stopped reading are
+    /// closed.
     var unreadBytes = 0
     let unreadLimit: Int
-    /// Bytes that can't be evicted as clients are being sent them.
+    /// The bytes that cannot be evicted because they are being sent to clients.
     var pinnedBytes = 0
-    /// Refused stores at the last look, and the number of seconds in a row with more of them.
+    /// The refused-store count at the last check, and the consecutive seconds in which it rose.
     private var refusedStores: UInt64 = 0
     private var shortSeconds: UInt32 = 0
 
     init(_ configuration: NodeConfiguration) {
         let itemLimit = configuration.itemSizeLimitBytes
         share = configuration.memoryLimitBytes / configuration.threads
-        // A value for another node is received in one piece: its buffer is up to twice as large.
+        // A value to be forwarded is buffered whole, and its buffer can be twice its size.
         inputLimit = max(
             Self.leastInputBytes, share / 4, 2 * itemLimit + (1 << 20),
             min(8 * itemLimit, share / 2))
         unreadLimit = max(Self.leastUnreadBytes, share / 4)
     }
 
-    /// Returns how many more bytes buffers have than when this was asked last.
+    /// Returns the change in ``bufferBytes`` since the previous call.
     mutating func takeGrowth() -> Int {
         defer { chargedBytes = bufferBytes }
         return bufferBytes - chargedBytes
     }
 
-    /// Keeps account of replies that wait: so many more bytes are kept.
+    /// Adds `growth` bytes to the total of unread replies.
     mutating func keep(_ growth: Int) {
         bufferBytes += growth
         unreadBytes += growth
@@ -53,14 +53,13 @@ struct ClientMemory {
     /// True if unread replies take more than their share.
     var isOverUnreadLimit: Bool { unreadBytes > unreadLimit }
 
-    /// True if they take the loop's part of the node's memory: then clients that read are closed,
-    /// too.
+    /// True if unread replies use so much memory that even clients that still read must be closed.
     var isExhausted: Bool {
         unreadBytes > min(ReplyOrder.replyLimit, max(2 * unreadLimit, share))
     }
 
-    /// Notes once a second how many stores have found no room; returns true if some were refused
-    /// since the last time, while others could have been evicted.
+    /// Records the refused-store count once a second; returns true if it rose although eviction is
+    /// enabled.
     mutating func noteRefusedStores(_ count: UInt64, evicts: Bool) -> Bool {
         let isShort = count > refusedStores && evicts
         refusedStores = count
@@ -68,6 +67,6 @@ struct ClientMemory {
         return isShort
     }
 
-    /// True if clients that read may keep what they are being sent while others find no room.
+    /// True if the memory shortage is too recent to close clients that still read.
     var sparesReaders: Bool { shortSeconds <= Self.patience }
 }

@@ -1,25 +1,25 @@
-// How long a connection may take for what it has begun.
+// Timeouts for connections that stall in the middle of a command or reply.
 internal import DataPlane
 internal import Glibc
 internal import TLS
 
 extension Connection {
-    /// Seconds without a byte after which a client that has stopped reading its replies, or sending
-    /// its value, is given up: what it holds is others' memory.
+    /// Seconds without progress after which a client that stopped reading replies or sending a
+    /// value is closed to free its memory.
     private static let stallSeconds: UInt32 = 30
-    /// Seconds for the rest of a command line, and for a value besides what ``leastRate`` gives it:
-    /// who sends a byte now and then must not hold a buffer for ever.
+    /// Seconds allowed to finish a command, plus the time its value takes at ``leastRate``, so that
+    /// a trickle of bytes cannot hold a buffer forever.
     private static let commandSeconds: UInt32 = 10
-    /// Bytes a second at which a value has to come at least.
+    /// The minimum upload rate for a value, in bytes per second.
     private static let leastRate = 16 << 10
 
-    /// Returns true if its client has stopped reading, or sending a value.
+    /// Returns true if the client has stopped reading replies or sending a value.
     func hasStalled(at second: UInt32) -> Bool {
         if let output { return second &- output.pointee.progressSecond >= Self.stallSeconds }
         return phase == .uploading && second &- lastActiveSecond >= Self.stallSeconds
     }
 
-    /// Returns true if its client does not come to the end of a command.
+    /// Returns true if the client is taking too long to finish a command.
     func isTooSlow(at second: UInt32) -> Bool {
         guard partialSecond != 0, !isPeer, !isBlocked, !hasYielded else { return false }
         let wanted: Int
@@ -27,19 +27,19 @@ extension Connection {
         case .commands: wanted = neededBytes
         case .uploading: wanted = upload?.pointee.upload.destination.count ?? 0
         case .swallowing: wanted = swallowBytes
-        // Who logs in has a time of its own.
+        // Login has a separate timeout.
         case .login, .streaming, .closing, .closed: return false
         }
         let seconds = Int(second) - Int(partialSecond)
         return seconds > Int(Self.commandSeconds) + wanted / Self.leastRate
     }
 
-    /// Notes since when it is in the middle of a command.
+    /// Updates the time at which the current partial command began.
     ///
     /// - Parameters:
-    ///   - isLeft: True if some bytes wait for more.
-    ///   - hasBegun: True if others were used: what is left has begun just now.
-    ///   - second: The time.
+    ///   - isLeft: True if unparsed bytes remain.
+    ///   - hasBegun: True if some bytes were parsed, so the remainder is a new command.
+    ///   - second: The current time.
     @inline(__always)
     mutating func notePartial(isLeft: Bool, hasBegun: Bool, at second: UInt32) {
         let isInside = isLeft || phase != .commands
@@ -47,15 +47,16 @@ extension Connection {
         if !isInside {
             partialSecond = 0
         } else if partialSecond == 0 || hasBegun && phase == .commands {
-            // 0 stands for none.
+            // Avoid 0, which means "no partial command".
             partialSecond = second | 1
         }
     }
 
-    /// Returns true if the far end has hung up, or sent no more than the good-bye of its session.
+    /// True if the peer has disconnected or has sent only a TLS closure alert.
     ///
-    /// That is an alert (RFC 8446, section 6.1): a record of that type or, from TLS 1.3 on, one
-    /// that holds two bytes, their type and a tag of 16; no command is so short.
+    /// An alert (RFC 8446, section 6.1) is a record of the alert type or, in TLS 1.3, an encrypted
+    /// record of 19 bytes: two for the alert, one for its type and a 16-byte tag. No command is
+    /// that short.
     var saysNothingMore: Bool {
         var bytes = [UInt8](repeating: 0, count: 64)
         let count = recv(descriptor, &bytes, bytes.count, Int32(MSG_PEEK))

@@ -1,16 +1,16 @@
-// Lines that are no commands, or not allowed, and data that nobody wants.
+// Handles invalid lines, forbidden commands and data blocks that must be discarded.
 internal import MemcacheProtocol
 
 extension Connection {
-    /// Lines in a row that may be no commands; each second forgives one.
+    /// The maximum number of consecutive non-command lines; the count drops by one each second.
     private static let errorLimit = 32
 
-    /// Judges a line that the parser has refused.
+    /// Decides how to handle a line that the parser rejected.
     ///
-    /// - Returns: The error; it ends the connection where the line is one too many that is no
-    ///   command. Commands with a wrong word are none of these: an application may try them again
-    ///   and again. And a value too large to store ends what it would have replaced: a client that
-    ///   must not write is refused for that instead.
+    /// - Returns: The error to report. It closes the connection after too many non-command lines.
+    ///   Commands with bad arguments do not count, since applications may retry them. An oversized
+    ///   value deletes the old item, so a client without write access gets a permission error
+    ///   instead.
     mutating func judge(
         _ error: ProtocolError, _ command: Command, in bytes: UnsafeRawBufferPointer,
         at second: UInt32
@@ -26,7 +26,7 @@ extension Connection {
         }
     }
 
-    /// Counts a line that is no command; returns the number of those in a row.
+    /// Counts a non-command line and returns the number of consecutive ones.
     private mutating func countError(at second: UInt32) -> Int {
         let forgiven = Int(second &- errorSecond)
         errorSecond = second
@@ -36,10 +36,9 @@ extension Connection {
         return count
     }
 
-    /// Judges a good command of a client that may not do everything, or has just sent lines that
-    /// were no commands.
+    /// Checks the client's permission for a valid command and resets the count of invalid lines.
     ///
-    /// - Returns: The refusal, if it is refused. The lines before it are forgotten.
+    /// - Returns: The error if the command is forbidden.
     @inline(never)
     mutating func review(
         _ command: Command, in bytes: UnsafeRawBufferPointer
@@ -52,16 +51,16 @@ extension Connection {
         return limits.refusal(of: command, in: bytes, isContinuing: continuing != nil)
     }
 
-    /// Drops what has come of a data block.
+    /// Discards the received part of an unwanted data block.
     ///
-    /// - Returns: The number of bytes that belong to it, and false if it does not end where it
-    ///   should: then nobody knows what follows.
+    /// - Returns: The number of bytes discarded, and false if the block lacks its terminator, which
+    ///   makes the following input unparsable.
     mutating func swallow(_ bytes: UnsafeRawBufferPointer) -> (count: Int, isWhole: Bool) {
         let left = swallowBytes
         let part = min(left, bytes.count)
         swallowBytes = left - part
         if part == left { phase = .commands }
-        // No line end follows a value of the binary protocol.
+        // Binary protocol values have no line terminator.
         guard part > left - 2, !isPeer, speech == .text else { return (part, true) }
         return (part, (left < 2 || bytes[left - 2] == 13) && (part < left || bytes[left - 1] == 10))
     }

@@ -1,4 +1,4 @@
-// Bytes from a connection's buffers to its socket.
+// Writes a connection's buffered output to its socket.
 internal import CLinux
 internal import DataPlane
 internal import Glibc
@@ -15,7 +15,7 @@ extension Connection {
     /// Parts per `sendmsg`.
     private static let partLimit = 64
 
-    /// Sends bytes and spliced values, skipping the first `skipped` bytes of all.
+    /// Sends bytes and spliced values, skipping the first `skipped` bytes of the combined output.
     func transmit(
         _ bytes: UnsafeRawBufferPointer, _ splices: [Splice], from skipped: Int
     ) -> SendResult {
@@ -32,7 +32,7 @@ extension Connection {
         }
     }
 
-    /// One `sendmsg` of at most ``partLimit`` parts; how much was sent, and how much was offered.
+    /// Calls `sendmsg` once with up to ``partLimit`` parts; returns the bytes sent and offered.
     private func transmitOnce(
         _ bytes: UnsafeRawBufferPointer, _ splices: [Splice], from skipped: Int
     ) -> (count: Int, wanted: Int) {
@@ -72,7 +72,7 @@ extension Connection {
         }
     }
 
-    /// Sends what a client is told before its connection is closed; it may be lost.
+    /// Sends a final message before the connection closes, without guaranteeing delivery.
     func sendLastWords(_ bytes: UnsafeRawBufferPointer) {
         if let tls {
             _ = tls.send(descriptor, bytes)
@@ -81,7 +81,7 @@ extension Connection {
         }
     }
 
-    /// Ends the session; the far end is told, unless a reply was cut off.
+    /// Sends the TLS closure alert, unless a reply is still incomplete.
     func endSession() {
         guard output == nil else { return }
         tls?.end(descriptor)

@@ -1,4 +1,4 @@
-// One client's connection, as the loop that serves it sees it.
+// The state of one client connection, owned by its event loop.
 internal import CLinux
 internal import DataPlane
 internal import Glibc
@@ -13,15 +13,15 @@ internal import TLS
 enum ConnectionPhase: UInt8 {
     /// Between commands, or inside a command line or a short data block.
     case commands
-    /// Inside a data block that nobody wants.
+    /// Discarding an unwanted data block.
     case swallowing
     /// Inside a data block that is received straight into storage.
     case uploading
-    /// Being sent a ``ReplyStream``: the next command waits for its end.
+    /// Sending a ``ReplyStream``; the next command waits until the stream ends.
     case streaming
-    /// Before it has said who it is, where it must.
+    /// Waiting for the client to log in.
     case login
-    /// Hang up as soon as the replies are sent.
+    /// Closing as soon as the pending replies are sent.
     case closing
     /// Closed; the memory is freed when the turn's commands are done.
     case closed
@@ -33,10 +33,10 @@ enum Speech: UInt8 {
     case text
     /// The binary protocol.
     case binary
-    /// Its first byte will tell.
+    /// Not known until the first byte arrives.
     case undecided
 
-    /// Begins with what the client's address takes.
+    /// Creates the initial state from the protocol that the listener accepts.
     init(_ taken: ClientProtocol) {
         switch taken {
         case .ascii: self = .text
@@ -46,13 +46,13 @@ enum Speech: UInt8 {
     }
 }
 
-/// The beginning of a retrieval line that its remaining keys still need.
+/// The verb and expiry of a partly parsed retrieval line, needed for its remaining keys.
 struct LongRetrieval {
     var verb: Verb
     var exptime: Int64
 }
 
-/// A connection; lives at a fixed address that is its name in epoll.
+/// A connection, stored at a fixed address that identifies it in epoll events.
 struct Connection: ~Copyable {
     let descriptor: Int32
     let number: Int
@@ -62,15 +62,14 @@ struct Connection: ~Copyable {
     var speech = Speech.text
     /// The events that epoll watches for.
     var interest: UInt32
-    /// True if a window of this turn belongs to it already.
+    /// True if the connection already has an input window in this turn.
     var isBatched = false
-    /// True while whole commands wait in ``input`` for the next turn: nothing more is received
-    /// before.
+    /// True while complete commands wait in ``input`` for the next turn, which suspends receiving.
     var hasYielded = false
-    /// `END` of a retrieval line longer than the buffer is still due.
+    /// The retrieval line in progress, if it is longer than the buffer and still needs its `END`.
     var continuing: LongRetrieval?
     var input = InputBuffer()
-    /// Bytes the partial command needs in all, where its line has told already.
+    /// The total size of the partial command in bytes, if known from its command line.
     var neededBytes = 0
     /// Bytes of an unwanted data block still to come.
     var swallowBytes = 0
@@ -79,48 +78,51 @@ struct Connection: ~Copyable {
     var stream: (any ReplyStream)?
     /// True if the client closed its side before the end of ``stream``.
     var hasFinishedSending = false
-    /// True if another node is at the far end.
+    /// True if the connection comes from another node.
     let isPeer: Bool
-    /// The node at the far end.
+    /// The ID of the node that connected; nil for a client.
     let node: NodeID?
-    /// The session that its bytes come and go by; nil where they travel as they are.
+    /// The TLS session; nil for a plaintext connection.
     var tls: TLSStream?
-    /// The client's account, if it is limited.
+    /// The client's account, if that account has restrictions.
     var limits: Account? { didSet { isReviewed = limits != nil } }
-    /// True if its next good command has to be looked at before it is executed.
+    /// True if the next valid command must pass `review` before it is executed.
     var isReviewed = false
-    /// The router's number for it, once that has had anything to do with it.
+    /// The router's number for this connection, assigned on first use.
     var routed: ConnectionNumber?
-    /// True if nothing more is executed: too much is waited for, or a peer has a newer table.
+    /// True if execution is paused because too many replies are pending or a peer has a newer
+    /// table.
     var isPaused = false
-    /// The `flush_all` that its next command waits for, and until when.
+    /// The flush that the next command waits for, and the deadline of that wait.
     var awaitedFlush: (number: UInt64, end: Instant)?
-    /// True if that command has waited enough, though a later flush may be in flight.
+    /// True if the next command has finished waiting, even if a later flush is in flight.
     var hasAwaitedFlush = false
     /// The time of the last received bytes, in seconds of the node's clock.
     var lastActiveSecond: UInt32
-    /// The time since which the client is in the middle of a command; 0 where it is not.
+    /// The second in which the current partial command began; 0 if there is none.
     var partialSecond: UInt32 = 0
-    /// Lines in a row that were no commands, less those forgiven, and when the last one came.
+    /// The time of the last non-command line, and the decaying count of consecutive ones.
     var errorSecond: UInt32 = 0
     var errorCount: UInt8 = 0
-    /// The reason for its end that watchers see, unless the code that closes it sets another.
+    /// The close reason reported to watchers, unless the caller of `close` gives another.
     var closeReason = CloseReason.normal
     var previous: ConnectionPointer?
     var next: ConnectionPointer?
-    /// The client's account, if clients log in.
+    /// The client's account, if login is required.
     ///
-    /// A region that has been closed must not stay in memory for the sake of an idle connection.
+    /// Setting it clears the cached region, so that an idle connection cannot keep a closed region
+    /// in memory.
     var account: Account? { didSet { (region, regionGeneration) = (nil, -1) } }
-    /// The account's region, as of a list of them, and whether the client has its descriptors.
+    /// The account's cached region, the generation it was looked up in, and whether the client has
+    /// received its descriptors.
     var region: SharedRegion?
     var regionGeneration = -1
     var hasRegion = false
-    /// Refused logins so far.
+    /// The number of failed logins on this connection.
     var refusals = 0
     /// True if the client was sent a SASL challenge and has not answered it yet.
     var isChallenged = false
-    /// The time by which it must have logged in, in seconds of the node's clock; 0 once it has.
+    /// The deadline for TLS and login, in seconds of the node's clock; 0 once both are done.
     var admissionSecond: UInt32 = 0
 
     init(
@@ -137,7 +139,7 @@ struct Connection: ~Copyable {
         lastActiveSecond = second
     }
 
-    /// True while replies wait for the client to read: nothing more is executed meanwhile.
+    /// True if no commands may run, because replies are unread or the connection is paused.
     var isBlocked: Bool { output != nil || isPaused }
 
     /// The events that epoll watches for while no replies wait.
@@ -159,11 +161,11 @@ struct PendingOutput: ~Copyable {
     var splices: [Splice]
     /// Bytes already sent, spliced ones included.
     var sent = 0
-    /// Bytes that can't be evicted until all is sent.
+    /// The bytes that cannot be evicted until this output is fully sent.
     var pinnedBytes = 0
     /// The time at which the client last read anything, in seconds of the node's clock.
     var progressSecond: UInt32
-    /// The bytes that the kernel held for it at the last look.
+    /// The size of the kernel's send queue at the last check.
     var queuedBytes: Int32 = 0
 
     var total: Int { splices.reduce(bytes.count) { $0 + $1.value.bytes.count } }

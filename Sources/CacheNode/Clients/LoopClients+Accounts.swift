@@ -1,4 +1,4 @@
-// Who a connection's client is, and what that gives it.
+// Applies accounts and their permissions to connections.
 internal import CLinux
 internal import DataPlane
 internal import Glibc
@@ -8,14 +8,14 @@ internal import Primitives
 internal import Synchronization
 
 extension LoopClients {
-    /// Returns the phase of a connection after its stream has ended: a login may have been that
-    /// stream.
+    /// Returns a connection's phase after its stream ends, completing the login if the stream was
+    /// one.
     mutating func phaseAfterStream(_ connection: ConnectionPointer) -> ConnectionPhase {
         guard shared.accounts != nil, !connection.pointee.isPeer,
             connection.pointee.account == nil
         else { return .commands }
         let login = connection.pointee.stream as? AnswerStream<AuthQuestion, AuthAnswer>
-        // The file may have been read again while the password was checked.
+        // The accounts file may have been reloaded during the password check.
         guard let account = login?.answer?.account.flatMap({ shared.accounts?.successor(of: $0) })
         else {
             recordFailedLogin(connection)
@@ -34,8 +34,8 @@ extension LoopClients {
         shared.warnOfFailedLogin(connection.pointee.peer, reason, at: now.instant)
     }
 
-    /// After another reading of the accounts: who is not in them any more has to go, the others
-    /// have what they are allowed now.
+    /// Applies reloaded accounts: closes connections that lost access and updates the permissions
+    /// of the rest.
     mutating func reviewAccounts() {
         guard let accounts = shared.accounts else { return }
         let generation = accounts.generation.load(ordering: .acquiring)
@@ -56,9 +56,9 @@ extension LoopClients {
         }
     }
 
-    // MARK: Memory that programs read
+    // MARK: Shared regions
 
-    /// Sends the composed reply with the descriptors of a region.
+    /// Sends the buffered reply together with a region's file descriptors.
     mutating func handOver(_ region: SharedRegion, to connection: ConnectionPointer) {
         let files = region.files.descriptors
         let bytes = reply.bytes.unsafeBytes
@@ -67,13 +67,13 @@ extension LoopClients {
             files.counts)
         let isSent = count == bytes.count
         dropReplies()
-        // The line is short: there is no room only where the client has not read for long.
+        // The reply is short, so this fails only if the client stopped reading long ago.
         guard isSent else { return close(connection, .error) }
         counters.add(.bytesWritten, count)
         connection.pointee.hasRegion = true
     }
 
-    /// The region of a connection's account.
+    /// Returns the region of a connection's account.
     @inline(__always)
     func region(of connection: ConnectionPointer) -> SharedRegion? {
         guard let regions = shared.regions else { return nil }
@@ -95,7 +95,7 @@ extension LoopClients {
 }
 
 extension Connection {
-    /// Serves a client by what its account allows.
+    /// Assigns an account and its restrictions to the connection.
     mutating func admit(_ account: Account) {
         self.account = account
         limits = account.isLimited ? account : nil

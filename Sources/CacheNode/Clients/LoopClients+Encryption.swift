@@ -1,4 +1,4 @@
-// What comes from a socket; where it is encrypted, through a session of OpenSSL.
+// Receives from sockets, decrypting with OpenSSL on TLS connections.
 internal import Glibc
 internal import NodeControl
 internal import NodeTransport
@@ -6,16 +6,16 @@ internal import TLS
 
 /// A loop's state for its encrypted connections.
 struct LoopEncryption {
-    /// Seconds from accepting a client until it must have greeted, and logged in where it has to.
+    /// Seconds that a new client has to complete the TLS handshake and login.
     static let admissionSeconds: UInt32 = 5
 
-    /// One for all sessions of the loop; nil where none is encrypted.
+    /// The workspace shared by the loop's TLS sessions; nil if TLS is off.
     let workspace: TLSWorkspace?
-    /// Connections whose received bytes did not all fit: the socket will not tell of the rest.
+    /// Connections with input left in their TLS session, which epoll will not report.
     var waiting: [ConnectionPointer] = []
-    /// Handshakes of this turn.
+    /// The number of handshakes in this turn.
     var handshakes = 0
-    /// The generation of the accounts by which the loop's clients were judged.
+    /// The generation of the accounts that the loop's clients were last checked against.
     var accountGeneration = 0
 
     init(_ shared: NodeShared) {
@@ -24,7 +24,7 @@ struct LoopEncryption {
 }
 
 extension LoopClients {
-    /// Begins the session of a new connection; false where there is no memory for it.
+    /// Starts TLS on a new connection; returns false if memory is exhausted.
     mutating func beginSession(_ connection: ConnectionPointer) -> Bool {
         let check = shared.listeners[connection.pointee.listener].clientCheck
         guard let keeper = shared.tls, let workspace = encryption.workspace,
@@ -34,12 +34,12 @@ extension LoopClients {
         return true
     }
 
-    /// Keeps account of what a connection's session holds back, after something went through it.
+    /// Updates the memory accounting for a connection's TLS buffers after I/O.
     mutating func noteSession(_ connection: ConnectionPointer) {
         if let stream = connection.pointee.tls { memory.bufferBytes += stream.takeGrowth() }
     }
 
-    /// `recv`, through the session of a connection that has one.
+    /// Receives like `recv`, decrypting if the connection uses TLS.
     @inline(__always)
     mutating func take(
         _ connection: ConnectionPointer, _ start: UnsafeMutableRawPointer, _ room: Int
@@ -56,7 +56,7 @@ extension LoopClients {
         let wasReady = stream.isReady
         if !wasReady {
             guard encryption.handshakes < PeerHandshake.limitPerTurn else {
-                // The socket stays readable: its turn comes.
+                // The socket stays readable, so a later turn retries.
                 errno = EAGAIN
                 return -1
             }
@@ -77,8 +77,8 @@ extension LoopClients {
         return count
     }
 
-    /// Counts what came of a `recv`; false where that is nothing, and the connection may have to
-    /// end.
+    /// Handles the result of a `recv`; returns false if no data arrived, closing the connection on
+    /// EOF or error.
     mutating func noteReceived(_ count: Int, _ connection: ConnectionPointer) -> Bool {
         if count > 0 {
             counters.add(.bytesRead, count)
@@ -87,7 +87,7 @@ extension LoopClients {
         }
         if count < 0 && (errno == EAGAIN || errno == EINTR) { return false }
         if count == 0 && hasOutstanding(connection) {
-            // It says nothing more, and may still read what it has asked for.
+            // The client has stopped sending but may still read its pending replies.
             connection.pointee.phase = .closing
             setInterest(connection, 0)
             return false
@@ -96,12 +96,12 @@ extension LoopClients {
         return false
     }
 
-    // MARK: Bytes that have come before
+    // MARK: Input buffered by TLS
 
-    /// True if a connection can go on with bytes that it has received before.
+    /// True if some connection is ready to process input buffered in its TLS session.
     var canDecrypt: Bool { encryption.waiting.contains { !$0.pointee.isBusy } }
 
-    /// Takes the connections that have such bytes; called once a turn.
+    /// Removes and returns the connections with buffered TLS input; called once per turn.
     mutating func takeUnread() -> [ConnectionPointer] {
         encryption.handshakes = 0
         guard !encryption.waiting.isEmpty else { return [] }
@@ -109,7 +109,7 @@ extension LoopClients {
         return encryption.waiting
     }
 
-    /// Returns true if one of them goes on now; if it can only later, it will be asked again.
+    /// Returns true if a connection can process its buffered TLS input now; requeues it if busy.
     mutating func mayGoOn(_ connection: ConnectionPointer) -> Bool {
         guard connection.pointee.phase != .closed, connection.pointee.phase != .closing,
             connection.pointee.tls?.hasUnread == true
@@ -121,9 +121,9 @@ extension LoopClients {
 }
 
 extension Connection {
-    /// True if it takes nothing more for now.
+    /// True if the connection cannot accept more input now.
     var isBusy: Bool { isBlocked || hasYielded || phase == .streaming }
 
-    /// The size, buffers aside.
+    /// The connection's memory footprint, excluding buffers.
     var ownBytes: Int { MemoryLayout<Connection>.stride + (tls == nil ? 0 : TLSStream.memoryBytes) }
 }

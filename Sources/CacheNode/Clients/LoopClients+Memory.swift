@@ -1,4 +1,4 @@
-// Memory that clients hold by what they do not read, or do not finish: who has most goes first.
+// Limits the memory held by unread replies and partial commands, closing the largest users first.
 internal import DataPlane
 internal import Glibc
 internal import Logging
@@ -7,18 +7,16 @@ internal import Routing
 internal import Storage
 
 extension LoopClients {
-    /// The time after which a client that has not read or sent a byte counts as stopped, while
-    /// memory is short.
+    /// Seconds without progress after which a client counts as stalled when memory is short.
     private static let pauseSeconds: UInt32 = 2
-    /// Bytes a second that a value has to come with while others can't be stored for want of
-    /// memory.
+    /// The minimum upload rate, in bytes per second, while other stores fail for lack of memory.
     private static let shortageRate = 256 << 10
 
-    /// The memory that a connection holds.
+    /// A kind of memory that a connection holds.
     private enum Holding {
-        /// Copies of replies that it has not read.
+        /// Buffered replies that the client has not read.
         case copies
-        /// Stored values that it is being sent: they can't be evicted.
+        /// Stored values that cannot be evicted while they are being sent.
         case pins
     }
 
@@ -32,20 +30,19 @@ extension LoopClients {
         }
     }
 
-    // MARK: Replies that nobody reads
+    // MARK: Unread replies
 
-    /// Closes a client if unread replies take more than their share of memory: of those that have
-    /// stopped reading, the one with the most.
+    /// Closes stalled clients, largest first, while unread replies exceed their memory limit.
     ///
-    /// Who reads, however slowly, is closed only where copies for all together take the loop's part
-    /// of the node's memory.
+    /// A client that still reads, however slowly, is closed only if unread replies fill the loop's
+    /// whole share of the node's memory.
     mutating func closeClientsOverBufferLimit() {
         while memory.isOverUnreadLimit {
             guard closeGreediest(.copies, sparesReaders: !memory.isExhausted) else { return }
         }
     }
 
-    /// Closes the connection that holds the most; false where there is none.
+    /// Closes the connection that holds the most memory; returns false if none qualifies.
     private mutating func closeGreediest(_ holding: Holding, sparesReaders: Bool) -> Bool {
         var worst: (connection: ConnectionPointer, bytes: Int)?
         for connection in all {
@@ -68,16 +65,16 @@ extension LoopClients {
         close(connection, .error)
     }
 
-    // MARK: Stores that find no room
+    // MARK: Pinned memory
 
-    /// Large values are sent from, and received into, the stores themselves, and can't be evicted
-    /// meanwhile: where others were refused for that, slow clients are closed.
+    /// Closes slow clients if stores were refused for lack of memory, because large values cannot
+    /// be evicted while they are being sent or received.
     mutating func closeClientsPinningMemory() {
         let refused = (0..<shards.count).reduce(into: UInt64(0)) { sum, shard in
             sum += shards.withShard(shard) { $0.store.statistics.outOfMemory }
         }
         guard memory.noteRefusedStores(refused, evicts: shared.configuration.evicts) else { return }
-        // Those that read go only where the others were not enough.
+        // Clients that still read are closed only if closing the stalled ones did not help.
         while memory.pinnedBytes > memory.share / 4,
             closeGreediest(.pins, sparesReaders: memory.sparesReaders)
         {}
@@ -93,23 +90,23 @@ extension LoopClients {
         }
     }
 
-    // MARK: Commands that do not come to an end
+    // MARK: Partial commands
 
-    /// Keeps account of a connection's input buffer, whose size may have changed.
+    /// Updates the memory accounting after a connection's input buffer may have changed size.
     mutating func noteInput(_ connection: ConnectionPointer) {
         let growth = connection.pointee.input.takeGrowth()
         memory.bufferBytes += growth
         if !connection.pointee.isPeer { memory.inputBytes += growth }
     }
 
-    /// Returns true if a connection may keep a part of a command; those with the longest parts are
-    /// refused for it, where all together take more than their share.
+    /// Returns true if a connection may keep its partial command, after closing those with larger
+    /// buffers if the input limit is exceeded.
     ///
-    /// Other nodes are not refused: what they send is limited by what they may store.
+    /// Other nodes are exempt, because the item size limit bounds their requests.
     mutating func hasInputRoom(for connection: ConnectionPointer) -> Bool {
         while memory.inputBytes > memory.inputLimit && !connection.pointee.isPeer {
             var worst = connection
-            // Bytes that are about to be parsed stay where they are.
+            // Skip connections whose input is about to be parsed.
             for other in all
             where !other.pointee.isPeer && !other.pointee.isBatched && !other.pointee.hasYielded
                 && other.pointee.input.capacity > worst.pointee.input.capacity
@@ -122,15 +119,15 @@ extension LoopClients {
         return true
     }
 
-    /// All connections' partial commands together have used up their share of memory.
+    /// Closes a connection because partial commands have exceeded their memory limit.
     mutating func refuseInput(_ connection: ConnectionPointer) {
         defer {
             close(connection, .error)
-            // It counts no more, though the connection is there until its memory is freed.
+            // Release the buffer now, although the connection itself is freed later.
             connection.pointee.input.release()
             noteInput(connection)
         }
-        // In the middle of other replies it would be taken for a part of them.
+        // Do not send the error if the client could mistake it for part of another reply.
         guard connection.pointee.output == nil, !hasOutstanding(connection),
             connection.pointee.speech != .binary
         else { return }

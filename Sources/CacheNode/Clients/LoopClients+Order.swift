@@ -1,4 +1,4 @@
-// Replies leave in the order of a connection's commands, whoever gives them.
+// Sends each connection's replies in command order, whichever node produces them.
 internal import DataPlane
 internal import Glibc
 internal import NodeTransport
@@ -6,8 +6,8 @@ internal import Primitives
 internal import Routing
 
 extension LoopClients {
-    /// The router's number for a connection whose replies wait for each other; made when it first
-    /// needs one.
+    /// Returns the number of a connection's reply queue in the router, creating the queue if
+    /// needed.
     mutating func replyQueue(of connection: ConnectionPointer) -> ConnectionNumber {
         if let number = connection.pointee.routed { return number }
         if !isRouting { router.readLease(at: now) }
@@ -18,7 +18,7 @@ extension LoopClients {
         return number
     }
 
-    /// The queue of a connection, with all that is composed so far in it.
+    /// Moves the buffered replies into a connection's reply queue and returns the queue.
     mutating func prepareQueue(_ connection: ConnectionPointer) -> ConnectionNumber {
         let queue = replyQueue(of: connection)
         takeReplies(for: connection)
@@ -27,12 +27,12 @@ extension LoopClients {
         return queue
     }
 
-    /// The connection with that number; nil when it has been closed.
+    /// Returns the connection with this number, or nil if it has closed.
     func connection(_ number: ConnectionNumber) -> ConnectionPointer? {
         router.replies.client(of: number).flatMap { ConnectionPointer(bitPattern: $0) }
     }
 
-    /// True while replies are still to come from other nodes, or to be sent after one that is.
+    /// Returns true if replies are pending from other nodes or queued behind such a reply.
     @inline(__always)
     func hasOutstanding(_ connection: ConnectionPointer) -> Bool {
         guard let number = connection.pointee.routed else { return false }
@@ -41,13 +41,13 @@ extension LoopClients {
 
     // MARK: Replies
 
-    /// Sends the replies of a connection that are next.
+    /// Sends the replies that are ready at the front of a connection's queue.
     mutating func sendReplies(_ number: ConnectionNumber) {
         var progress = router.replies.progress(of: number)
         memory.keep(progress.growth)
         guard let connection = ConnectionPointer(bitPattern: progress.client) else { return }
         guard !progress.isTooLong else { return close(connection, .error) }
-        // Who does not read is sent the rest when it does.
+        // The rest is sent once the socket is writable.
         guard connection.pointee.output == nil else { return }
         if progress.hasReplies { deliver() }
         while progress.hasReplies, connection.pointee.output == nil,
@@ -68,8 +68,8 @@ extension LoopClients {
         }
     }
 
-    /// Keeps the composed replies behind those that other nodes still have to give; false where
-    /// there are none.
+    /// Queues the buffered replies behind those pending from other nodes; returns false if none are
+    /// pending.
     mutating func holdBack(_ connection: ConnectionPointer) -> Bool {
         guard let number = connection.pointee.routed, router.replies.hasOutstanding(number) else {
             return false
@@ -80,17 +80,17 @@ extension LoopClients {
         return true
     }
 
-    /// A closed connection's answers are dropped as they come, and others may fill its keys.
+    /// Drops a closed connection's reply queue and lets other clients fill the keys it was filling.
     mutating func dropQueue(_ connection: ConnectionPointer) {
         guard let number = connection.pointee.routed else { return }
         memory.keep(router.disconnect(number))
         connection.pointee.routed = nil
     }
 
-    /// Ends a connection whose command has failed and wants no answer.
+    /// Closes a connection whose `noreply` command has failed.
     ///
-    /// What came behind it is neither executed nor answered: its client would take the answer for
-    /// a sign that all before it was done.
+    /// Later commands are neither executed nor answered, because the client would take any reply as
+    /// proof that all earlier commands succeeded.
     mutating func cutOff(_ connection: ConnectionPointer) {
         deliver()
         if let number = connection.pointee.routed { sendReplies(number) }
@@ -115,12 +115,12 @@ extension LoopClients {
         }
     }
 
-    // MARK: Commands that wait
+    // MARK: Waiting commands
 
-    /// Lets a client wait no longer for another one's value if it says nothing more: most of them
-    /// are gone, and their places are others'.
+    /// Ends a client's wait for a fill if it has closed its sending side, since it is probably gone
+    /// and its slot is needed.
     mutating func endWaitIfGone(_ connection: ConnectionPointer) {
-        // Commands that it has sent behind the read are still to be executed.
+        // Keep waiting if the client sent more commands after the read.
         guard let queue = connection.pointee.routed, router.awaitsFill(queue),
             connection.pointee.input.count == 0, connection.pointee.saysNothingMore
         else { return }
@@ -128,7 +128,7 @@ extension LoopClients {
         router.endWait(of: queue)
     }
 
-    /// Lets a paused connection go on if it has had so many replies that it may.
+    /// Resumes a paused connection if enough of its pending replies have arrived.
     mutating func resumeIfPossible(_ connection: ConnectionPointer) {
         guard connection.pointee.isPaused else { return }
         if connection.pointee.routed.map({ router.mayResume($0) }) ?? true {
@@ -136,11 +136,11 @@ extension LoopClients {
         }
     }
 
-    /// Has the waiting commands of a paused connection go on in the next turn.
+    /// Unpauses a connection and schedules its buffered commands for the next turn.
     mutating func resumeReads(_ connection: ConnectionPointer) {
         connection.pointee.isPaused = false
         connection.pointee.lastActiveSecond = now.second
-        // Who has yet to read replies goes on by itself when it has.
+        // A connection with unread replies resumes once they are sent.
         guard connection.pointee.output == nil else { return }
         if connection.pointee.phase == .closing && !connection.pointee.isBatched
             && !hasOutstanding(connection)

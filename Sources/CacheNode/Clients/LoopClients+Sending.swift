@@ -1,4 +1,4 @@
-// From replies to the socket.
+// Sends replies to client sockets.
 internal import CLinux
 internal import DataPlane
 internal import Glibc
@@ -9,10 +9,10 @@ internal import Storage
 internal import TLS
 
 extension LoopClients {
-    /// Bytes of replies kept for a client that does not read; above it the connection is closed.
+    /// The maximum bytes of unread replies per client; above this the connection is closed.
     private static let outputLimitBytes = 8 << 20
 
-    /// Makes `connection` the one whose replies are composed, sending those of the one before.
+    /// Assigns the reply buffer to `connection`, first sending the previous owner's replies.
     @inline(__always)
     mutating func takeReplies(for connection: ConnectionPointer) {
         if replyOwner == connection { return }
@@ -20,7 +20,7 @@ extension LoopClients {
         replyOwner = connection
     }
 
-    /// Sends the composed replies; what the client does not take at once is kept.
+    /// Sends the buffered replies, keeping whatever the socket does not accept at once.
     mutating func deliver() {
         guard let connection = replyOwner else { return }
         replyOwner = nil
@@ -29,7 +29,7 @@ extension LoopClients {
         sendComposed(to: connection)
     }
 
-    /// Sends what is composed, whatever waits elsewhere.
+    /// Sends the reply buffer without checking for replies pending from other nodes.
     mutating func sendComposed(to connection: ConnectionPointer) {
         if connection.pointee.output != nil { return keep(connection, from: 0) }
         if reply.splices.isEmpty && connection.pointee.tls == nil {
@@ -61,7 +61,7 @@ extension LoopClients {
         }
     }
 
-    /// Gives the pins of the composed replies back and forgets them.
+    /// Discards the buffered replies and unpins their values.
     mutating func dropReplies() {
         unpin(reply.splices)
         reply.removeAll()
@@ -76,8 +76,8 @@ extension LoopClients {
 
     // MARK: Clients that do not read
 
-    /// Keeps the composed replies from byte `sent` on until the client reads; nothing more is
-    /// executed for it.
+    /// Saves the buffered replies from byte `sent` on and blocks the connection until they are
+    /// sent.
     private mutating func keep(_ connection: ConnectionPointer, from sent: Int) {
         if let output = connection.pointee.output {
             let base = output.pointee.bytes.count
@@ -90,7 +90,7 @@ extension LoopClients {
                     bytes: Array(reply.bytes.unsafeBytes), splices: reply.splices, sent: sent,
                     progressSecond: now.second))
             connection.pointee.output = output
-            // In the middle of a line the client may have to send the rest before it reads.
+            // Keep receiving a partial line: the client may not read until it has sent it all.
             let isInLine = connection.pointee.continuing != nil
             setInterest(connection, EPOLLOUT.rawValue | (isInLine ? EPOLLIN.rawValue : 0))
             counters.add(.blockedConnections, 1)
@@ -98,7 +98,7 @@ extension LoopClients {
         memory.keep(reply.bytes.count)
         var pinned = 0
         if !reply.splices.isEmpty {
-            // A pin keeps the whole segment.
+            // Pinning a value pins its whole segment.
             let segments = Set(reply.splices.map(\.value.token)).count
             let bytes = reply.count - reply.bytes.count
             pinned = max(bytes, segments * shared.shards.segmentBytes)
@@ -106,7 +106,7 @@ extension LoopClients {
         memory.pinnedBytes += pinned
         connection.pointee.output?.pointee.pinnedBytes += pinned
         reply.removeAll()
-        // A link is many clients': what it has asked for waits, and no more is executed.
+        // A peer link carries many clients' requests, so it is blocked but never closed.
         if let output = connection.pointee.output, !connection.pointee.isPeer,
             output.pointee.bytes.count > Self.outputLimitBytes
         {
@@ -117,7 +117,7 @@ extension LoopClients {
         }
     }
 
-    /// Goes on sending to a client that has begun to read again.
+    /// Continues sending once the socket is writable again.
     mutating func resume(_ connection: ConnectionPointer) {
         guard let output = connection.pointee.output else { return }
         let result = output.pointee.bytes.withUnsafeBytes { bytes in
@@ -139,7 +139,7 @@ extension LoopClients {
         if !connection.pointee.isPaused { goOn(connection) }
     }
 
-    /// Forgets the replies that a client has read, or never will.
+    /// Frees a connection's pending output after it was sent or the connection closed.
     mutating func dropOutput(_ connection: ConnectionPointer) {
         guard let output = connection.pointee.output else { return }
         connection.pointee.output = nil

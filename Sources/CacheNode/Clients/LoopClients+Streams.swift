@@ -1,4 +1,4 @@
-// Connections that are being sent a stream.
+// Sends streamed replies to connections.
 internal import CLinux
 internal import DataPlane
 internal import Glibc
@@ -7,10 +7,10 @@ internal import NodeTransport
 internal import Primitives
 
 extension LoopClients {
-    /// Bytes of a client's input that are dropped at a time while it is being sent a stream.
+    /// The bytes of client input discarded per read while a stream is being sent.
     private static let droppedBytes = 32 << 10
 
-    /// Begins to answer a command by `stream`, after the replies before it.
+    /// Starts streaming a command's reply, after the replies to earlier commands.
     mutating func start(_ stream: any ReplyStream, for connection: ConnectionPointer) {
         assert(connection.pointee.stream == nil, "one command at a time")
         connection.pointee.stream = stream
@@ -22,8 +22,8 @@ extension LoopClients {
         }
     }
 
-    /// Asks the control thread once all that came before is done; the connection waits for the
-    /// answer, or for `success` in place of one that says that it is done.
+    /// Sends a request to the control thread once earlier commands finish, and replies with its
+    /// answer, or with `success` if given and the request succeeded.
     mutating func ask(
         _ question: ControlQuestion, _ connection: ConnectionPointer,
         isSilent: Bool = false, success: [UInt8]? = nil
@@ -40,7 +40,7 @@ extension LoopClients {
         start(stream, for: connection)
     }
 
-    /// Lets each stream whose client keeps up produce a piece; the others' turn comes in between.
+    /// Produces one chunk of each stream whose client is keeping up.
     mutating func runStreams() {
         hasRunnableStream = false
         for connection in streams
@@ -68,12 +68,12 @@ extension LoopClients {
         }
     }
 
-    /// The next command is read again.
+    /// Ends a connection's stream and resumes reading its commands.
     private mutating func end(_ connection: ConnectionPointer) {
         let phase = phaseAfterStream(connection)
         dropStream(connection)
         connection.pointee.phase = phase
-        // What the client has sent meanwhile begins to be late now, and it begins to be idle.
+        // Restart the partial-command and idle timeouts.
         connection.pointee.partialSecond = 0
         connection.pointee.lastActiveSecond = now.second
         if phase == .closing && !connection.pointee.isBlocked { return close(connection) }
@@ -88,10 +88,10 @@ extension LoopClients {
         streams.removeAll { $0 == connection }
     }
 
-    /// A client that is being sent a stream has hung up, or says something.
+    /// Handles input or a disconnect on a connection that is being sent a stream.
     mutating func receiveInStream(_ connection: ConnectionPointer, _ events: UInt32) {
         if events & (EPOLLHUP.rawValue | EPOLLERR.rawValue) != 0 {
-            // Its last words count, though nobody reads the answer: a lock is to be free.
+            // Still run the last command: it may release a lock.
             if connection.pointee.stream?.watchesClient == false
                 && !hasOutstanding(connection)
             {
@@ -111,20 +111,20 @@ extension LoopClients {
         if count < 0 && errno != EAGAIN && errno != EINTR { close(connection) }
     }
 
-    /// The client says nothing more: it has hung up, or it has closed its sending half alone, as
-    /// `echo "watch fetchers" | nc` does, and goes on to read.
+    /// Handles EOF from a client that has either disconnected or, like `echo "watch fetchers" |
+    /// nc`, closed only its sending side.
     private mutating func finishSending(_ connection: ConnectionPointer) {
         guard connection.pointee.tls == nil else { return close(connection) }
         connection.pointee.hasFinishedSending = true
         setInterest(connection, 0)
-        // Of a unix socket epoll tells which it is.
+        // For Unix sockets, epoll distinguishes the two cases.
         if connection.pointee.peer.isUnix { return }
-        // The system of a client that has hung up answers a byte with a reset. One that reads on
-        // does not see it: it is sent out of band (RFC 9293, section 3.8.5).
+        // If the client has disconnected, its kernel answers this byte with a reset. A client that
+        // still reads does not see it, as it is out of band (RFC 9293, section 3.8.5).
         var probe: UInt8 = 0
         let flags = Int32(MSG_OOB) | Int32(MSG_NOSIGNAL)
         _ = send(connection.pointee.descriptor, &probe, 1, flags)
-        // Whoever hangs up later is found out by the system's own probes.
+        // TCP keepalive detects a later disconnect.
         for (option, value) in [
             (TCP_KEEPIDLE, 10), (TCP_KEEPINTVL, 10), (TCP_KEEPCNT, 3),
         ] as [(Int32, Int32)] {
@@ -137,7 +137,7 @@ extension LoopClients {
 
     // MARK: Watchers
 
-    /// Tells the watchers what this turn's commands did.
+    /// Publishes this turn's events to the watchers.
     mutating func publishEvents() {
         shared.watchers.publish(tap, waking: shared.inboxes)
         tap.removeAll()

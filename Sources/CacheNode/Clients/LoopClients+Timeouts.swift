@@ -1,4 +1,4 @@
-// Clients that let the node wait, or that nobody uses.
+// Closes idle and stalled connections.
 internal import CLinux
 internal import Glibc
 internal import MemcacheProtocol
@@ -8,8 +8,7 @@ internal import Synchronization
 internal import TLS
 
 extension LoopClients {
-    /// Closes connections that nobody uses, and those whose clients let the node wait; once a
-    /// second.
+    /// Closes idle and stalled connections, checking once per second.
     mutating func closeIdle() {
         let second = now.second
         let limit = UInt32(shared.live.idleTimeoutSeconds.load(ordering: .relaxed))
@@ -27,7 +26,7 @@ extension LoopClients {
                 close(connection, .error)
                 continue
             }
-            // Who watches or reads a dump, or a long reply, has nothing to say meanwhile.
+            // A client that is receiving a stream or a long reply is not idle.
             if connection.pointee.phase == .streaming || connection.pointee.isBlocked { continue }
             if connection.pointee.isPeer || hasOutstanding(connection) { continue }
             if limit > 0 && second &- connection.pointee.lastActiveSecond >= limit {
@@ -37,8 +36,8 @@ extension LoopClients {
         }
     }
 
-    /// Notes which clients read their replies, though too slowly for the kernel to take more: it
-    /// waits until a third of its buffer is free, which is a megabyte and more.
+    /// Records progress for slow readers by checking the kernel's send queue, since a socket
+    /// becomes writable only when a third of its buffer (a megabyte or more) is free.
     private func noteReaders(_ second: UInt32) {
         guard memory.unreadBytes > 0 || memory.pinnedBytes > 0 else { return }
         for connection in all {
@@ -49,9 +48,9 @@ extension LoopClients {
         }
     }
 
-    // MARK: Strangers
+    // MARK: Unauthenticated connections
 
-    /// Returns true if a connection has still to greet or to log in.
+    /// Returns true if a connection has not yet completed its TLS handshake or login.
     private func isStranger(_ connection: ConnectionPointer) -> Bool {
         guard connection.pointee.admissionSecond != 0 else { return false }
         let isKnown = shared.accounts == nil || connection.pointee.account != nil
@@ -60,16 +59,16 @@ extension LoopClients {
         return false
     }
 
-    /// Returns true if a new connection has had its time to greet and has not.
+    /// Returns true if a connection has missed the deadline for its TLS handshake or login.
     private func isUninvited(_ connection: ConnectionPointer, _ second: UInt32) -> Bool {
         guard isStranger(connection) else { return false }
-        // While its password is being checked, the client waits for the node.
+        // Do not time out a client while the node is checking its password.
         return second >= connection.pointee.admissionSecond
             && connection.pointee.phase != .streaming
     }
 
-    /// Closes connections that should have greeted or logged in by now: those of the machine with
-    /// most of them.
+    /// Closes the unauthenticated connections older than the current second, for the host that has
+    /// the most of them.
     mutating func makeRoom() {
         var strangers: [PeerAddress.Host?: [ConnectionPointer]] = [:]
         for connection in all {
@@ -83,9 +82,9 @@ extension LoopClients {
         for connection in most { close(connection) }
     }
 
-    // MARK: Binary requests where text alone is spoken
+    // MARK: Binary requests on text-only listeners
 
-    /// Answers a client that has not completed the header of a binary request in its time.
+    /// Sends an error to a client that timed out in the middle of a binary request header.
     private mutating func refuseUnfinishedBinary(_ connection: ConnectionPointer) {
         let input = UnsafeRawBufferPointer(
             start: connection.pointee.input.base, count: connection.pointee.input.count)
@@ -101,7 +100,7 @@ extension LoopClients {
         noteBinary(connection)
     }
 
-    /// Counts a request of the binary protocol, and warns of it now and then.
+    /// Counts a rejected binary request and logs a rate-limited warning.
     func noteBinary(_ connection: ConnectionPointer) {
         counters.add(.protocolErrors, 1)
         shared.warnOfBinaryClient(connection.pointee.peer, at: now.instant)

@@ -1,4 +1,4 @@
-// The connections of one loop: how they come and go, and what is sent to them.
+// Opens, tracks and closes the connections of one event loop.
 internal import CLinux
 internal import DataPlane
 internal import Glibc
@@ -12,9 +12,9 @@ internal import Routing
 internal import Synchronization
 internal import TLS
 
-/// The connections that a loop serves, other nodes' among them, and the replies on their way there.
+/// The client and peer connections that a loop serves, with their pending replies.
 ///
-/// It knows nothing of what commands mean: ``DataLoop`` receives and executes them.
+/// This type does not interpret commands; ``DataLoop`` parses and executes them.
 struct LoopClients: ~Copyable {
     private let anchor = Anchor()
 
@@ -24,35 +24,34 @@ struct LoopClients: ~Copyable {
     let number: Int
     let counters: LoopCounters
     let epoll: Int32
-    /// The time of the turn.
+    /// The clock reading for the current turn.
     var now: ClockReading
-    /// The latest connection; each knows the one before.
+    /// The newest connection, which is the head of the linked list of all connections.
     private(set) var latest: ConnectionPointer?
-    /// Connections that were closed, until their memory is freed.
+    /// Closed connections whose memory has not been freed yet.
     private(set) var closed: [ConnectionPointer] = []
-    /// Connections whose commands have come and go on in the next turn, or in this one.
+    /// Connections with buffered commands to run in this turn or the next.
     private(set) var yielded: [ConnectionPointer] = []
     /// Connections that are being sent a stream.
     var streams: [ConnectionPointer] = []
-    /// True if one of them can go on at once.
+    /// True if some stream can produce output immediately.
     var hasRunnableStream = false
-    /// The replies that are being composed, and the connection that they are for.
+    /// The buffer in which replies are built, and the connection it currently belongs to.
     var reply = ReplyBuffer(capacity: replyBytes)
     var replyOwner: ConnectionPointer?
-    /// Its size at first, and up to which it is kept.
+    /// The reply buffer's initial size, and the largest size kept for reuse.
     private static let (replyBytes, keptReplyBytes) = (64 << 10, 4 << 20)
-    /// Requests to other nodes, and the replies of connections that wait for any.
+    /// Forwards requests to other nodes and keeps each connection's replies in order.
     var router: ClusterRouter
     let host: LoopHost
-    /// True if the router takes part in turns: on a node that is alone, once a client has needed
-    /// it.
+    /// True if the router runs each turn, which on a standalone node starts when a client needs it.
     var isRouting: Bool
     var memory: ClientMemory
     var encryption: LoopEncryption
     /// The events of this turn for watchers.
     var tap: WatchTap
     var lastIdleCheckSecond: UInt32 = 0
-    /// True once the loop was told to stop: new connections are not served.
+    /// True once the loop is stopping and rejects new connections.
     var isStopping = false
 
     init(_ shared: NodeShared, loop: Int, epoll: Int32, _ parser: RequestParser) {
@@ -72,22 +71,22 @@ struct LoopClients: ~Copyable {
         tap = WatchTap(shared.watchers, shared.prefixes)
     }
 
-    /// All connections, the latest first; the one that is looked at may be closed.
+    /// All connections, newest first; the current one may be closed during iteration.
     var all: ConnectionSequence { ConnectionSequence(upcoming: latest) }
 
-    /// True if some can go on whatever epoll says.
+    /// True if some connection has work to do without a new epoll event.
     var mustGoOn: Bool {
         hasRunnableStream || !yielded.isEmpty || !closed.isEmpty || canDecrypt
     }
 
-    /// Takes the connections whose commands go on.
+    /// Removes and returns the connections with buffered commands to run.
     mutating func takeYielded() -> [ConnectionPointer] {
         defer { yielded.removeAll(keepingCapacity: true) }
         for connection in yielded { connection.pointee.hasYielded = false }
         return yielded
     }
 
-    /// Has commands go on that have come already.
+    /// Schedules a connection's buffered commands.
     mutating func goOn(_ connection: ConnectionPointer) {
         guard connection.pointee.phase != .streaming, !connection.pointee.isBatched,
             !connection.pointee.hasYielded, connection.pointee.input.count > 0
@@ -96,14 +95,14 @@ struct LoopClients: ~Copyable {
         yielded.append(connection)
     }
 
-    /// Leaves a connection's further commands for the next turn: others are waiting.
+    /// Defers a connection's remaining commands to the next turn, so that others get served.
     mutating func yieldTurn(_ connection: ConnectionPointer) {
         counters.add(.connectionYields, 1)
         connection.pointee.hasYielded = true
         yielded.append(connection)
     }
 
-    /// Gives memory back that a long reply took, and tells the pool of the rest.
+    /// Charges buffer growth to the segment pool and shrinks an oversized reply buffer.
     mutating func tendBuffers() {
         let growth = memory.takeGrowth()
         if growth != 0 { shared.shards.pool.charge(growth) }
@@ -113,20 +112,20 @@ struct LoopClients: ~Copyable {
         counters.set(.bufferBytes, to: UInt64(max(0, memory.bufferBytes)))
     }
 
-    // MARK: Beginning
+    // MARK: Opening
 
-    /// Serves a client.
+    /// Starts serving a client connection.
     mutating func adopt(_ descriptor: Int32, listener: Int, peer: PeerAddress) {
         if !shared.listeners[listener].isUnix {
             var one: Int32 = 1
             setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &one, 4)
-            // A client whose machine is gone must not hold its buffers for ever.
+            // Keepalive frees the buffers of a client whose machine has disappeared.
             setsockopt(descriptor, SOL_SOCKET, SO_KEEPALIVE, &one, 4)
         }
         add(descriptor, listener: listener, from: peer, node: nil)
     }
 
-    /// Serves another node, which has proved who it is.
+    /// Starts serving a connection from an authenticated node.
     mutating func adopt(_ peer: GreetedPeer) {
         add(
             peer.descriptor, listener: 0, from: PeerAddress(farEndOf: peer.descriptor), node: peer)
@@ -172,10 +171,10 @@ struct LoopClients: ~Copyable {
         tap.noteOpened(peer, descriptor: descriptor)
     }
 
-    // MARK: End
+    // MARK: Closing
 
-    /// Ends a connection; its memory is freed when the turn's commands are done, since events and
-    /// windows may still name it.
+    /// Closes a connection, but frees it only after the turn's commands, since events and windows
+    /// may still point to it.
     mutating func close(_ connection: ConnectionPointer, _ reason: CloseReason? = nil) {
         guard connection.pointee.phase != .closed else { return }
         tap.noteClosed(
@@ -206,7 +205,7 @@ struct LoopClients: ~Copyable {
         closed.append(connection)
     }
 
-    /// A client's place is free; other nodes take none.
+    /// Releases a client's slot in the connection limits, which do not count other nodes.
     private func leave(_ peer: PeerAddress) {
         shared.addresses.leave(peer)
         shared.connections.wrappingSubtract(1, ordering: .relaxed)
@@ -215,7 +214,7 @@ struct LoopClients: ~Copyable {
     /// Frees the memory of closed connections.
     mutating func freeClosed() {
         for connection in closed {
-            // Not before: a window of the turn may still lie in it.
+            // Released only now, because a window of this turn could still point into the buffer.
             connection.pointee.input.release()
             noteInput(connection)
             connection.pointee.tls?.drop()
@@ -228,7 +227,7 @@ struct LoopClients: ~Copyable {
     }
 }
 
-/// Connections, each followed by the one that came before it.
+/// Iterates over a loop's connections, newest first.
 struct ConnectionSequence: Sequence, IteratorProtocol {
     fileprivate var upcoming: ConnectionPointer?
 
@@ -240,6 +239,6 @@ struct ConnectionSequence: Sequence, IteratorProtocol {
 }
 
 extension ClockReading {
-    /// The second of the node's clock, as connections note it.
+    /// The node's clock in whole seconds, as used for connection timestamps.
     var second: UInt32 { UInt32(truncatingIfNeeded: instant.nanoseconds / 1_000_000_000) }
 }

@@ -5,29 +5,29 @@ internal import MemcacheProtocol
 internal import Primitives
 internal import Storage
 
-/// A value on its way into storage.
+/// A large value that is being received directly into storage.
 struct PendingUpload: ~Copyable {
     var upload: Upload
     var command: Command
-    /// The command line and, where it is base64, the decoded key: the buffer they came in is gone.
+    /// Copies of the command line and the decoded key, since the receive buffer is reused.
     var line: [UInt8]
     var key: [UInt8]
     var hash: KeyHash
     var shard: Int
-    /// The binary request that ``line`` stands for, and its bytes up to the value.
+    /// The original binary request, if any: its header and its bytes before the value.
     var request: (head: BinaryHead, bytes: [UInt8])?
     /// Bytes of the value received.
     var received = 0
-    /// The line end behind the value.
+    /// The line terminator after the value.
     var tail: (UInt8, UInt8) = (0, 0)
     var tailReceived = 0
 
-    /// True once all of it has arrived.
+    /// True once the value and its terminator have arrived.
     var isComplete: Bool { tailReceived == 2 && received == upload.destination.count }
 }
 
 extension PendingUpload {
-    /// Moves what has arrived of the value to where it belongs; the rest is received there.
+    /// Copies the already received part of the value into storage.
     mutating func take(_ bytes: UnsafeRawBufferPointer) {
         let destination = upload.destination
         let part = min(bytes.count, destination.count)
@@ -35,7 +35,7 @@ extension PendingUpload {
             target.copyMemory(from: source, byteCount: part)
         }
         if request != nil {
-            // No line end follows.
+            // A binary value has no line terminator.
             tail = (13, 10)
             tailReceived = 2
         } else if bytes.count > part {
@@ -45,15 +45,15 @@ extension PendingUpload {
         received = part
     }
 
-    /// Counts what has arrived since.
+    /// Records that `count` more bytes have arrived.
     mutating func noteReceived(_ count: Int) {
         let left = upload.destination.count - received
         received += min(count, left)
         tailReceived += max(0, count - left)
     }
 
-    /// Hands the value to its shard; false, and the space given back, where its line end is
-    /// missing.
+    /// Stores the value in its shard, or frees its space and returns false if the line terminator
+    /// is missing.
     consuming func finish(
         shards: ShardAccess, isWhole: Bool, notBefore: Version, at time: ClockReading,
         reply: inout ReplyBuffer,
@@ -80,7 +80,7 @@ extension PendingUpload {
         return true
     }
 
-    /// Gives the space back.
+    /// Frees the space reserved for the value.
     consuming func abandon(shards: ShardAccess) {
         var upload: Upload? = self.upload
         let hash = self.hash
@@ -92,7 +92,7 @@ extension PendingUpload {
 }
 
 extension Connection {
-    /// Takes the value that the connection is receiving.
+    /// Removes and returns the connection's upload in progress.
     mutating func takeUpload() -> PendingUpload? {
         guard let pending = upload else { return nil }
         upload = nil

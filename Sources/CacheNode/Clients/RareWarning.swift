@@ -1,11 +1,11 @@
-// Warnings of clients and nodes that are refused: they may come many times a second.
+// Rate-limited warnings about rejected clients and nodes.
 internal import Logging
 internal import MemcacheProtocol
 internal import NodeTransport
 internal import Primitives
 internal import Synchronization
 
-/// Decides which events of one kind are logged: clients may repeat them many times a second.
+/// Rate-limits one kind of warning, which clients could trigger many times per second.
 final class RareWarning: Sendable {
     private static let interval: Duration = .seconds(60)
 
@@ -18,8 +18,8 @@ final class RareWarning: Sendable {
 
     /// Counts an event.
     ///
-    /// - Returns: How many have not been logged since the last warning; nil where no further one is
-    ///   due yet.
+    /// - Returns: The number of events suppressed since the last warning, or nil if this event
+    ///   should be suppressed too.
     func note(at now: Instant) -> Int? {
         state.withLock { state in
             guard now >= state.next else {
@@ -34,7 +34,7 @@ final class RareWarning: Sendable {
 }
 
 extension NodeShared {
-    /// Says that a client speaks the binary protocol, where text alone is spoken.
+    /// Warns that a client used the binary protocol on a text-only listener.
     func warnOfBinaryClient(_ peer: PeerAddress, at now: Instant) {
         guard let others = binaryClients.note(at: now) else { return }
         let more = others == 0 ? "" : " (\(others) more requests since the last such warning)"
@@ -45,8 +45,7 @@ extension NodeShared {
             """)
     }
 
-    /// Says who speaks HTTP or sends a proxy's header to the cache's port, which closes the
-    /// connection.
+    /// Warns that a connection was closed for sending HTTP or a PROXY header to the cache port.
     func warnOfStranger(_ error: ProtocolError, _ peer: PeerAddress, at now: Instant) {
         guard error.reason == .httpRequest || error.reason == .proxyHeader,
             let others = strangers.note(at: now)
@@ -67,10 +66,10 @@ extension NodeShared {
         logger.warning("refused a login from \(peer.placeText): \(reason)\(more)")
     }
 
-    /// Refusals of other nodes that are remembered.
+    /// The number of peer rejections remembered to suppress duplicate warnings.
     private static let refusalLimit = 64
 
-    /// Says why another node is refused, unless it was refused for that before.
+    /// Logs why a node was rejected, unless it was already rejected for the same reason.
     func warnOfRefusedPeer(_ peer: PeerAddress, _ reason: String) {
         let kind = "\(peer.hostText) \(reason.filter { !$0.isNumber })"
         let isNews = refusals.withLock { known in
@@ -84,6 +83,6 @@ extension NodeShared {
 }
 
 extension PeerAddress {
-    /// The place that a warning names.
+    /// The peer's address as shown in log messages.
     var placeText: String { isUnix ? "a unix socket" : hostText }
 }

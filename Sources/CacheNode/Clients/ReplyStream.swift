@@ -1,36 +1,35 @@
-// Replies that are longer than memory should hold: composed a piece at a time, as fast as the
-// client reads.
+// Replies too long to buffer whole, produced in chunks as fast as the client reads.
 internal import Primitives
 
 /// The state of a stream after a step.
 enum StreamStep {
-    /// There is more to be had at once.
+    /// More output is available immediately.
     case more
-    /// There may be more later; the loop's bell rings then.
+    /// More output may follow; the loop is woken when it does.
     case waiting
-    /// That was all.
+    /// The stream is complete.
     case ended
-    /// Its command has failed, and its client wants no answer: the connection ends.
+    /// A `noreply` command failed, so the connection must close.
     case failed
 
-    /// Bytes of a stream composed at a time.
+    /// The bytes that a stream produces per step.
     static let pieceBytes = 64 << 10
 }
 
-/// A reply too long to be composed at once, such as a dump of all keys: continued whenever the
-/// client has read what there was.
+/// A reply too long to build at once, such as a key dump, which continues whenever the client has
+/// read the previous chunk.
 protocol ReplyStream {
-    /// True if input of the client is dropped meanwhile, instead of being its next commands.
+    /// True if client input during the stream is discarded instead of kept as later commands.
     var discardsInput: Bool { get }
-    /// True if it matters that the client may hang up while it waits.
+    /// True if the stream needs to know when a waiting client disconnects.
     var watchesClient: Bool { get }
 
-    /// Appends some more, at most about ``StreamStep/pieceBytes``.
+    /// Appends the next chunk of up to about ``StreamStep/pieceBytes`` bytes.
     mutating func produce(
         _ shared: NodeShared, at now: ClockReading, into reply: inout ByteWriter
     ) -> StreamStep
 
-    /// The connection has ended first.
+    /// Cleans up after the connection closed before the stream ended.
     func abandon(_ shared: NodeShared)
 
     /// Drops the command without running it, because a silent command before it has failed.

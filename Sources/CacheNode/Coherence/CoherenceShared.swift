@@ -1,4 +1,4 @@
-// What the loops of a node share about hot copies.
+// The state for hot-key copies that a node's event loops share.
 internal import Coherence
 internal import NodeTransport
 internal import Primitives
@@ -6,22 +6,23 @@ internal import Synchronization
 
 /// Sessions and leases of one node, and the hot keys of all others.
 final class CoherenceShared: Sendable {
-    /// With the nodes that hold copies of this node's keys.
+    /// The sessions with the nodes that hold copies of this node's keys.
     ///
-    /// A shard's lock may be held when this one is taken, never the other way round.
+    /// A shard's lock may be held when this lock is taken, never the other way round.
     let sessions: Mutex<ReadSessions>
-    /// For copies of other nodes' keys.
+    /// The read leases for this node's copies of other nodes' keys.
     let leases = ReadLeases()
     /// The hot keys of other nodes, by owner.
     private let hotKeys = Mutex<HotDirectory>([])
 
     init(life: UInt64) {
-        // The leader counts what this life has installed only when leases of the former are over.
+        // No startup wait is needed: the leader counts this process's table installs only after the
+        // previous process's leases have expired.
         let longAgo = Instant(nanoseconds: -ReadSessions.longestLease * 2)
         sessions = Mutex(ReadSessions(life: life, at: longAgo, bans: UnsafeSwitches.active.bans))
     }
 
-    /// Returns the nodes that are to hold copies of another node's key.
+    /// Returns the nodes that should hold copies of another node's key.
     func holders(of hash: UInt64) -> [NodeID] {
         hotKeys.withLock { known in
             for (_, keys) in known {
@@ -31,9 +32,9 @@ final class CoherenceShared: Sendable {
         }
     }
 
-    /// Takes what an owner says of its hot keys; where that is news, `tell` has the list of all.
+    /// Records an owner's hot keys and, if they changed, calls `tell` with the full directory.
     ///
-    /// Loops learn at the same time: whoever is told hears of the lists in their order.
+    /// `tell` runs under the lock, so updates from concurrent loops are delivered in order.
     func learn(
         _ keys: [CoherenceMessage.HotKey], of owner: NodeID, tell: (HotDirectory) -> Void
     ) {

@@ -1,4 +1,4 @@
-// The read leases of a node, for all its loops and for programs that read copies by themselves.
+// A node's read leases, shared by its loops and by programs that read copies from regions.
 internal import Coherence
 internal import NearRegion
 internal import NodeTransport
@@ -9,17 +9,17 @@ internal import Synchronization
 ///
 /// `@unchecked Sendable`: the cells never move, live as long as the process and are atomic.
 final class ReadLeases: @unchecked Sendable {
-    /// Owners that copies may come from; one more is never asked for copies.
+    /// The maximum number of owners with a lease; copies are never fetched from further owners.
     static let ownerLimit = 4_096
 
     private struct Owners {
         var table: ReadLeaseTable
-        /// Memory of other processes that has the same leases.
+        /// The shared-memory regions that mirror these leases.
         var regions: [SharedRegion] = []
     }
 
     private let memory: UnsafeMutableRawPointer
-    /// The leases as loops look at them: no lock is needed.
+    /// The lease cells, which loops read without a lock.
     let cells: LeaseCells
     private let owners: Mutex<Owners>
 
@@ -33,8 +33,8 @@ final class ReadLeases: @unchecked Sendable {
 
     deinit { memory.deallocate() }
 
-    /// Calls `body` with the leases; what it makes of that of `id`, loops and programs that read by
-    /// themselves see from here on.
+    /// Calls `body` with the lease table, then publishes any change in `id`'s lease to the loops
+    /// and regions.
     func use<Result: Sendable>(of id: NodeID, _ body: (inout ReadLeaseTable) -> Result) -> Result {
         owners.withLock { owners in
             let slot = owners.table.entries.firstIndex { $0.owner == id }
@@ -52,7 +52,7 @@ final class ReadLeases: @unchecked Sendable {
         }
     }
 
-    /// Repeats all leases in a region from now on.
+    /// Copies all leases into a region and keeps them updated.
     func mirror(in region: SharedRegion) {
         owners.withLock { owners in
             for (slot, entry) in owners.table.entries.enumerated() {
@@ -62,7 +62,7 @@ final class ReadLeases: @unchecked Sendable {
         }
     }
 
-    /// Leaves a region alone, which is about to be closed.
+    /// Stops updating a region that is about to close.
     func endMirroring(in region: SharedRegion) {
         owners.withLock { owners in owners.regions.removeAll { $0 === region } }
     }

@@ -3,7 +3,7 @@ internal import NodeControl
 internal import NodeTransport
 internal import Primitives
 
-/// An answer that a client waits for, as a value.
+/// An answer from another thread that a client is waiting for.
 protocol ClientAnswer: Sendable {
     /// The whole reply.
     var text: String { get }
@@ -13,19 +13,18 @@ protocol ClientAnswer: Sendable {
 
 extension ControlAnswer: ClientAnswer {}
 
-/// Waits for another thread's answer; the connection's further commands wait, too.
+/// A stream that blocks a connection until another thread has answered.
 struct AnswerStream<Question: Sendable, Answer: ClientAnswer>: ReplyStream {
     let request: PendingAnswer<Question, Answer>
     /// The answer, once it has come.
     private(set) var answer: Answer?
-    /// True if the client wants no answer.
+    /// True if the command has `noreply`.
     var isSilent = false
-    /// The client's reply where it is done; nil for the answer itself.
+    /// The reply to send on success; nil to send the answer's own text.
     var success: [UInt8]?
-    /// The next question for the control thread, to be asked when all that the client sent earlier
-    /// is done.
+    /// A control request that is posted once the client's earlier commands have finished.
     var question: ControlRequest?
-    /// The binary request that is answered; nil for a line of text.
+    /// The header of the binary request being answered; nil for a text command.
     var head: BinaryHead?
 
     mutating func produce(
@@ -45,7 +44,7 @@ struct AnswerStream<Question: Sendable, Answer: ClientAnswer>: ReplyStream {
         }
         answer = request.take()
         guard let answer else { return .waiting }
-        // Who wants no answer is told of a failure by the end of the connection.
+        // Closing the connection is the only way to report a failed `noreply` command.
         if isSilent { return answer.isSuccess ? .ended : .failed }
         if let head {
             head.append(answer, to: &reply)
@@ -57,7 +56,7 @@ struct AnswerStream<Question: Sendable, Answer: ClientAnswer>: ReplyStream {
         return .ended
     }
 
-    /// A client that hangs up wanted it done all the same.
+    /// Posts the pending request even though the client has disconnected.
     func abandon(_ shared: NodeShared) {
         guard let question, shared.cluster?.post(.request(question)) != true else { return }
         question.question.giveUp(in: shared.cluster)

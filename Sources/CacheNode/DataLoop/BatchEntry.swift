@@ -1,5 +1,4 @@
-// One step of a batch, as a value: what parsing has found out about a request, or about one key of
-// it.
+// The parsed form of a request, or of one of its keys, as a step in a batch.
 internal import MemcacheProtocol
 internal import Placement
 internal import Primitives
@@ -7,14 +6,14 @@ internal import Routing
 
 /// One step of a batch: a key to look up, a command to execute, a line to answer.
 struct BatchEntry {
-    /// Stands in ``shard`` where nothing is looked up here.
+    /// The value of ``shard`` for a step that needs no local lookup.
     static let noShard: Int16 = -1
 
-    /// The key's hash; 0 where the step has no key.
+    /// The key's hash; 0 if the step has no key.
     var hash = KeyHash(value: 0)
-    /// The window of the turn that the request came from.
+    /// The index of the input window that the request came from.
     var window: Int32
-    /// The shard that is looked at, and fetched ahead; ``noShard`` where there is none.
+    /// The shard to prefetch and look up the key in, or ``noShard``.
     var shard = Self.noShard
     var verb: Verb
     var step: Step
@@ -27,22 +26,22 @@ struct BatchEntry {
         case metaKey(LocalCommand)
         /// A command on one key.
         case command(LocalCommand)
-        /// A command that the node answers itself, by its place among the batch's commands.
+        /// A command that the node answers itself, given by its index in the batch's commands.
         case node(command: UInt8)
-        /// A line that the parser has refused.
+        /// A line that the parser rejected.
         case failure(command: UInt8)
-        /// The key of a retrieval whose value is the list of nodes.
+        /// The special retrieval key that returns the node list.
         case clusterKey(isLast: Bool)
-        /// A retrieval line's continuation without a key: only `END` is due.
+        /// The end of a long retrieval line with no keys left; only `END` remains to be sent.
         case end
 
-        /// One key of a retrieval, for another node.
+        /// One key of a retrieval, to be forwarded to another node.
         case forwardKey(ForwardedKey)
-        /// A command for another node.
+        /// A command to be forwarded to another node.
         case forward(ForwardedCommand)
         /// One key of a retrieval that may be answered from a copy.
         case copyKey(CopyKey)
-        /// A meta get that may be.
+        /// A meta get that may be answered from a copy.
         case copyCommand(CopyCommand)
         /// One key of a retrieval that this node must not serve now.
         case withheldKey(WithheldKey)
@@ -53,21 +52,21 @@ struct BatchEntry {
         case binary(LocalCommand)
         /// A binary request on one key that this node does not serve now.
         case binaryElsewhere(BinaryForward)
-        /// A binary request that the node answers itself, or refuses.
+        /// A binary request that the node answers itself or rejects.
         case binaryAnswer(command: UInt8)
 
-        /// A peer's request begins.
+        /// The start of a peer's request.
         case requestStart(PeerRequestStart)
-        /// A peer's request ends.
+        /// The end of a peer's request.
         case requestEnd(PeerRequestEnd)
         /// A peer's request that is not executed.
         case requestRefused(PeerRequestRefusal)
     }
 }
 
-/// A key as it lies in a window, or among a batch's decoded keys.
+/// A pointer to a key in an input window or in a batch's decoded keys.
 ///
-/// Keys have 250 bytes at most.
+/// Keys are at most 250 bytes long.
 struct KeyBytes {
     let start: UnsafeRawPointer
     let count: UInt8
@@ -87,8 +86,7 @@ struct KeyBytes {
     @inline(__always)
     var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: start, count: Int(count)) }
 
-    /// The line `get key` around the only key of a retrieval, if its client has written it like
-    /// this node would.
+    /// The whole `get key` line around this key, if the client sent exactly that form.
     var line: UnsafeRawBufferPointer? {
         let get: UInt32 = 0x20_74_65_67
         let end = start + Int(count)
@@ -99,138 +97,138 @@ struct KeyBytes {
     }
 }
 
-// The order of fields keeps each of these within 24 bytes, and an entry within 48.
+// The field order keeps each struct below within 24 bytes, and an entry within 48.
 
 /// One key of a retrieval that this node answers.
 struct LocalKey {
     let key: KeyBytes
-    /// True if `END` follows.
+    /// True if `END` follows this key.
     let isLast: Bool
-    /// True if its line has no other key.
+    /// True if this is the only key on its line.
     let isOnly: Bool
-    /// `gat`: the time to live to set, in the 32 bits that count.
+    /// The expiry that `gat` sets, truncated to the significant 32 bits.
     let exptime: Int32
-    /// The lowest version that counts.
+    /// The lowest item version that is still valid.
     let notBefore: Version
 }
 
 /// A command that this node executes on one key.
 struct LocalCommand {
     let key: KeyBytes
-    /// Its place among the batch's commands.
+    /// The index in the batch's commands.
     let command: UInt8
-    /// The offset of its line in the window.
+    /// The offset of the command line in the window.
     let lineStart: UInt32
-    /// The lowest version that counts.
+    /// The lowest item version that is still valid.
     let notBefore: Version
 }
 
-/// One key of a retrieval that another node is asked for.
+/// One key of a retrieval that is forwarded to another node.
 struct ForwardedKey {
     let key: KeyBytes
-    /// True if `END` follows.
+    /// True if `END` follows this key.
     let isLast: Bool
-    /// True if its line has no other key.
+    /// True if this is the only key on its line.
     let isOnly: Bool
     /// True if the request goes to a holder of a copy instead of the owner.
     let isToHolder: Bool
-    /// `gat`: the time to live to set, in the 32 bits that count.
+    /// The expiry that `gat` sets, truncated to the significant 32 bits.
     let exptime: Int32
-    /// The place of the node that is asked in the table.
+    /// The destination node's index in the routing table.
     let node: Int32
 }
 
 /// A command that another node executes.
 struct ForwardedCommand {
-    /// The offset of its text in the window, and its length.
+    /// The offset and length of the command in the window.
     let start: UInt32
     let byteCount: UInt32
-    /// The place of the node that is asked in the table.
+    /// The destination node's index in the routing table.
     let node: Int32
-    /// Its place among the batch's commands.
+    /// The index in the batch's commands.
     let command: UInt8
     /// True if the request goes to a holder of a copy instead of the owner.
     let isToHolder: Bool
 }
 
-/// A binary request on a key that another node serves, or nobody now.
+/// A binary request for a key that another node serves, or that no node can serve now.
 struct BinaryForward {
-    /// Stands in ``node`` where nobody is asked.
+    /// The value of ``node`` if the request cannot be forwarded.
     static let noNode: Int32 = -1
 
     let key: KeyBytes
-    /// Its place among the batch's commands.
+    /// The index in the batch's commands.
     let command: UInt8
     /// True if the request goes to a holder of a copy instead of the owner.
     let isToHolder: Bool
-    /// Its offset in the window.
+    /// The request's offset in the window.
     let lineStart: UInt32
-    /// The place of the node that is asked in the table.
+    /// The destination node's index in the routing table.
     let node: Int32
 }
 
-/// One key of a retrieval of which this node may hold a copy.
+/// One key of a retrieval that this node may hold a copy of.
 struct CopyKey {
     let key: KeyBytes
-    /// True if `END` follows.
+    /// True if `END` follows this key.
     let isLast: Bool
-    /// True if its line has no other key.
+    /// True if this is the only key on its line.
     let isOnly: Bool
     let held: HeldKey
 }
 
-/// A meta get of a key of which this node may hold a copy.
+/// A meta get for a key that this node may hold a copy of.
 struct CopyCommand {
     let key: KeyBytes
-    /// Its place among the batch's commands.
+    /// The index in the batch's commands.
     let command: UInt8
-    /// The offset of its line in the window.
+    /// The offset of the command line in the window.
     let lineStart: UInt32
     let held: HeldKey
 }
 
-/// One key of a retrieval that is not served now.
+/// One key of a retrieval that cannot be served now.
 struct WithheldKey {
-    /// True if `END` follows.
+    /// True if `END` follows this key.
     let isLast: Bool
-    /// True if its line has no other key.
+    /// True if this is the only key on its line.
     let isOnly: Bool
     let reason: ServeGate.Refusal
 }
 
-/// A command that is not executed now.
+/// A command that cannot be executed now.
 struct WithheldCommand {
-    /// Its place among the batch's commands.
+    /// The index in the batch's commands.
     let command: UInt8
     let reason: ServeGate.Refusal
 }
 
 /// The beginning of another node's request.
 struct PeerRequestStart {
-    /// The number by which its sender knows it.
+    /// The request ID assigned by the sender.
     let identifier: UInt64
-    /// The end of the time in which it may be executed.
+    /// The time after which the request must not be executed.
     let deadline: Instant
-    /// True if it may be answered before others of its link.
+    /// True if the request may be answered before earlier ones on its link.
     let isUnordered: Bool
 }
 
 /// The end of another node's request.
 struct PeerRequestEnd {
-    /// The offset of its text in the window, and its length.
+    /// The offset and length of the request in the window.
     let start: UInt32
     let byteCount: UInt32
 }
 
 /// Another node's request that is refused as a whole.
 struct PeerRequestRefusal {
-    /// The number by which its sender knows it.
+    /// The request ID assigned by the sender.
     let identifier: UInt64
     let reason: ServeGate.Refusal
 }
 
 extension BatchEntry {
-    /// The key; empty where the step has none.
+    /// The key; empty if the step has none.
     var key: UnsafeRawBufferPointer {
         switch step {
         case .key(let step): step.key.bytes
@@ -243,7 +241,7 @@ extension BatchEntry {
         }
     }
 
-    /// The lowest version of its key that counts here.
+    /// The lowest item version that is still valid for this key.
     var notBefore: Version {
         switch step {
         case .key(let step): step.notBefore
@@ -252,7 +250,7 @@ extension BatchEntry {
         }
     }
 
-    /// True if `END` follows.
+    /// True if `END` follows this entry.
     var endsRetrieval: Bool {
         switch step {
         case .key(let step): step.isLast
@@ -264,7 +262,7 @@ extension BatchEntry {
         }
     }
 
-    /// The place of its command among the batch's; nil for keys of a retrieval.
+    /// The entry's index in the batch's commands; nil for the keys of a retrieval.
     var command: Int? {
         switch step {
         case .metaKey(let step), .command(let step), .binary(let step): Int(step.command)

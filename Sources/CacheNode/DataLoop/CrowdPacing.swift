@@ -1,30 +1,30 @@
-// Fewer sends and fewer wake-ups for a loop that forwards for many clients.
+// Reduces sends and wakeups in a loop that forwards requests for many clients.
 internal import Glibc
 internal import Primitives
 
-/// Tells whether a loop forwards for a crowd, and what follows from it: frames wait for those of
-/// the next turn, and the thread wakes up gently.
+/// Detects when a loop forwards for many clients (a crowd), then batches frames across turns and
+/// stops the thread from preempting others on wakeup.
 ///
-/// A send and the wake-up behind it cost more than all else that a request needs. Nothing here
-/// sleeps: frames wait only while the loop finds more to do at once.
+/// A send and the wakeup it causes cost more than the rest of a request. Nothing here sleeps:
+/// frames are held only while the loop has other work ready.
 struct CrowdPacing {
-    /// Connections with commands in one turn that make a crowd; a few clients never do.
+    /// The number of active connections in one turn that counts as a crowd.
     static let crowdConnections = 6
-    /// Connections from which a turn fills its sends by itself, and is too long to wait for.
+    /// The number of active connections at which a turn's sends are full enough without holding.
     static let fullConnections = 32
-    /// Turns that a frame waits, at most: with four, owners ran dry and throughput fell.
+    /// The maximum turns to hold a frame; at four, owners ran out of work and throughput fell.
     static let heldTurnLimit = 2
-    /// The time that is judged at once: a period of a control group's usual quota.
+    /// The measurement period, which matches the usual cgroup CPU quota period.
     static let period: Duration = .milliseconds(100)
-    /// Turns of a period below which a gentle thread is taken to wait behind a busy one, which
-    /// lets it run every 2 to 4 ms.
+    /// The minimum turns per period; with fewer, a non-preempting thread is probably waiting behind
+    /// a busy one that yields only every 2 to 4 ms.
     static let briskTurns = 60
-    /// The time until that is tried again: it costs one period in fifty.
+    /// The delay before non-preempting mode is retried, so that retries cost one period in fifty.
     static let pause: Duration = .seconds(5)
 
-    /// True if the thread is to wake up without preempting another.
+    /// True if the thread should wake up without preempting another.
     private(set) var isGentle = false
-    /// True if the thread's scheduling is the loop's to change, and what the system was told last.
+    /// True if the loop may change its thread's scheduling policy.
     private let ownsPolicy: Bool
     private var wasGentle = false
     private var (isCrowded, hasSeenCrowd) = (false, false)
@@ -33,15 +33,15 @@ struct CrowdPacing {
 
     init(ownsPolicy: Bool = false) { self.ownsPolicy = ownsPolicy }
 
-    /// True if the turn's frames stay: the next turn must not wait for events.
+    /// True if frames are being held, so the next turn must not block in epoll.
     var isHolding: Bool { heldTurns > 0 }
 
-    /// Notes the end of a turn.
+    /// Records the end of a turn.
     ///
     /// - Parameters:
-    ///   - connections: Those that had commands in it.
-    ///   - hasFrames: True if something is to be sent to another node.
-    ///   - mayHold: False if the turn has found nothing to do, or the loop has other work.
+    ///   - connections: The number of connections that had commands in the turn.
+    ///   - hasFrames: True if frames are waiting to be sent to another node.
+    ///   - mayHold: False if the turn was idle or the loop has other work.
     ///   - now: The time of the turn.
     mutating func endTurn(connections: Int, hasFrames: Bool, mayHold: Bool, at now: Instant) {
         if hasFrames && connections >= Self.crowdConnections { hasSeenCrowd = true }
@@ -57,10 +57,10 @@ struct CrowdPacing {
         if !isHolding { turns += 1 }
     }
 
-    /// Has the calling thread wake up as ``isGentle`` says; a system that refuses leaves it as it
-    /// was.
+    /// Sets the calling thread's scheduling policy to match ``isGentle``, ignoring failure.
     ///
-    /// Whoever has sent it a request then sends its others, too, and one turn takes them all.
+    /// A sender that is not preempted can send all its requests, and one turn then handles them
+    /// all.
     mutating func tellScheduler() {
         guard ownsPolicy, isGentle != wasGentle else { return }
         wasGentle = isGentle

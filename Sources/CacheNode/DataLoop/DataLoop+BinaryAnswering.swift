@@ -1,4 +1,4 @@
-// Binary requests that the node answers itself: no key, no shard.
+// Binary requests that the node answers without accessing a shard.
 internal import DataPlane
 internal import MemcacheProtocol
 internal import NodeControl
@@ -6,7 +6,7 @@ internal import Primitives
 internal import Synchronization
 
 extension DataLoop {
-    /// Answers a request without a key, or refuses one.
+    /// Answers a binary request that has no key or was rejected.
     mutating func answerBinary(_ slot: Int, window: Int) {
         let head = batch.heads[slot]
         let connection = windows[window].connection
@@ -14,7 +14,7 @@ extension DataLoop {
             counters.add(.protocolErrors, 1)
             if refusal == .tooLarge {
                 var command = batch.commands[slot]
-                // Only a `set` takes the old value away.
+                // Only a rejected `set` deletes the old value.
                 command.verb = head.opcode == .set ? .set : .add
                 refuseLargeValue(command, window: window, slot: slot)
             }
@@ -42,7 +42,7 @@ extension DataLoop {
         }
     }
 
-    /// Answers the key under which clients of ElastiCache ask for the nodes.
+    /// Answers a read of ElastiCache's discovery key with the node list.
     private mutating func retrieveNodes(_ head: BinaryHead, _ connection: ConnectionPointer) {
         noteExecuted(.gets)
         let name = ClusterDescription.key
@@ -56,8 +56,7 @@ extension DataLoop {
         clients.reply.bytes.append(description.text.span.bytes)
     }
 
-    /// Executes a request as the line of text that means the same, and answers with whether that
-    /// was done.
+    /// Executes a request as the equivalent text command and responds with success or an error.
     private mutating func answerAsText(_ command: Command, _ head: BinaryHead, _ window: Int) {
         let start = clients.reply.bytes.count
         answer(command, window: window)
@@ -74,10 +73,10 @@ extension DataLoop {
         }
     }
 
-    /// Statistics of which memcached's binary protocol has nothing, or which would take long.
+    /// The `stats` subcommands that memcached's binary protocol lacks or that would take too long.
     private static let textStatistics = ["conns", "cachedump", "extstore", "sizes"]
 
-    /// Answers with a response for each line that `stats` has.
+    /// Sends one binary response per `stats` line.
     private mutating func answerStatistics(
         _ command: Command, _ head: BinaryHead, _ window: Int
     ) {
@@ -105,7 +104,7 @@ extension DataLoop {
 }
 
 extension BinaryHead {
-    /// Appends what another thread has answered.
+    /// Appends another thread's answer as a binary response.
     func append(_ answer: some ClientAnswer, to writer: inout ByteWriter) {
         switch opcode {
         case .statistics: appendStatistics(Array(answer.text.utf8), to: &writer)

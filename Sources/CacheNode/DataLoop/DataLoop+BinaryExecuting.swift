@@ -1,4 +1,4 @@
-// Binary requests on keys: executed here, or sent to who owns the key.
+// Executes binary requests on keys locally or forwards them to the key's owner.
 internal import DataPlane
 internal import HotKeys
 internal import MemcacheProtocol
@@ -8,7 +8,7 @@ internal import Routing
 internal import Storage
 
 extension DataLoop {
-    /// Answers a read of a key of this node's.
+    /// Answers a binary read of a key that this node owns.
     @inline(__always)
     mutating func retrieveBinary(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ local: LocalCommand
@@ -36,7 +36,7 @@ extension DataLoop {
         else {
             return
         }
-        // The client is told of the miss only if nobody else fetches the value.
+        // Report the miss only if no other client is filling the key.
         let miss = Array(clients.reply.bytes.unsafeBytes[start...])
         clients.reply.bytes.truncate(to: start)
         if !waitForValue(entry, windows[Int(entry.pointee.window)].connection) {
@@ -44,14 +44,14 @@ extension DataLoop {
         }
     }
 
-    /// Executes any other request on a key of this node's.
+    /// Executes a binary request other than a read on a key that this node owns.
     mutating func executeBinary(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ local: LocalCommand
     ) {
         execute(entry, local, batch.heads[Int(local.command)])
     }
 
-    /// Composes a request as a line of text, with its value.
+    /// Encodes a binary request as the equivalent text command, including its value.
     func compose(_ request: LocalCommand, _ window: Int) -> ByteWriter {
         let command = batch.commands[Int(request.command)]
         let value = UnsafeRawBufferPointer(
@@ -62,9 +62,9 @@ extension DataLoop {
         return text
     }
 
-    // MARK: Other clients' values
+    // MARK: Waiting for fills
 
-    /// As ``waitAfterMiss(_:)``.
+    /// The binary equivalent of ``waitAfterMiss(_:)``.
     private mutating func waitForValue(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ connection: ConnectionPointer
     ) -> Bool {
@@ -77,7 +77,7 @@ extension DataLoop {
 
     // MARK: Other nodes
 
-    /// Notes that the next reply of a queue is one to the binary request of this entry.
+    /// Marks a queue's next reply as the response to this entry's binary request.
     mutating func awaitResponse(
         to entry: UnsafeMutablePointer<BatchEntry>, in queue: ConnectionNumber
     ) {
@@ -86,7 +86,7 @@ extension DataLoop {
             AwaitedResponse(batch.heads[command], key: entry.pointee.key), of: queue)
     }
 
-    /// Executes a request on a key that another node owns, or that nobody may serve now.
+    /// Handles a request for a key that another node owns or that no node may serve now.
     @inline(never)
     mutating func executeElsewhere(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ request: BinaryForward,
@@ -122,7 +122,7 @@ extension DataLoop {
         let queue = clients.prepareQueue(connection)
         awaitResponse(to: entry, in: queue)
         let isPlainRead = command.verb == .gets && text.starts(with: "gets ".utf8)
-        // Classic reads alone may go on in the frame of another one.
+        // Only classic reads may share a frame with another read.
         let failure =
             command.verb == .gets && !isPlainRead ? .metaMiss : ForwardFailure(command)
         var sent = PeerCommand(entry.pointee.verb, entry.pointee.hash, failure)
@@ -133,7 +133,7 @@ extension DataLoop {
 }
 
 extension ReplyBuffer {
-    /// Makes what was composed as text since `start` the response to a binary request.
+    /// Converts the text reply written since `start` into a binary response.
     mutating func translate(from start: Int, _ response: AwaitedResponse) {
         let text = Array(bytes.unsafeBytes[start...])
         bytes.truncate(to: start)

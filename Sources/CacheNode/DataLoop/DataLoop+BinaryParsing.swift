@@ -1,4 +1,4 @@
-// From a window of binary requests to the entries of a batch.
+// Parses a window of binary requests into batch entries.
 internal import DataPlane
 internal import Glibc
 internal import MemcacheProtocol
@@ -7,8 +7,8 @@ internal import Routing
 internal import Storage
 
 extension DataLoop {
-    /// Parses a request of a client that speaks the binary protocol, or has yet to show whether it
-    /// does; false where the window holds no further whole one.
+    /// Parses one request from a client whose protocol is binary or still undecided; returns false
+    /// if no complete request remains.
     @inline(never)
     mutating func parseRequest(_ window: Int) -> Bool {
         let connection = windows[window].connection
@@ -44,7 +44,7 @@ extension DataLoop {
             return true
         case .refused, .complete:
             if isInside == .login { return parseLoginRequest(window, slot) }
-            // Also of what is too large: that ends what it would have replaced.
+            // Check oversized requests too, because they delete the old value.
             let isForbidden = connection.pointee.limits?.forbids(
                 batch.heads[slot], batch.commands[slot], in: windows[window].bytes)
             if isForbidden == true { batch.heads[slot].refusal = .authenticationError }
@@ -88,7 +88,7 @@ extension DataLoop {
 
     // MARK: Requests on one key
 
-    /// A request with a value: only whole ones become entries.
+    /// Adds a request with a value to the batch once the whole value has arrived.
     private mutating func appendStorageRequest(_ window: Int, _ slot: Int) -> Bool {
         let command = batch.commands + slot
         let connection = windows[window].connection
@@ -105,7 +105,7 @@ extension DataLoop {
         }
         let key = bytes(of: command.pointee.key, window)
         let hash = KeyHash(of: key.bytes)
-        // A value for another node, or one that waits for a flush, comes in one piece.
+        // Buffer the whole value if it must be forwarded or wait for a flush.
         connection.pointee.neededBytes = needed
         guard !traffic.flushes.isUnderWay,
             case .here(let notBefore) = place(key, hash, connection, byRead: false)
@@ -118,13 +118,13 @@ extension DataLoop {
         return true
     }
 
-    /// The key of a binary request, as it lies in its window.
+    /// Returns a binary request's key as a slice of its window.
     @inline(__always)
     func bytes(of key: Range<Int>, _ window: Int) -> UnsafeRawBufferPointer {
         UnsafeRawBufferPointer(start: windows[window].base + key.lowerBound, count: key.count)
     }
 
-    /// Adds a request on one key, which is counted as the classic command that does the same.
+    /// Adds a request on one key, counted as the equivalent classic command.
     private mutating func appendKeyedRequest(
         _ window: Int, _ slot: Int, bytes: Int, verb: Verb
     ) {
@@ -138,7 +138,7 @@ extension DataLoop {
             let line = windows[window].parsed..<windows[window].parsed &+ bytes
             let (node, isToHolder): (Int32, Bool)
             switch route(slot, key, hash, place, window, line) {
-            // The copy is tried first: the owner is asked only where it is missing.
+            // Try the local copy first, and ask the owner only if it is missing.
             case .copy(let held): (node, isToHolder) = (held.owner, false)
             case .member(let member, let isHolder): (node, isToHolder) = (Int32(member), isHolder)
             case .refused: (node, isToHolder) = (BinaryForward.noNode, false)
@@ -168,7 +168,7 @@ extension DataLoop {
 
     // MARK: Others
 
-    /// Answers a request without a key, or one whose refusal its head has.
+    /// Adds a request that has no key or whose header is marked as rejected.
     mutating func appendAnswer(_ window: Int, _ slot: Int, closes: Bool = false) {
         batch.commandCount &+= 1
         appendStep(.binaryAnswer(command: UInt8(slot)), window, batch.commands[slot].verb)
@@ -179,13 +179,13 @@ extension DataLoop {
             return endInError(window)
         }
         switch batch.heads[slot].opcode {
-        // Requests after these depend on how they end.
+        // Run the batch now, because later requests depend on the outcome.
         case .quit, .flush, .statistics, .delete: runBatch()
         default: break
         }
     }
 
-    /// Refuses a request and skips its value: that is never taken for requests.
+    /// Rejects a request and skips its value, so that the value is never parsed as requests.
     private mutating func refuse(_ window: Int, _ slot: Int) {
         let connection = windows[window].connection
         let valueCount = batch.commands[slot].valueCount
@@ -197,11 +197,11 @@ extension DataLoop {
         connection.pointee.swallowBytes = valueCount
     }
 
-    // MARK: Where text alone is spoken
+    // MARK: Text-only listeners
 
-    /// Answers a request of the binary protocol with an error, and hangs up.
+    /// Answers a binary request with an error and closes the connection.
     ///
-    /// - Returns: False where its header is not complete.
+    /// - Returns: False if the request's header is incomplete.
     mutating func refuseBinary(_ window: Int) -> Bool {
         let connection = windows[window].connection
         let received = windows[window].bytes

@@ -9,7 +9,7 @@ internal import Routing
 internal import Storage
 
 extension DataLoop {
-    /// Answers one key of a retrieval from its copy; asks its owner where there is none.
+    /// Answers one key of a retrieval from a local copy, or forwards it to the owner.
     @inline(never)
     mutating func retrieveCopy(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ copy: CopyKey, _ connection: ConnectionPointer
@@ -35,7 +35,7 @@ extension DataLoop {
         skip(entry, isLast: copy.isLast)
     }
 
-    /// Answers a meta get from a copy; asks the owner where there is none.
+    /// Answers a meta get from a local copy, or forwards it to the owner.
     @inline(never)
     mutating func executeCopy(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ copy: CopyCommand,
@@ -69,7 +69,7 @@ extension DataLoop {
         noteExecuted(.metaGet)
     }
 
-    /// Answers a binary read from a copy; false where this node has none.
+    /// Answers a binary read from a local copy; returns false if there is none.
     mutating func answerFromCopy(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ command: Command, _ head: BinaryHead,
         _ connection: ConnectionPointer
@@ -89,8 +89,7 @@ extension DataLoop {
         return route == nil
     }
 
-    /// Answers a read by `body`, which returns false if there is no copy; returns the way that the
-    /// read has to go then.
+    /// Answers a read with `body`, or returns the route to use if `body` finds no copy.
     @inline(__always)
     private mutating func answer(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ key: UnsafeRawBufferPointer,
@@ -103,7 +102,7 @@ extension DataLoop {
             guard let leases = traffic.leases else { return false }
             return shards.withShard(shards.shard(of: hash)) { body(&$0, leases, &clients.reply) }
         } awaited: {
-            // Programs that read by themselves find it as soon as it is there.
+            // Publish the copy in the region as soon as it arrives.
             if let region { clients.host.awaited.note(hash, for: region) }
         }
         guard route == nil else { return route }

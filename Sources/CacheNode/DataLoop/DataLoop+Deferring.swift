@@ -1,5 +1,5 @@
-// Commands that can't be executed now: copies of their key have to end first, or another client
-// fetches the value.
+// Commands that must wait, either for their key's copies to be invalidated or for another client to
+// fill the key.
 internal import DataPlane
 internal import MemcacheProtocol
 internal import NodeTransport
@@ -9,7 +9,7 @@ internal import Routing
 internal import Storage
 
 extension DataLoop {
-    // MARK: Copies elsewhere
+    // MARK: Waiting for invalidation
 
     /// Queues an entry behind the invalidation of its key if it must not be executed now.
     ///
@@ -38,8 +38,8 @@ extension DataLoop {
             of: clients.replyQueue(of: windows[Int(entry.pointee.window)].connection), in: &shard)
     }
 
-    /// Queues an entry behind an earlier one of its connection on the same key; false where there
-    /// is none.
+    /// Queues an entry behind its connection's earlier deferred command on the same key; returns
+    /// false if there is none.
     @inline(never)
     mutating func deferBehind(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ connection: ConnectionPointer
@@ -51,13 +51,13 @@ extension DataLoop {
         guard let queue = connection.pointee.routed,
             clients.router.mustWait(behindEarlier: entry.pointee.hash, of: queue)
         else { return false }
-        // The copies may have ended, and the result be on its way from another loop: without
-        // holders an invalidation is over at once.
+        // The invalidation may be complete, with its result still in flight from another loop. That
+        // is harmless: an invalidation without holders completes immediately.
         expectReply(to: entry, shards.withShard(Int(entry.pointee.shard)) { enqueue(&$0, entry) })
         return true
     }
 
-    /// The command of an entry as a client sends it.
+    /// Returns an entry's command in the text protocol.
     func text(of entry: UnsafeMutablePointer<BatchEntry>) -> [UInt8] {
         switch entry.pointee.step {
         case .key(let key):
@@ -81,7 +81,7 @@ extension DataLoop {
         }
     }
 
-    /// Keeps a place for the reply of an entry that was queued, or refuses it.
+    /// Reserves a reply slot for a deferred entry, or reports that it could not be deferred.
     @inline(never)
     mutating func expectReply(
         to entry: UnsafeMutablePointer<BatchEntry>, _ outcome: Deferral
@@ -112,11 +112,11 @@ extension DataLoop {
         noteExecuted(entry.pointee.verb)
     }
 
-    // MARK: Other clients' values
+    // MARK: Waiting for fills
 
-    /// Lets the client of a meta get wait for another one's value; false where it does not.
+    /// Makes a meta get wait for another client's fill; returns false if it does not wait.
     ///
-    /// If this node has just told it that it has lost, that reply begins at `start`.
+    /// If this node has already written a "lease lost" reply, `start` is that reply's offset.
     @inline(never)
     mutating func awaitFill(
         _ command: UnsafePointer<Command>, _ text: [UInt8], lostFrom start: Int?,
@@ -127,11 +127,11 @@ extension DataLoop {
             behind: &clients.reply)
     }
 
-    /// Lets the client of a classic get wait that has just missed, where its key's prefix says so
-    /// (``FillRule``); false where it is told of the miss.
+    /// Makes a classic get that missed wait for a fill if a ``FillRule`` covers its key; returns
+    /// false if the miss should be reported.
     ///
-    /// A client that has sent more already does not wait: what comes next might be the value
-    /// itself.
+    /// A client that has already sent more input does not wait, because that input might be the
+    /// value itself.
     @inline(never)
     mutating func waitAfterMiss(_ entry: UnsafeMutablePointer<BatchEntry>) -> Bool {
         let connection = windows[Int(entry.pointee.window)].connection
@@ -144,7 +144,7 @@ extension DataLoop {
             of: clients.replyQueue(of: connection), behind: &clients.reply)
     }
 
-    /// Returns true if its connection has sent nothing behind an entry.
+    /// Returns true if the connection has sent nothing after this entry.
     private func isLast(_ entry: UnsafeMutablePointer<BatchEntry>) -> Bool {
         let window = entry.pointee.window
         guard windows[Int(window)].parsed == windows[Int(window)].count else { return false }
@@ -158,6 +158,6 @@ extension DataLoop {
 }
 
 extension BatchEntry {
-    /// True if it is one of several keys of a line.
+    /// True if the entry is one key of a multi-key retrieval.
     var isPart: Bool { if case .key(let key) = step { !key.isOnly } else { false } }
 }

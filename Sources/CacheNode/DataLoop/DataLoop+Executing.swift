@@ -1,4 +1,4 @@
-// From the entries of a batch to replies.
+// Executes batch entries and produces their replies.
 internal import Coherence
 internal import DataPlane
 internal import Glibc
@@ -15,7 +15,7 @@ extension DataLoop {
     mutating func runBatch() {
         let count = batch.count
         guard count > 0 else { return }
-        // The rest of a request that began in the batch before.
+        // A peer request that began in the previous batch may have passed its deadline.
         if isClustered && clients.router.served?.isOverdue == true {
             batch.withhold(from: 0, .expired)
         }
@@ -114,8 +114,8 @@ extension DataLoop {
         }
     }
 
-    /// `mg key v`; where the item's lease state has to be shown, it is executed as any other meta
-    /// get.
+    /// Runs the fast path for `mg key v`, falling back to the general path if the reply must show
+    /// the item's lease state.
     @inline(__always)
     private mutating func retrieveMeta(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ local: LocalCommand
@@ -144,8 +144,7 @@ extension DataLoop {
         execute(entry, local, nil)
     }
 
-    /// Executes a command on a key of this node's; `head` is that of a binary request, which is
-    /// answered in its own protocol.
+    /// Executes a command on a key that this node owns, replying in binary if `head` is given.
     @inline(__always)
     mutating func execute(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ local: LocalCommand, _ head: BinaryHead?
@@ -199,7 +198,7 @@ extension DataLoop {
         }
     }
 
-    /// Takes what a command has noted for watchers; its shard's lock is held.
+    /// Collects a command's events for watchers; the shard's lock must be held.
     @inline(never)
     mutating func watch(
         _ shard: inout ShardInstance, _ entry: UnsafeMutablePointer<BatchEntry>,
@@ -230,7 +229,7 @@ extension DataLoop {
         }
     }
 
-    /// Lets the shard drop what a value too large to store would have replaced.
+    /// Deletes the old item when the value that would replace it is too large to store.
     mutating func refuseLargeValue(_ command: Command, window: Int, slot: Int) {
         let sent = UnsafeRawBufferPointer(
             start: windows[window].base + command.key.lowerBound, count: command.key.count)
@@ -242,7 +241,7 @@ extension DataLoop {
         }
         let hash = KeyHash(of: key.bytes)
         let connection = windows[window].connection
-        // Only these replace a value whatever it is.
+        // Only these commands replace a value unconditionally.
         let replaces = command.verb == .set || command.verb == .metaSet
         let place = place(key, hash, connection)
         guard case .here(let notBefore) = place else {
@@ -268,10 +267,10 @@ extension DataLoop {
         }
     }
 
-    /// Has the owner delete what a value too large to store would have replaced.
+    /// Asks the owner to delete the item that an oversized value would have replaced.
     ///
-    /// The client is told of the refusal when that is done: what it reads next must not find the
-    /// old value, here or elsewhere.
+    /// The client gets its error only after the deletion, so that its next read on any node cannot
+    /// return the stale value.
     private mutating func deleteRefused(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, at owner: Int,
         _ connection: ConnectionPointer
@@ -282,12 +281,12 @@ extension DataLoop {
         }
     }
 
-    /// Sends what was gathered for other nodes, and ends the reply to a retrieval.
+    /// Forwards the keys gathered for other nodes and ends the retrieval's reply.
     @inline(__always)
     mutating func endRetrieval() {
         sendGathered()
         clients.reply.bytes.reserve(8)
-        // `END` and a line end, lowest byte first.
+        // `END\r\n` in little-endian order.
         clients.reply.bytes.appendReserved(word: 0x0A_0D_44_4E_45, length: 5)
     }
 

@@ -1,4 +1,4 @@
-// Commands on keys that this node does not serve now: where they go, and what they are told.
+// Forwards or rejects commands for keys that this node cannot serve now.
 internal import DataPlane
 internal import MemcacheProtocol
 internal import NodeTransport
@@ -8,7 +8,7 @@ internal import Routing
 internal import Storage
 
 extension DataLoop {
-    /// Returns the place of a key, as far as this loop may tell.
+    /// Returns where a key is served, according to this loop's routing table.
     @inline(__always)
     func place(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ connection: ConnectionPointer
@@ -17,7 +17,7 @@ extension DataLoop {
         return clusterPlace(key, hash, isPeer: connection.pointee.isPeer)
     }
 
-    /// As ``place(_:_:_:)`` for a key of a retrieval; a miss while what there is is being flushed.
+    /// Like ``place(_:_:_:)`` for a retrieval key, but reads miss while the key is being flushed.
     @inline(__always)
     func place(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ connection: ConnectionPointer,
@@ -33,7 +33,7 @@ extension DataLoop {
         return clusterPlace(key, hash, isPeer: connection.pointee.isPeer).seen(byRead: isRead)
     }
 
-    /// As ``place(_:_:_:)`` for a command of the batch; a change may have to wait for a flush.
+    /// Like ``place(_:_:_:)`` for a batched command, but a write may have to wait for a flush.
     @inline(__always)
     func place(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ connection: ConnectionPointer,
@@ -57,12 +57,12 @@ extension DataLoop {
         return KeyPlace(ServeGate.verdict(gate, key.bytes, hash), isPeer: isPeer)
     }
 
-    // MARK: Into the batch
+    // MARK: Adding to the batch
 
-    /// Returns the way of a command on a key that this node does not serve now; nil if its client
-    /// has to wait before.
+    /// Returns the route for a command whose key this node cannot serve now, or nil if the client
+    /// must wait first.
     ///
-    /// `line` is the command's place in its window; nil for one of several keys of a line.
+    /// `line` is the command's range in its window, or nil for one key of a multi-key retrieval.
     mutating func route(
         _ slot: Int, _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ place: KeyPlace,
         _ window: Int, _ line: Range<Int>?
@@ -83,7 +83,7 @@ extension DataLoop {
         return nil
     }
 
-    /// Adds a command that goes such a way.
+    /// Adds a command to the batch according to its route.
     mutating func appendCommand(
         _ route: KeyRoute, _ window: Int, _ slot: Int, _ key: KeyBytes, _ hash: KeyHash, bytes: Int
     ) {
@@ -106,7 +106,7 @@ extension DataLoop {
         }
     }
 
-    /// Adds a key of a retrieval that goes such a way.
+    /// Adds one key of a retrieval to the batch according to its route.
     mutating func appendKey(
         _ route: KeyRoute, _ window: Int, _ verb: Verb, _ key: KeyBytes, _ hash: KeyHash,
         exptime: Int64, isLast: Bool, isOnly: Bool
@@ -137,7 +137,7 @@ extension DataLoop {
                 hash: hash, window: Int32(window), shard: Int16(shard), verb: verb, step: step))
     }
 
-    /// Has the batch run before its client asks other nodes for more than it may wait for.
+    /// Counts a forwarded read, so that the batch runs before the client exceeds its limit of them.
     mutating func limitReads(_ window: Int) {
         let routed = windows[window].connection.pointee.routed
         batch.noteForwardedRead(of: window) {
@@ -145,9 +145,9 @@ extension DataLoop {
         }
     }
 
-    // MARK: Out of the batch
+    // MARK: Executing
 
-    /// Executes a step that concerns another node.
+    /// Executes a step that involves another node.
     @inline(never)
     mutating func executeBetweenNodes(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ connection: ConnectionPointer
@@ -174,7 +174,7 @@ extension DataLoop {
         }
     }
 
-    /// Sends a command to a member; its reply takes its place among the connection's.
+    /// Forwards a command to a member and reserves its slot in the connection's reply order.
     @inline(__always)
     mutating func forward(
         _ command: PeerCommand, _ text: UnsafeRawBufferPointer, to member: Int,
@@ -185,10 +185,9 @@ extension DataLoop {
             behind: &clients.reply)
     }
 
-    /// Sends the keys of a line that were gathered for other nodes.
+    /// Forwards the retrieval keys that were gathered for other nodes.
     ///
-    /// Whatever needs a place of its own among the client's replies calls it first, so that all
-    /// keeps the order of the keys.
+    /// Call this before reserving another reply slot, so that replies stay in key order.
     @inline(__always)
     mutating func sendGathered() {
         if clients.router.isGathering { clients.router.sendGathered(behind: &clients.reply) }
@@ -235,7 +234,7 @@ extension DataLoop {
         forward(sent, text, to: Int(forwarded.node), for: connection)
     }
 
-    /// Answers a command, or a key of a retrieval, that this node must not execute.
+    /// Rejects a command or retrieval key that this node must not execute.
     private mutating func withhold(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ reason: ServeGate.Refusal, isPart: Bool,
         _ connection: ConnectionPointer
@@ -254,14 +253,14 @@ extension DataLoop {
         skip(entry, isLast: key.isLast)
     }
 
-    /// Goes on behind a key of a line of several, whose hit comes later or not at all.
+    /// Moves past a retrieval key without writing a hit, ending the reply after the last key.
     mutating func skip(_ entry: UnsafeMutablePointer<BatchEntry>, isLast: Bool) {
         guard isLast else { return }
         endRetrieval()
         noteExecuted(entry.pointee.verb)
     }
 
-    /// Describes an entry for the router; a retrieval has no command of its own in the batch.
+    /// Describes an entry for the router, including retrieval keys, which have no batched command.
     func peerCommand(of entry: UnsafeMutablePointer<BatchEntry>, isPart: Bool) -> PeerCommand {
         let (verb, hash) = (entry.pointee.verb, entry.pointee.hash)
         guard let command = entry.pointee.command else {

@@ -1,4 +1,4 @@
-// What other threads tell a loop.
+// Handles messages from other threads to an event loop.
 internal import Coherence
 internal import NodeControl
 internal import NodeTransport
@@ -8,9 +8,9 @@ internal import Primitives
 internal import Routing
 
 extension DataLoop {
-    /// Does what the mailbox asks for, in the order in which it came.
+    /// Processes the mailbox's messages in arrival order.
     mutating func readInbox() {
-        // Whoever has an answer for a stream, or a part of one, rings.
+        // The wakeup may mean that another thread has output ready for a stream.
         if !clients.streams.isEmpty { clients.hasRunnableStream = true }
         for message in shared.inboxes[number].takeAll() {
             switch message {
@@ -38,7 +38,7 @@ extension DataLoop {
         traffic.carryOut(&clients)
     }
 
-    /// Tells another node of hot keys, with what is known of their items.
+    /// Sends a hot-key report to another node, adding details about each key's item.
     private mutating func tell(_ account: CoherenceMessage.Account, to node: NodeID) {
         var account = account
         account.fit()

@@ -1,4 +1,4 @@
-// From a window of bytes to the entries of a batch.
+// Parses a window of input bytes into batch entries.
 internal import DataPlane
 internal import MemcacheProtocol
 internal import Primitives
@@ -6,9 +6,11 @@ internal import Routing
 internal import Storage
 
 extension DataLoop {
-    /// A value that, with its line, is longer than this is received straight into storage.
+    /// The command size, including the value, above which the value is received directly into
+    /// storage.
     static let uploadThresholdBytes = 64 << 10
-    /// That begins when this much of it has arrived: announcing a value reserves nothing.
+    /// The bytes that must arrive before storage is reserved, so a command line alone reserves
+    /// none.
     static let uploadStartBytes = 16 << 10
 
     /// Turns a window's bytes into entries, running the batch whenever it is full.
@@ -40,9 +42,10 @@ extension DataLoop {
         }
     }
 
-    /// Drops a data block.
+    /// Discards an unwanted data block.
     ///
-    /// One that does not end where it should is followed by nobody knows what: the connection ends.
+    /// A block without its terminator closes the connection, since the following input is
+    /// unparsable.
     func swallow(_ window: Int) {
         let rest = UnsafeRawBufferPointer(
             rebasing: windows[window].bytes[windows[window].parsed...])
@@ -51,11 +54,11 @@ extension DataLoop {
         if !isWhole { endInError(window) }
     }
 
-    /// Parses one command; false where the window holds no further whole one.
+    /// Parses one command; returns false if no complete command remains in the window.
     mutating func parseCommand(_ window: Int) -> Bool {
         if batch.isFull {
             runBatch()
-            // What was executed may have ended the connection, or filled its client's window.
+            // Running the batch may have closed or blocked the connection.
             let connection = windows[window].connection
             if connection.pointee.isBlocked || connection.pointee.phase != .commands { return true }
         }
@@ -113,7 +116,7 @@ extension DataLoop {
                 appendNode(window, slot)
             } else {
                 appendKeyed(window, slot, bytes: batch.commands[slot].lineCount)
-                // What comes behind a read that may wait has to wait with it, whoever is asked.
+                // Run the batch now: if this read waits for a fill, later commands must wait too.
                 if batch.commands[slot].meta.waitMilliseconds > 0 { runBatch() }
             }
             return true
@@ -162,10 +165,10 @@ extension DataLoop {
         while key.count > 0 {
             if batch.isFull {
                 runBatch()
-                // The bytes are gone with the connection.
+                // The connection has closed, and its input is gone.
                 if connection.pointee.phase != .commands { return }
                 if connection.pointee.isBlocked {
-                    // The rest of the line is read when the client has read what there is.
+                    // Parse the rest of the line after the client has read the pending replies.
                     connection.pointee.continuing = LongRetrieval(
                         verb: verb, exptime: exptime)
                     windows[window].parsed = key.start
@@ -209,11 +212,11 @@ extension DataLoop {
                             key: KeyBytes(start, count), isLast: isLast, isOnly: isOnly,
                             exptime: Int32(truncatingIfNeeded: exptime), notBefore: notBefore))))
         }
-        // Keys gathered for other nodes must not mix with those of whoever comes next.
+        // Keys gathered for other nodes must not mix with the next connection's keys.
         if !ends { runBatch() }
     }
 
-    /// Adds a step for which no shard is looked at.
+    /// Adds a step that needs no shard lookup.
     mutating func appendStep(
         _ step: BatchEntry.Step, _ window: Int, _ verb: Verb, _ hash: KeyHash = KeyHash(value: 0)
     ) {
@@ -222,7 +225,7 @@ extension DataLoop {
 
     // MARK: Commands on one key
 
-    /// A command with a data block: only whole ones become entries.
+    /// Adds a command with a data block to the batch once the whole block has arrived.
     private mutating func appendStorage(_ window: Int, _ slot: Int) -> Bool {
         // Read field by field: a command is too large to be copied for each request.
         let command = batch.commands + slot
@@ -241,7 +244,7 @@ extension DataLoop {
                 case .here(let notBefore) = place(
                     key, hash, windows[window].connection, byRead: false)
             else {
-                // It is forwarded in one piece, or refused when it has come, or waits for a flush.
+                // Buffer the whole value: it will be forwarded, rejected or held for a flush.
                 windows[window].connection.pointee.neededBytes = needed
                 return false
             }
@@ -249,7 +252,7 @@ extension DataLoop {
             runBatch()
             guard windows[window].connection.pointee.phase == .commands else { return true }
             guard announceUpload(hash) else {
-                // Other nodes hold copies: it waits for their end in one piece.
+                // Other nodes hold copies, so buffer the whole value until they are invalidated.
                 windows[window].connection.pointee.neededBytes = needed
                 return false
             }
@@ -292,8 +295,8 @@ extension DataLoop {
         windows[window].parsed &+= bytes
     }
 
-    /// The key of a command, decoded, and its hash; nil, and the refusal noted, where it can't be
-    /// decoded.
+    /// Returns a command's decoded key and its hash, or adds a failure and returns nil if the key
+    /// is not valid base64.
     private mutating func key(of slot: Int, _ window: Int) -> (UnsafeRawBufferPointer, KeyHash)? {
         let range = batch.commands[slot].key
         let sent = UnsafeRawBufferPointer(
@@ -322,7 +325,7 @@ extension DataLoop {
         switch batch.commands[slot].verb {
         case .quit, .shutdown, .watch, .lruCrawler, .stats, .kiln, .flushAll, .lock, .unlock,
             .refreshCerts, .delete, .metaDelete:
-            // What comes after these depends on how they end.
+            // Run the batch now, because later commands depend on the outcome.
             runBatch()
         default: break
         }

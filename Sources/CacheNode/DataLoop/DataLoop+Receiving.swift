@@ -1,4 +1,4 @@
-// From the socket to a window of bytes.
+// Reads from sockets into input windows.
 internal import CLinux
 internal import DataPlane
 internal import Glibc
@@ -6,11 +6,11 @@ internal import NodeTransport
 internal import Primitives
 
 extension DataLoop {
-    /// Most that is received at once into a connection's own buffer beyond what its command needs;
-    /// and the longest part of a command that is copied out of it, to where there is more room.
+    /// The minimum growth of a connection's own buffer, and the longest partial command that is
+    /// copied from that buffer to the arena.
     private static let privateReceiveBytes = 4 << 10
 
-    /// Receives what has come over a connection.
+    /// Reads the available input from a connection.
     mutating func receive(_ connection: ConnectionPointer) {
         if connection.pointee.hasYielded { return }
         if connection.pointee.phase == .uploading { return receiveUpload(connection) }
@@ -30,25 +30,25 @@ extension DataLoop {
             }
         }
         let start = arena + arenaUsed
-        // Who sends without a pause leaves a part of a command behind each time. Its buffer is as
-        // small as that part: what is received there would be a command or two, for ever.
+        // A client that sends continuously leaves a partial command after every read. Copy it to
+        // the arena, because its own small buffer would limit each read to a command or two.
         if let part = connection.pointee.input.base {
             start.copyMemory(from: part, byteCount: have)
         }
         let count = clients.take(connection, start + have, Self.receiveBytes - have)
         guard clients.noteReceived(count, connection) else { return }
         connection.pointee.input.release()
-        // The next window begins on a cache line of its own.
+        // Start the next window on a new cache line.
         arenaUsed += (have + count + 63) & ~63
         addWindow(connection, start, have + count, isPrivate: false)
     }
 
-    /// Most that is kept of a line whose client does not read yet: it moves each time that a part
-    /// has been answered.
+    /// The maximum buffered remainder of a line, limited because it is moved after each partial
+    /// reply.
     private static let restBytes = 4 << 20
 
-    /// Goes on receiving a long retrieval line whose first replies wait for the client: many read
-    /// nothing before they have sent all of it.
+    /// Keeps receiving a long retrieval line while its first replies are unread, because many
+    /// clients send the whole line before they read.
     mutating func receiveRest(_ connection: ConnectionPointer) {
         let have = connection.pointee.input.count
         guard connection.pointee.continuing != nil, have < Self.restBytes,
@@ -58,17 +58,17 @@ extension DataLoop {
         clients.noteInput(connection)
         guard let base = connection.pointee.input.base else { return }
         let count = clients.take(connection, base + have, connection.pointee.input.capacity - have)
-        // Of a TLS record only a part may have come.
+        // Only part of a TLS record may have arrived.
         if count < 0, errno == EAGAIN || errno == EINTR { return }
-        // Whether the client says nothing more matters when it has been sent its replies.
+        // EOF is handled after the pending replies are sent.
         guard count > 0 else { return clients.setInterest(connection, EPOLLOUT.rawValue) }
         _ = clients.noteReceived(count, connection)
         connection.pointee.input.count += count
     }
 
-    /// Receives behind the first `have` bytes of a long command, so that it is in one piece.
+    /// Receives into the connection's own buffer after `have` bytes, keeping a command contiguous.
     private mutating func receivePrivately(_ connection: ConnectionPointer, _ have: Int) {
-        // The buffer grows with what has arrived, never with what was merely announced.
+        // Grow the buffer with the bytes received, never with the size the client announced.
         let missing = connection.pointee.neededBytes - have
         connection.pointee.input.reserve(
             missing > 0
@@ -92,7 +92,7 @@ extension DataLoop {
             let rest = UnsafeMutableRawPointer(tail) + upload.pointee.tailReceived
             let value = destination.baseAddress.map { $0 + upload.pointee.received }
             if connection.pointee.tls != nil {
-                // One after the other: the next call of a session costs no system call.
+                // Read value and terminator separately: a second TLS read needs no system call.
                 guard left > 0, let value else {
                     return clients.take(connection, rest, 2 - upload.pointee.tailReceived)
                 }
@@ -115,14 +115,14 @@ extension DataLoop {
             readClock()
             processWindows()
         }
-        // An empty window: the upload is finished when the turn's requests are executed, in their
-        // order.
+        // Add an empty window, so that the upload completes in order with the turn's other
+        // requests.
         addWindow(connection, arena, 0, isPrivate: false)
     }
 
-    // MARK: Bytes that have come before
+    // MARK: Buffered input
 
-    /// Goes on with the connections whose commands waited.
+    /// Adds windows for the connections that have buffered commands.
     mutating func continueYielded() {
         for connection in clients.takeYielded()
         where connection.pointee.phase != .closed && !connection.pointee.isBatched
@@ -135,7 +135,7 @@ extension DataLoop {
         }
     }
 
-    /// Goes on with encrypted connections whose bytes did not all fit before.
+    /// Receives from the connections that have input left in their TLS session.
     mutating func continueDecrypting() {
         for connection in clients.takeUnread() where clients.mayGoOn(connection) {
             receive(connection)
@@ -154,7 +154,7 @@ extension DataLoop {
         windowCount += 1
     }
 
-    /// Executes what the windows hold, sends the replies and keeps what is left over.
+    /// Executes the commands in all windows, sends the replies and saves any unparsed input.
     mutating func processWindows() {
         guard windowCount > 0 else { return }
         clients.closeCutConnections()
@@ -197,7 +197,7 @@ extension DataLoop {
         }
     }
 
-    /// Hangs up once the replies are sent: what else has come of a client is not to be read.
+    /// Discards a client's remaining input and closes the connection once its replies are sent.
     func endInError(_ window: Int) {
         let connection = windows[window].connection
         windows[window].parsed = windows[window].count

@@ -1,4 +1,4 @@
-// What the data path tells the detector of hot keys.
+// Feeds request samples to the hot-key detector.
 internal import DataPlane
 internal import HotKeys
 internal import MemcacheProtocol
@@ -7,15 +7,15 @@ internal import Primitives
 internal import Routing
 
 extension DataLoop {
-    /// Tells the detector of the entry that was just executed on `key`, whose reply begins at
-    /// `replyStart`; keys of a retrieval have no command.
+    /// Samples the entry just executed on `key`, whose reply starts at `replyStart`; `command` is
+    /// nil for a retrieval key.
     @inline(never)
     mutating func takeSample(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ key: UnsafeRawBufferPointer,
         _ result: CommandResult, _ command: UnsafeMutablePointer<Command>? = nil, replyStart: Int
     ) {
         let verb = entry.pointee.verb
-        // A long reply may have been sent in the middle: what is left of it is what is seen.
+        // If part of a long reply was already sent, only the remainder is counted.
         let replied = clients.reply.count - min(replyStart, clients.reply.count)
         record(
             key, entry.pointee.hash, isWrite: verb.changesItem(command),
@@ -24,7 +24,7 @@ extension DataLoop {
             windows[Int(entry.pointee.window)].connection)
     }
 
-    /// Tells the detector of a large value that was stored.
+    /// Samples a large value that was just stored.
     mutating func takeSample(
         of command: Command, _ hash: KeyHash, _ key: [UInt8], _ connection: ConnectionPointer
     ) {
@@ -48,7 +48,7 @@ extension DataLoop {
 }
 
 extension Verb {
-    /// Returns true if the command may change its item: a copy elsewhere would not do for it.
+    /// Returns true if the command may modify its item, so a copy cannot serve it.
     @inline(__always)
     fileprivate func changesItem(_ command: UnsafeMutablePointer<Command>?) -> Bool {
         switch self {

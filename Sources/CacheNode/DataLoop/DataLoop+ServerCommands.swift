@@ -1,4 +1,4 @@
-// Commands that the node answers itself: no key, no shard.
+// Commands that the node answers without accessing a shard.
 internal import DataPlane
 internal import MemcacheProtocol
 internal import NodeControl
@@ -26,7 +26,7 @@ extension DataLoop {
         }
     }
 
-    /// Answers what the node tells of itself, or changes about itself.
+    /// Answers a command that inspects or configures the node.
     private mutating func tellOfNode(
         _ command: MemcacheProtocol.Command, _ connection: ConnectionPointer, _ words: [String]
     ) {
@@ -45,7 +45,7 @@ extension DataLoop {
         }
     }
 
-    /// `refresh_certs`: the files are read by another thread, and the client waits for it.
+    /// Handles `refresh_certs`; the client waits while another thread reloads the files.
     private mutating func refreshSecrets(
         _ command: MemcacheProtocol.Command, _ connection: ConnectionPointer
     ) {
@@ -63,8 +63,7 @@ extension DataLoop {
         clients.start(AnswerStream(request: request, isSilent: command.noreply), for: connection)
     }
 
-    /// `ml` and `mu`: leaves a request with the control thread; the connection waits for the
-    /// answer.
+    /// Handles `ml` and `mu`; the connection waits for the control thread's answer.
     private mutating func askForLock(
         _ command: MemcacheProtocol.Command, _ line: UnsafeRawBufferPointer,
         _ connection: ConnectionPointer
@@ -79,7 +78,7 @@ extension DataLoop {
             for: connection)
     }
 
-    /// Deletes all keys that begin like that of a command, which ends in `*`.
+    /// Handles a delete whose key ends in `*` by flushing that prefix.
     private mutating func deletePrefix(
         _ command: MemcacheProtocol.Command, _ line: UnsafeRawBufferPointer,
         _ connection: ConnectionPointer

@@ -1,4 +1,4 @@
-// The owner's side of forwarding: frames become entries of the batch like any client's commands.
+// The owner's side of forwarding: parses peer frames into batch entries, like client commands.
 internal import DataPlane
 internal import Glibc
 internal import MemcacheProtocol
@@ -8,7 +8,7 @@ internal import Primitives
 internal import Routing
 
 extension DataLoop {
-    /// Turns the frames of a peer's window into entries; a frame that is not whole waits.
+    /// Parses the complete frames in a peer's window into batch entries.
     mutating func parseFrames(_ window: Int) {
         let connection = windows[window].connection
         let end = windows[window].count
@@ -60,10 +60,10 @@ extension DataLoop {
             frame.epoch, clients.replyQueue(of: connection))
     }
 
-    /// Answers a request whose value is larger than this node stores, and has the rest of it
-    /// swallowed; false where its line has not come yet.
+    /// Rejects a request whose value exceeds this node's size limit and discards the value; returns
+    /// false if more input is needed.
     ///
-    /// The sender may allow larger values. The link is that of many clients: it stays.
+    /// The sender may have a higher limit. The link stays open because many clients share it.
     private mutating func refuseValue(_ frame: PeerFrame, _ window: Int) -> Bool {
         let connection = windows[window].connection
         let start = windows[window].parsed + PeerFrame.headerBytes
@@ -91,7 +91,7 @@ extension DataLoop {
 
     private mutating func serveMessage(_ frame: PeerFrame, _ window: Int, at start: Int) {
         let connection = windows[window].connection
-        // What was asked before comes first; and a reply may be half composed.
+        // Finish earlier requests first; one of their replies may be half written.
         runBatch()
         guard connection.pointee.phase == .commands, let node = connection.pointee.node else {
             return
@@ -104,7 +104,7 @@ extension DataLoop {
                 frame, payload, of: node, over: clients.replyQueue(of: connection),
                 answer: &clients.reply.bytes)
         } catch { return refusePeer(connection, error) }
-        // The answer may be a large value, and the next one, too.
+        // Send now, since this answer and the next may both hold large values.
         if clients.reply.count > Self.deliverBytes { clients.deliver() }
     }
 
@@ -128,7 +128,7 @@ extension DataLoop {
             isUnordered: frame.kind == .unorderedRead)
         appendStep(.requestStart(request), window, .get)
         while windows[window].parsed < windows[window].count {
-            // The reply of a frame is taken back as a whole, where its command is refused.
+            // A frame holds one command or only reads, as a refusal retracts its whole reply.
             guard
                 windows[window].parsed == start || connection.pointee.continuing != nil
                     || isOfReads && windows[window].isAtRead
@@ -139,13 +139,13 @@ extension DataLoop {
                 return refusePeer(connection, .cutCommand)
             }
             if connection.pointee.phase == .swallowing {
-                // A value this node refuses for its size: the frame's end is its end.
+                // The value was rejected as too large, and it ends with the frame.
                 connection.pointee.phase = .commands
                 connection.pointee.swallowBytes = 0
                 break
             }
             guard connection.pointee.phase == .commands else {
-                // Half a reply is none.
+                // Never send a partial reply.
                 if clients.router.abandonRequest() { clients.dropReplies() }
                 return
             }
@@ -157,11 +157,11 @@ extension DataLoop {
 
     // MARK: Refusing
 
-    /// Tells a peer why it may not go on, and hangs up.
+    /// Sends a peer the reason for rejecting it and closes the link.
     private mutating func refusePeer(_ connection: ConnectionPointer, _ error: PeerFrameError) {
         let reason = error.description
         runBatch()
-        // Half a reply is none.
+        // Never send a partial reply.
         if clients.router.abandonRequest() { clients.dropReplies() }
         guard connection.pointee.phase != .closed else { return }
         clients.takeReplies(for: connection)

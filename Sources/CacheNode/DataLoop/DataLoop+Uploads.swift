@@ -1,4 +1,4 @@
-// Large values: received straight into storage, and stored in their turn.
+// Receives large values directly into storage and commits them in command order.
 internal import Coherence
 internal import DataPlane
 internal import HotKeys
@@ -10,8 +10,8 @@ internal import Routing
 internal import Storage
 
 extension DataLoop {
-    /// Notes that a value is about to be received straight into storage; false where other nodes
-    /// hold copies of its key.
+    /// Registers an upload with the key's shard; returns false if other nodes hold copies of the
+    /// key.
     func announceUpload(_ hash: KeyHash) -> Bool {
         guard isClustered else { return true }
         return shards.withShard(shards.shard(of: hash)) { shard in
@@ -21,9 +21,9 @@ extension DataLoop {
         }
     }
 
-    /// Starts receiving the value of `command` into storage; the window ends inside it.
+    /// Starts receiving the value of `command`, which extends beyond the window, into storage.
     ///
-    /// A binary request is received as the line of text that means the same.
+    /// A binary request is converted to the equivalent text command.
     mutating func startUpload(
         _ window: Int, _ command: Command, key: UnsafeRawBufferPointer, _ hash: KeyHash,
         notBefore: Version, for head: BinaryHead? = nil
@@ -36,7 +36,7 @@ extension DataLoop {
             UnsafeRawBufferPointer(
                 start: windows[window].base + lineStart, count: command.lineCount))
         let keyBytes = Array(key)
-        // The saved line begins at 0: the command's ranges move with it.
+        // The saved line starts at offset 0, so shift the command's ranges to match.
         let (moved, line) =
             head == nil
             ? (command.moved(by: -lineStart), received)
@@ -86,11 +86,11 @@ extension DataLoop {
         clients.takeReplies(for: connection)
         let time = now
         let isWhole = done.tail == (UInt8(ascii: "\r"), UInt8(ascii: "\n"))
-        // The key may have gone to another owner since the line came.
+        // The key may have moved to another owner since the command line arrived.
         let hash = done.hash
         let place: KeyPlace = done.key.withUnsafeBytes { self.place($0, hash, connection) }
         if !isWhole {
-            // What follows may be the rest of the value.
+            // Close the connection, since the following input may still be part of the value.
             connection.pointee.phase = .closing
             connection.pointee.closeReason = .error
         }
@@ -116,7 +116,7 @@ extension DataLoop {
         noteExecuted(request?.head.opcode.verb ?? command.verb)
     }
 
-    /// Sends a value on whose key has gone to another node, or has it wait for a flush.
+    /// Forwards an uploaded value whose key has moved, or holds it until a flush completes.
     private mutating func redirect(
         _ done: consuming PendingUpload, to place: KeyPlace, _ connection: ConnectionPointer,
         isWhole: Bool, isFlushed: Bool
@@ -126,7 +126,7 @@ extension DataLoop {
         let text = isWhole ? done.line + value + [13, 10] : []
         done.abandon(shards: shards)
         if isFlushed {
-            // It is executed like any other command when the flush is done.
+            // Put the command back in the input, to run normally after the flush.
             let again = request.map { $0.bytes + value } ?? text
             again.withUnsafeBytes {
                 guard let start = $0.baseAddress else { return }
@@ -149,8 +149,7 @@ extension DataLoop {
         if failure == .error { clients.reply.bytes.append(ForwardFailure.withheld) }
     }
 
-    /// Sends on a command whose value was received here while its key went to another owner; false
-    /// where nobody can be asked.
+    /// Forwards a command whose key moved during the upload; returns false if no node can take it.
     private mutating func forward(
         _ text: [UInt8], _ command: Command, _ hash: KeyHash, _ place: KeyPlace,
         _ connection: ConnectionPointer

@@ -1,7 +1,7 @@
 // One thread's event loop: receive from all ready connections, execute as one batch, send.
 //
-// Level-triggered epoll; one `recv` and one `send` per connection and turn. There is no second
-// `recv` to see EAGAIN: if there is more, the next turn is told.
+// The loop uses level-triggered epoll with one `recv` and one `send` per connection and turn. It
+// does not read until EAGAIN, because epoll reports any remaining input in the next turn.
 internal import CLinux
 internal import DataPlane
 internal import Glibc
@@ -12,29 +12,28 @@ internal import Primitives
 internal import Routing
 internal import Storage
 
-/// An event loop and all it owns; a value on its thread's stack, so that no access pays for
-/// exclusivity checks.
+/// An event loop and its state, kept on its thread's stack to avoid exclusivity checks.
 ///
-/// It receives and parses commands, and executes those on this node's keys. Its ``clients`` send
-/// the replies, its ``traffic`` is what goes to other nodes.
+/// The loop receives and parses commands and executes those for this node's keys. ``clients`` sends
+/// the replies, and ``traffic`` communicates with other nodes.
 struct DataLoop: ~Copyable {
     /// Events taken from the kernel per turn.
     static let eventLimit = 128
     /// Bytes asked for per `recv`.
     static let receiveBytes = 32 << 10
-    /// Most bytes of ``arenaBytes``; a node with little memory takes less.
+    /// The maximum of ``arenaBytes``; a node with little memory uses less.
     private static let largestArenaBytes = 1 << 20
     /// Replies of one connection are sent when they exceed this, even in the middle of a batch.
     static let deliverBytes = 256 << 10
     /// Milliseconds between two rounds of housekeeping.
     private static let tickMilliseconds: Int64 = 100
 
-    /// The part of its life that the loop is in.
+    /// A stage in the loop's lifecycle.
     private enum Stage {
         case serving
-        /// It was told to stop, and requests may still be on their way.
+        /// The loop is stopping, but requests may still be in flight.
         case finishing(until: Instant)
-        /// Connections end as soon as their clients have read their replies.
+        /// Connections close as soon as their clients have read their replies.
         case draining(until: Instant)
     }
 
@@ -42,19 +41,19 @@ struct DataLoop: ~Copyable {
 
     let shared: NodeShared
     let shards: ShardAccess
-    /// This loop's own copies.
+    /// This loop's private copies of the shards' index probes.
     let probes: UnsafeMutablePointer<IndexProbe>
     let counters: LoopCounters
     let parser: RequestParser
 
-    /// The connections, and the replies on their way to them.
+    /// The loop's connections and their pending replies.
     var clients: LoopClients
     /// Requests, answers and messages between this loop and other nodes.
     var traffic: PeerTraffic
     var sampling: LoopSampling
     private var acceptor: Acceptor
 
-    /// Bytes that all windows of a turn share; when they are used up the turn is cut in two.
+    /// The size of the receive buffer shared by a turn's windows; a full buffer is processed early.
     let arenaBytes: Int
     let arena: UnsafeMutableRawPointer
     var arenaUsed = 0
@@ -67,14 +66,14 @@ struct DataLoop: ~Copyable {
     private var nextTick = Instant(nanoseconds: 0)
     private var hasMaintenance = false
     private var stage = Stage.serving
-    /// True if the node belongs to a cluster, or may.
+    /// True if the node is configured for a cluster, even if it has not joined yet.
     let isClustered: Bool
-    /// True if a plain `get` may wait for another client's value.
+    /// True if a plain `get` may wait for another client to fill a key.
     let hasFillRules: Bool
 
     var number: Int { clients.number }
 
-    /// The time of the turn.
+    /// The clock reading for the current turn.
     @inline(__always)
     var now: ClockReading { clients.now }
 
@@ -98,7 +97,7 @@ struct DataLoop: ~Copyable {
         windows = .allocate(capacity: Self.eventLimit)
         isClustered = shared.cluster != nil
         hasFillRules = !shared.configuration.fillRules.isEmpty
-        // Hashing a password has a long slice, which only a loop that preempts cuts short.
+        // With accounts, the loop must stay able to preempt the thread that hashes passwords.
         pacing = CrowdPacing(
             ownsPolicy: shared.accounts == nil && sched_getscheduler(0) == SCHED_OTHER)
     }
@@ -110,7 +109,7 @@ struct DataLoop: ~Copyable {
         Glibc.close(clients.epoll)
     }
 
-    /// An epoll instance that watches the loop's mailbox and, for loop 0, the listeners.
+    /// Creates an epoll instance that watches the loop's mailbox and, for loop 0, the listeners.
     static func openEpoll(_ shared: NodeShared, _ number: Int) throws(NodeError) -> Int32 {
         let epoll = epoll_create1(Int32(EPOLL_CLOEXEC))
         guard epoll >= 0 else { throw .system(call: "epoll_create1", code: errno) }
@@ -135,9 +134,9 @@ struct DataLoop: ~Copyable {
     }
 
     private mutating func turn(_ events: UnsafeMutablePointer<epoll_event>) {
-        // Whoever else wants this processor, a client of this machine say, goes first: the next
-        // turn then finds more connections ready, and its batch is worth more. Alone, it is one
-        // short call.
+        // Let other threads on this CPU, such as a local client, run first, so that this turn finds
+        // more connections ready and forms a larger batch. The call is cheap if no thread is
+        // waiting.
         if shared.configuration.threads > 1 { sched_yield() }
         let wait = mustGoOn || pacing.isHolding ? 0 : waitMilliseconds
         let ready = epoll_wait(clients.epoll, events, Int32(Self.eventLimit), wait)
@@ -146,8 +145,8 @@ struct DataLoop: ~Copyable {
             handle(kiln_epoll_data(events + position), kiln_epoll_events(events + position))
         }
         if clients.encryption.workspace != nil { continueDecrypting() }
-        // The clock is read after the turn's last `recv`: no request is judged by a time before it
-        // came.
+        // Read the clock after the turn's last `recv`, so that no request is checked against a time
+        // before its arrival.
         clients.now = shared.clock.reading
         if clients.isRouting { traffic.beginTurn(&clients) }
         if clients.hasRunnableStream { clients.runStreams() }
@@ -166,7 +165,7 @@ struct DataLoop: ~Copyable {
         counters.add(.turns, 1)
     }
 
-    /// Ends the router's turn; its frames may wait for those of the next one.
+    /// Ends the router's turn, possibly holding its frames until the next turn.
     private mutating func finishRouting(_ connections: Int, isQuiet: Bool) {
         pacing.endTurn(
             connections: connections, hasFrames: traffic.hasFrames,
@@ -175,13 +174,13 @@ struct DataLoop: ~Copyable {
         traffic.finishTurn(holdsFrames: pacing.isHolding, &clients)
     }
 
-    /// True if there is something to do, whatever epoll says.
+    /// True if the loop has work to do without a new epoll event.
     private var mustGoOn: Bool {
         if case .finishing = stage { return true }
         return hasMaintenance || clients.mustGoOn
     }
 
-    /// Milliseconds until the loop has something to do of itself.
+    /// Milliseconds until the loop's next timer is due.
     private var waitMilliseconds: Int32 {
         let left = (sampling.subWindowEnd.nanoseconds &- now.instant.nanoseconds) / 1_000_000 &+ 1
         let wait = min(Self.tickMilliseconds, max(0, left))
@@ -190,17 +189,17 @@ struct DataLoop: ~Copyable {
                 ? clients.router.waitMilliseconds(longest: wait) : wait)
     }
 
-    /// Reads the clock in the middle of a turn, and what may be served by it.
+    /// Refreshes the clock and the serve lease in the middle of a turn.
     mutating func readClock() {
         clients.now = shared.clock.reading
         clients.router.readLease(at: now)
     }
 
-    /// Event data below ``firstConnection`` name the inbox (0), the listeners (1 and up) and the
-    /// links to other nodes.
+    /// The lowest epoll tag for a connection; lower tags are the inbox (0), the listeners (from 1)
+    /// and the links to other nodes.
     private static let firstConnection: UInt64 = 4096
 
-    /// The first number of a link.
+    /// The epoll tag of the first link.
     static let firstLink: UInt64 = 2048
 
     private mutating func handle(_ data: UInt64, _ events: UInt32) {
@@ -224,7 +223,7 @@ struct DataLoop: ~Copyable {
                     clients.resume(connection)
                 }
             } else if connection.pointee.output == nil {
-                // Most held clients send nothing until they are answered: only now is epoll told.
+                // Unsubscribe from input only now, because most paused clients send nothing.
                 clients.setInterest(connection, 0)
                 clients.endWaitIfGone(connection)
             } else {
@@ -236,7 +235,7 @@ struct DataLoop: ~Copyable {
             return clients.receiveInStream(connection, events)
         }
         if connection.pointee.phase == .closing && events & EPOLLERR.rawValue != 0 {
-            // Nobody reads the replies it still waits for, and epoll would tell so again and again.
+            // The client can no longer read its replies, and epoll would keep reporting the error.
             return clients.close(connection)
         }
         if events & (EPOLLIN.rawValue | EPOLLHUP.rawValue | EPOLLERR.rawValue) != 0 {
@@ -273,19 +272,19 @@ struct DataLoop: ~Copyable {
         if needsEpoch { traffic.renewEpoch(at: time.instant) }
     }
 
-    // MARK: The end
+    // MARK: Stopping
 
     /// Seconds that clients get to read their last replies.
     private static let drainSeconds: Int64 = 5
 
-    /// Stops accepting; connections end as soon as their replies are sent.
+    /// Stops accepting connections and starts the graceful shutdown.
     mutating func beginStop() {
         if number == 0 { acceptor.stop() }
         clients.isStopping = true
         stage = .finishing(until: now.instant.advanced(by: .seconds(Self.drainSeconds)))
     }
 
-    /// True once nobody is left to be served, or has had too much time.
+    /// True once a stopping loop has no connections left or has reached its deadline.
     private var isOver: Bool {
         switch stage {
         case .serving: false
@@ -294,8 +293,8 @@ struct DataLoop: ~Copyable {
         }
     }
 
-    /// Ends the connections once no request is left on its way: those that have read their replies
-    /// at once, the others when they have.
+    /// Starts draining once no request is in flight: closes idle connections now and the rest after
+    /// their replies are sent.
     private mutating func letGo() {
         guard case .finishing(let end) = stage else { return }
         stage = .draining(until: end)

@@ -1,23 +1,23 @@
-// How long a command takes that makes an index grow.
+// Measures the duration of commands that grow an index.
 internal import DataPlane
 internal import NodeTransport
 internal import Storage
 
-/// Times commands that may make an index grow, while some do.
+/// Times commands that may grow an index, but only while some index is growing.
 struct IndexGrowth {
-    /// The state before such a command.
+    /// The state before a command that may grow the index.
     struct Mark {
-        /// Buckets of the index; 0 for a command that can't make it grow.
+        /// The index's bucket count; 0 if the command cannot grow the index.
         var buckets = 0
         var roomCount: UInt64 = 0
-        /// The thread's processor time; 0 where it was not asked for.
+        /// The thread's CPU time; 0 if it was not read.
         var start: Int64 = 0
     }
 
-    /// Turns after a growth in which commands are timed.
+    /// The number of turns after an index grows during which commands are timed.
     ///
-    /// Reading the thread's clock is a system call. While no index grows nobody pays for it, and
-    /// where one does it goes on growing.
+    /// Reading the thread's CPU clock is a system call, so it is skipped while no index grows. An
+    /// index that has just grown usually keeps growing.
     private static let timedTurns = 4
 
     private var turnsLeft = 0
@@ -32,11 +32,10 @@ struct IndexGrowth {
             start: turnsLeft > 0 ? clock.threadNanoseconds : 0)
     }
 
-    /// Keeps the longest time of a command that did make its index grow.
+    /// Records a command's duration if the command grew the index.
     ///
-    /// It is processor time: what the thread waits for the processor is not the index's doing. Nor
-    /// is what a command spends that begins another segment, or moves others' items together: the
-    /// first touch of a huge page takes milliseconds where the system has to look for one.
+    /// The duration is CPU time, so scheduling delays do not count. Commands that also open or
+    /// merge a segment are skipped, because the first touch of a huge page can take milliseconds.
     @inline(never)
     mutating func note(
         _ shard: borrowing ShardInstance, since mark: Mark, _ clock: NodeClock,

@@ -1,30 +1,30 @@
-// Requests of one turn, from whichever connections were ready: hashed and fetched together, then
-// executed in order. This is where most of the data path's speed comes from: the cache misses of up
-// to 64 requests overlap, instead of being waited for one after another.
+// The requests of one turn from all ready connections, hashed and prefetched together and then
+// executed in order. Most of the data path's speed comes from this: the CPU cache misses of up to
+// 64 requests overlap.
 internal import Glibc
 internal import MemcacheProtocol
 internal import Placement
 internal import Routing
 
-/// The entries of a batch and what they refer to; one per loop, for its whole life.
+/// The entries and commands of a batch; each loop reuses a single instance.
 struct RequestBatch: ~Copyable {
-    /// Enough to overlap all cache misses the processor can have in flight, few enough to stay in
-    /// its caches; all of them may be keys of one line for other nodes.
+    /// The maximum number of entries, which is enough to overlap cache misses yet fits in the CPU
+    /// cache; the router must be able to gather this many keys.
     static let limit = ClusterRouter.gatheredLimit
 
     let entries: UnsafeMutablePointer<BatchEntry>
     let commands: UnsafeMutablePointer<Command>
     let errors: UnsafeMutablePointer<ProtocolError>
-    /// The parts of binary requests that their responses need, beside their commands.
+    /// The header fields that each binary request's response needs, indexed like ``commands``.
     let heads: UnsafeMutablePointer<BinaryHead>
     private let decodedKeys: UnsafeMutableRawPointer
-    /// Space for the line of a retrieval that asks another node for one key.
+    /// A scratch buffer for the command line that forwards a single key.
     var loneKey = RetrievalText()
     var count = 0
     var commandCount = 0
 
     init() {
-        // Three of four cache lines hold four entries: the batch is walked twice.
+        // Four entries fill three cache lines; the size matters as the batch is walked twice.
         precondition(MemoryLayout<BatchEntry>.stride == 48, "a batch's entries have grown")
         entries = .allocate(capacity: Self.limit)
         commands = .allocate(capacity: Self.limit + 1)
@@ -44,20 +44,19 @@ struct RequestBatch: ~Copyable {
         decodedKeys.deallocate()
     }
 
-    /// The number of entries it takes.
+    /// The number of entries at which the batch is full.
     private var room = Self.limit
-    /// Of them, reads that other nodes are asked for.
+    /// The number of entries that are forwarded reads.
     private var forwardedReads = 0
-    /// The window that was last asked for its client's room for such reads, and that room.
+    /// The last window whose allowance of forwarded reads was looked up, and that allowance.
     private var roomyWindow: Int?
     private var readRoom = 0
-    /// A bit for each member that had not much to answer when the batch asked, of the first 64.
+    /// One bit for each of the first 64 members, set if it was found not to be busy in this batch.
     private var calmMembers: UInt64 = 0
 
     var isFull: Bool { count >= room }
 
-    /// Notes a read that another node is asked for: once they are as many as its client may wait
-    /// for, the batch takes no more entries.
+    /// Counts a forwarded read and marks the batch full once the client's allowance is used up.
     @inline(__always)
     mutating func noteForwardedRead(of window: Int, room readRoom: () -> Int) {
         if roomyWindow != window { (roomyWindow, self.readRoom) = (window, readRoom()) }
@@ -65,7 +64,7 @@ struct RequestBatch: ~Copyable {
         if forwardedReads >= self.readRoom { room = count }
     }
 
-    /// Returns true if a member has much to answer; it is asked once for all entries.
+    /// Returns true if a member has a large backlog, caching a negative result for the batch.
     @inline(__always)
     mutating func isBusy(_ member: Int, _ isBusy: () -> Bool) -> Bool {
         let bit = member < 64 ? 1 &<< UInt64(truncatingIfNeeded: member) : 0
@@ -75,7 +74,7 @@ struct RequestBatch: ~Copyable {
         return false
     }
 
-    /// Space for the decoded key of command `command`.
+    /// Returns the buffer for the decoded key of command `command`.
     func decodedKey(_ command: Int) -> UnsafeMutableRawBufferPointer {
         UnsafeMutableRawBufferPointer(start: decodedKeys + command * 256, count: 256)
     }
@@ -86,7 +85,7 @@ struct RequestBatch: ~Copyable {
         count &+= 1
     }
 
-    /// Has nothing executed any more of a peer's request, from an entry on.
+    /// Marks the rest of a peer's request as refused, starting at entry `first`.
     func withhold(from first: Int, _ reason: ServeGate.Refusal) {
         for position in first..<count {
             if case .requestEnd = entries[position].step { return }
@@ -105,19 +104,19 @@ struct RequestBatch: ~Copyable {
     }
 }
 
-/// Bytes of one connection that are parsed in this turn.
+/// A window: the bytes from one connection that are parsed in this turn.
 struct InputSlice {
     var connection: ConnectionPointer
     var base: UnsafeMutableRawPointer
     var count: Int
-    /// Bytes that have become entries, or were dropped.
+    /// The number of bytes already parsed or discarded.
     var parsed = 0
-    /// True if the bytes lie in the connection's own buffer, not in the loop's arena.
+    /// True if the bytes are in the connection's own buffer instead of the loop's arena.
     var isPrivate: Bool
 
-    /// All bytes, those among them that were parsed.
+    /// All bytes of the window, including those already parsed.
     var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: base, count: count) }
 
-    /// True if the next command is `get` or `gets`: another node's request may have several.
+    /// True if the next command is `get` or `gets`, of which a peer's request may contain several.
     var isAtRead: Bool { count - parsed > 4 && memcmp(base + parsed, "get", 3) == 0 }
 }

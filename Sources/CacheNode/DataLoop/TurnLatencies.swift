@@ -1,6 +1,6 @@
-// How long the commands of a turn took.
+// Records the latency of a turn's commands.
 
-/// Commands executed in a turn, by group, until the turn's length is known.
+/// Counts a turn's commands by group until the turn's duration is known.
 struct TurnLatencies {
     private var counts = InlineArray<11, Int>(repeating: 0)
 
@@ -9,7 +9,7 @@ struct TurnLatencies {
         counts[group.rawValue] &+= 1
     }
 
-    /// Every command of a turn took as long as the turn: from the last `recv` to the last `send`.
+    /// Records the turn's duration, from last `recv` to last `send`, as each command's latency.
     mutating func flush(to counters: LoopCounters, nanoseconds: UInt64) {
         for group in CommandGroup.allCases where counts[group.rawValue] > 0 {
             counters.record(group, nanoseconds: nanoseconds, count: counts[group.rawValue])

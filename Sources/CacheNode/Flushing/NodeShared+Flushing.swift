@@ -1,10 +1,10 @@
-// Flushes by prefix: who may ask for them, and what a node does that is alone.
+// Prefix flushes: the permission check, and the implementation for a standalone node.
 internal import DataPlane
 internal import NodeTransport
 internal import Synchronization
 
 extension NodeShared {
-    /// The reason why a client may not flush a prefix; nil where it may.
+    /// Returns the reason why a client may not flush a prefix, or nil if it may.
     func objection(
         toFlushing prefix: [UInt8], by client: ConnectionPointer
     ) -> String? {
@@ -16,11 +16,11 @@ extension NodeShared {
         return prefix.starts(with: limits.prefix) ? nil : "your keys have another prefix"
     }
 
-    /// Ends every item stored so far under a prefix, on a node that is alone; false where too many
-    /// prefixes are being flushed.
+    /// Invalidates all items under a prefix on a standalone node; returns false if too many prefix
+    /// flushes are in progress.
     func flush(_ prefix: [UInt8]) -> Bool {
         flushLock.withLock { _ in
-            // Nobody else adds any: where all shards have room, none is left out.
+            // Check all shards first so the flush is all or nothing. The lock keeps others out.
             for shard in 0..<shards.access.count {
                 let hasRoom = shards.access.withShard(shard) { $0.hasRoom(forFlushOf: prefix) }
                 guard hasRoom else { return false }

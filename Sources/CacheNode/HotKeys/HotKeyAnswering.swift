@@ -1,5 +1,5 @@
-// Between two sub-windows the merging thread answers questions: people's, for which it asks the
-// other nodes, and those of other nodes.
+// Between merges, the hot-key thread answers requests from other nodes and from clients. For a
+// client, it queries the other nodes.
 internal import Coherence
 internal import Glibc
 internal import NodeControl
@@ -9,7 +9,7 @@ internal import Placement
 internal import Primitives
 internal import Synchronization
 
-/// Answers questions about hot keys; lives on the merging thread.
+/// Answers requests about hot keys on the hot-key thread.
 struct HotKeyAnswering {
     private let shared: NodeShared
     private var gatherings = ScatterGather()
@@ -18,7 +18,7 @@ struct HotKeyAnswering {
         self.shared = shared
     }
 
-    /// Answers questions as they come, until it is time to merge.
+    /// Answers incoming requests until the next merge is due.
     mutating func run(until due: Int64) {
         while case let now = shared.clock.now, case let left = due - now.nanoseconds, left > 0 {
             for (node, account) in shared.hotKeys.takeAccounts() {
@@ -109,7 +109,7 @@ struct HotKeyAnswering {
         if let loop = request.loop { shared.inboxes[loop].ring() }
     }
 
-    /// Sleeps until the bell rings, `nanoseconds` at the most, rounded up to milliseconds.
+    /// Sleeps until woken, or for at most `nanoseconds` rounded up to milliseconds.
     private func wait(_ nanoseconds: Int64) {
         var waiting = pollfd(fd: shared.hotKeys.bell.descriptor, events: Int16(POLLIN), revents: 0)
         guard poll(&waiting, 1, Int32((nanoseconds + 999_999) / 1_000_000)) > 0 else { return }

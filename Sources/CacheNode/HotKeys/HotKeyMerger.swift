@@ -1,4 +1,4 @@
-// The thread that turns the loops' reports into what a person, or the policy, can use.
+// The hot-key thread, which merges the loops' reports for display and for the promotion policy.
 internal import CLinux
 internal import Coherence
 internal import ControlPlane
@@ -14,10 +14,10 @@ internal import Synchronization
 
 /// Merges reports shortly after the end of each sub-window.
 enum HotKeyMerger {
-    /// Loops end their sub-windows together; this much later their reports are there.
+    /// The delay after a sub-window ends, which gives all loops time to deliver their reports.
     private static let delayNanoseconds: Int64 = 10_000_000
 
-    /// Starts the thread; nil where hot keys are off.
+    /// Starts the thread; returns nil if hot-key detection is off.
     static func start(_ shared: NodeShared) throws(NodeError) -> pthread_t? {
         guard shared.hotKeys.isOn else { return nil }
         return try NodeThread.start("kiln-hot-keys") { HotKeyMerger.run(shared) }
@@ -54,7 +54,7 @@ enum HotKeyMerger {
         }
     }
 
-    /// Tells other nodes what they have to know, and the shards what is not hot any more.
+    /// Announces a merge's outcome to the cluster and invalidates copies of demoted keys.
     private static func act(_ outcome: HotKeyAggregator.Outcome, _ shared: NodeShared) {
         let loop = shared.inboxes[0]
         if let announcement = outcome.announcement { loop.post(.broadcast(announcement)) }
@@ -74,11 +74,11 @@ enum HotKeyMerger {
         if !cooled.isEmpty { loop.post(.coolDown(cooled.map { KeyHash(value: $0.hash) })) }
     }
 
-    /// Decisions logged and told per sub-window: a hot set that changes all the time must not flood
-    /// the log.
+    /// The maximum decisions logged and published per sub-window, so that a changing hot set cannot
+    /// flood the log.
     private static let logLimit = 16
 
-    /// Tells people, through the events of all nodes.
+    /// Adds the decisions to the event logs of all nodes.
     private static func publish(
         _ decisions: [PromotionPolicy.Decision], isActedOn: Bool, _ cluster: ClusterShared,
         _ shared: NodeShared

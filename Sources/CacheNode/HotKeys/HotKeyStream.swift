@@ -1,5 +1,5 @@
-// The answers to `kiln hotkeys` and `kiln top`, and to `kiln why` where another node knows,
-// composed and sent piece by piece.
+// Streams the replies to `kiln hotkeys`, `kiln top` and `kiln usage`, and to `kiln why` for keys
+// that another node owns.
 internal import Coherence
 internal import DataPlane
 internal import HotKeys
@@ -12,14 +12,14 @@ internal import Primitives
 internal import Storage
 internal import Synchronization
 
-/// Waits for the merging thread's answer, adds what the items look like now, and sends it as JSON.
+/// Waits for the hot-key thread's answer, adds current item details and sends it as JSON.
 struct HotKeyStream: ReplyStream {
     /// The verb that is answered.
     enum Verb {
         case hotkeys, top, why, usage
     }
 
-    /// Keys looked up at a time: others' requests come in between.
+    /// The number of keys looked up per step, so that other requests can run in between.
     private static let rowsPerStep = 64
 
     private let verb: Verb
@@ -56,7 +56,7 @@ struct HotKeyStream: ReplyStream {
         return sent < text.count ? .more : .ended
     }
 
-    /// An answer that is composed already; an owner that says nothing is named.
+    /// Returns the reply for preformatted JSON, or an error that names an unresponsive owner.
     private func relayed(_ answer: HotKeyReport, _ shared: NodeShared) -> [UInt8] {
         guard let text = answer.text else {
             let owner = shared.clientName(of: answer.nodes.first?.id)
@@ -88,7 +88,7 @@ struct HotKeyStream: ReplyStream {
         return json
     }
 
-    /// The whole answer at once, for whoever has time; the report's items are described already.
+    /// Builds the whole reply at once from a report that already has its item details.
     static func json(
         _ verb: Verb, _ picture: HotKeyReport, _ shared: NodeShared, _ now: ClockReading
     ) -> JSONLine {
@@ -134,7 +134,7 @@ struct HotKeyStream: ReplyStream {
 }
 
 extension HotKeyRow {
-    /// The row with what its item looks like now, where this node owns it; for loops only.
+    /// Returns the row with current item details if this node owns the key; event loops only.
     func described(_ shared: NodeShared, _ now: ClockReading) -> HotKeyRow {
         guard owner == shared.cluster?.member.id else { return self }
         var row = self
@@ -146,8 +146,7 @@ extension HotKeyRow {
 }
 
 extension CoherenceMessage.Account.Key {
-    /// Size and time to live of a key's item, without any trace of the look: neither its access
-    /// time nor its frequency changes.
+    /// Looks up the item's size and time to live without updating its access time or frequency.
     mutating func describeItem(_ hash: UInt64?, _ shared: NodeShared, _ now: ClockReading) {
         guard let hash = hash.map({ KeyHash(value: $0) }) else { return }
         let (shards, key) = (shared.shards.access, key)
@@ -166,7 +165,7 @@ extension CoherenceMessage.Account.Key {
     }
 }
 
-// MARK: The live screen
+// MARK: kiln top
 
 extension HotKeyStream {
     private func event(
@@ -208,7 +207,7 @@ extension HotKeyStream {
 }
 
 extension CoherenceMessage.Load {
-    /// Adds what the node holds.
+    /// Adds the node's connection count and memory usage.
     mutating func addTotals(of shared: NodeShared) {
         let totals = NodeTotals(publishedBy: shared)
         connections = Int(clamping: totals[.currentConnections])
@@ -218,7 +217,7 @@ extension CoherenceMessage.Load {
 }
 
 extension HotKeyReport {
-    /// The report with what this node's items look like now; for loops only.
+    /// Returns the report with current details of this node's items; event loops only.
     func described(_ shared: NodeShared, _ now: ClockReading) -> HotKeyReport {
         var report = self
         report.rows = rows.map { $0.described(shared, now) }

@@ -1,4 +1,4 @@
-// What one loop notes of the requests that it executes: for hot keys, and for estimates by prefix.
+// Samples one loop's requests, for hot-key detection and per-prefix usage estimates.
 internal import DataPlane
 internal import HotKeys
 internal import NearRegion
@@ -8,21 +8,21 @@ internal import Placement
 internal import Primitives
 internal import Storage
 
-/// A loop's samples, of its own requests and of what programs read from regions.
+/// A loop's samples of its own requests and of local programs' reads from regions.
 struct LoopSampling: ~Copyable {
     private let anchor = Anchor()
 
     private let shared: NodeShared
     private let number: Int
-    /// The keys that are hot, as this loop sees it.
+    /// This loop's hot-key detector.
     var detector: HotKeyDetector
     /// Samples of the keys that were read, for estimates by prefix.
     private var usage = LoopUsage()
-    /// The end of the detector's sub-window; never if it is off.
+    /// The end of the current sub-window; the maximum instant if detection is off.
     private(set) var subWindowEnd = Instant(nanoseconds: .max)
-    /// The thread's processor time when the sub-window began.
+    /// The thread's CPU time when the sub-window began.
     private var subWindowStartTime: Int64 = 0
-    /// Reads of regions in the sub-window; loop 0 of a near node has them.
+    /// Samples of region reads in this sub-window; used only by loop 0 of a near node.
     private var regionHeat: RegionHeat?
 
     init(_ shared: NodeShared, loop: Int, at now: Instant) {
@@ -32,21 +32,21 @@ struct LoopSampling: ~Copyable {
         if shared.hotKeys.isOn { subWindowEnd = HotKeyDetector.end(ofSubWindowAt: now) }
     }
 
-    /// Counts arcs by another table from now on.
+    /// Switches the per-arc counts to a new routing table.
     mutating func use(_ table: RoutingTable) {
         guard shared.hotKeys.isOn else { return }
         detector.countArcs(table.arcCount, epoch: table.epoch)
         regionHeat = nil
     }
 
-    /// Takes a request that is to be a sample.
+    /// Records a sampled request.
     @inline(__always)
     mutating func record(_ sample: KeySample, key: UnsafeRawBufferPointer) {
         if !sample.isWrite { usage.note(key, wasFound: sample.isHit) }
         detector.record(sample, key: key.bytes)
     }
 
-    /// Puts down what was counted in the sub-window, and begins the next.
+    /// Publishes the current sub-window's counts and starts the next sub-window.
     @inline(never)
     mutating func endSubWindow(at now: Instant) {
         let time = shared.clock.threadNanoseconds
@@ -62,7 +62,7 @@ struct LoopSampling: ~Copyable {
 
     // MARK: Estimates by prefix
 
-    /// Puts down which keys were read in a sub-window, before it ends.
+    /// Publishes the keys read in the sub-window that is about to end.
     private mutating func publishReads(at now: Instant) {
         let reads = usage.takeReads()
         let scale = detector.samplingGap
@@ -70,7 +70,7 @@ struct LoopSampling: ~Copyable {
         shared.usage.note(.miss, reads.misses, scale: scale, at: now)
     }
 
-    /// Looks at some items of one of the loop's shards.
+    /// Samples some items from the next of the loop's shards.
     mutating func sampleItems(of shards: ShardAccess, at now: Instant) {
         let loops = shared.configuration.threads
         let shard = number + usage.turn * loops
@@ -88,11 +88,10 @@ struct LoopSampling: ~Copyable {
 
     // MARK: Regions
 
-    /// Samples that are taken from each region ten times a second; of more the newest are.
+    /// The maximum samples taken from each region per 100 ms tick; the newest are kept.
     private static let samplesPerTick = 8_192
 
-    /// Takes what readers of regions have told, and shows tools that the node is alive; loop 0 does
-    /// it.
+    /// Collects the read samples from all regions and updates their heartbeats; loop 0 only.
     mutating func tendRegions(_ gate: UnsafePointer<ServeGate>?, at now: Instant) {
         guard number == 0, let all = shared.regions?.all, !all.isEmpty else { return }
         for region in all { region.beat(at: now) }
@@ -129,10 +128,10 @@ struct LoopSampling: ~Copyable {
         return heat
     }
 
-    /// Reports what regions have answered, as if they were one more loop.
+    /// Reports the reads served from regions as if they came from an extra loop.
     private func endRegionSubWindow(at now: Instant) {
         guard let heat = regionHeat, let regions = shared.regions else { return }
-        // Each sample stands for so many reads.
+        // The number of reads that each sample represents.
         let scale = heat.reads / max(1, heat.samples)
         let report = heat.detector.endSubWindow(at: now).scaled(by: scale)
         shared.counters[number].add(.nearReads, Int(heat.reads))
@@ -148,24 +147,24 @@ struct LoopSampling: ~Copyable {
 }
 
 extension ServeGate {
-    /// Returns the arc of a key, as a loop's table numbers it; 0 without one.
+    /// Returns the index of a key's arc in the loop's routing table, or 0 if there are no arcs.
     static func arc(_ gate: UnsafePointer<ServeGate>?, _ key: RawSpan, _ hash: KeyHash) -> Int {
         guard let gate, gate.pointee.table.kind != .ketama else { return 0 }
         return Int(route(gate, key, hash).arc)
     }
 }
 
-/// Samples of what programs read of regions.
+/// Samples of local programs' reads from regions.
 final class RegionHeat {
     var detector: HotKeyDetector
-    /// Reads that regions have answered, and samples of them that were taken.
+    /// The number of reads served from regions, and the number of those that were sampled.
     var (reads, samples) = (0.0, 0.0)
 
     init(_ detector: consuming HotKeyDetector) { self.detector = detector }
 }
 
 extension LoopReport {
-    /// The report of a loop that has seen one request in `factor`.
+    /// Returns the report scaled up for a loop that saw one request in `factor`.
     fileprivate func scaled(by factor: Double) -> LoopReport {
         var report = self
         report.total = total.scaled(by: factor)

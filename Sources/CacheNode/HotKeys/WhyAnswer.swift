@@ -1,4 +1,4 @@
-// The answer to `kiln why`: composed by the key's owner, on whatever thread is asked.
+// The reply to `kiln why`, which the key's owner builds on whichever thread gets the request.
 internal import Coherence
 internal import HotKeys
 internal import NodeControl
@@ -52,7 +52,7 @@ enum WhyAnswer {
         return json
     }
 
-    /// One sentence for a person.
+    /// Explains the key's state in one sentence.
     private static func because(
         _ listed: HotKeyWindow.Key?, _ tracked: PromotionPolicy.Tracked?,
         _ state: HotKeyAggregator.State
@@ -74,7 +74,7 @@ enum WhyAnswer {
         }
     }
 
-    /// A node with a copy, and what it answers.
+    /// Describes a holder of a copy and the read rate it serves.
     static func holder(
         _ holder: CoherenceMessage.Account.Holder, _ shared: NodeShared
     ) -> JSONLine {

@@ -1,26 +1,27 @@
-// The sockets of the admin pages: opened with all others, before the node changes its user, and
-// served by whoever the process has for it.
+// The sockets of the admin pages. They are opened with all other sockets, before the node switches
+// user, and are served by an `HTTPService`.
 internal import Glibc
 public import Logging
 internal import NodeTransport
 internal import Placement
 
-/// Serves a node's admin pages on open sockets; gives what ends that.
+/// Serves a node's admin pages on open sockets and returns a closure that stops serving.
 ///
-/// It is called once, when the node serves clients.
+/// It is called once, when the node starts serving clients.
 public typealias HTTPService =
     @Sendable (NodeView, _ sockets: [Int32], Logger) throws -> @Sendable () -> Void
 
 /// The open sockets of the admin pages.
 struct HTTPSockets {
-    /// Connections that the kernel queues; a few people and programs look at a time.
+    /// The listen backlog, which is small because the pages have few concurrent users.
     static let backlog = 64
 
     let listeners: [Listener]
 
     var port: Int { listeners.first?.port ?? 0 }
 
-    /// Opens what the configuration asks for; nil where there are to be no pages, or need not be.
+    /// Opens the configured sockets; returns nil if the pages are off or the default port is
+    /// unavailable.
     static func open(
         _ configuration: NodeConfiguration, client: Listener?, _ opening: Opening,
         _ logger: Logger
@@ -56,8 +57,8 @@ struct HTTPSockets {
         }
     }
 
-    /// Returns the address that others are told to open; nil if it would only work on this machine,
-    /// and clients come from others.
+    /// Returns the address to advertise, or nil if the pages are bound to loopback but clients are
+    /// remote.
     func address(advertised host: String) -> NodeAddress? {
         let name = listeners.first?.name ?? ""
         if ["", "*", "0.0.0.0", "::"].contains(name) { return NodeAddress(host: host, port: port) }

@@ -1,5 +1,5 @@
 internal import Primitives
-// From the loops' fine histograms to the coarse ones that are worth storing once a second.
+// Converts the loops' fine-grained latency histograms into coarser Prometheus histograms.
 
 /// Latencies of one kind over all loops, since the node started.
 struct LatencyCounts {
@@ -21,10 +21,10 @@ struct LatencyCounts {
 
     var isEmpty: Bool { buckets.allSatisfy { $0 == 0 } }
 
-    /// Bounds that are told: 2^10 through 2^30 ns, about 1 us through 1 s.
+    /// The exponents of the exported bucket bounds: 2^10 through 2^30 ns, about 1 us through 1 s.
     private static let boundBits = 10...30
 
-    /// A Prometheus histogram; a bound is one nanosecond above what is counted below it.
+    /// Returns a Prometheus histogram in which each bucket counts the values below its bound.
     func samples(labels: [(name: String, value: String)]) -> [Metric.Sample] {
         var samples: [Metric.Sample] = []
         var (total, seconds, next) = (UInt64(0), 0.0, 0)
@@ -55,7 +55,7 @@ struct LatencyCounts {
         return samples
     }
 
-    /// A decimal fraction without rounding.
+    /// Formats nanoseconds as exact decimal seconds.
     private static func seconds(nanoseconds: Int) -> String {
         let digits = String(nanoseconds % 1_000_000_000)
         let fraction = String(repeating: "0", count: 9 - digits.count) + digits
@@ -88,7 +88,7 @@ extension MetricList {
 }
 
 extension CommandPath {
-    /// Its name in metrics.
+    /// The path's label value in metrics.
     var word: String {
         switch self {
         case .here: "here"

@@ -1,38 +1,38 @@
-// Figures with names, as monitoring systems want them; how they are written down is others' work.
+// Named metrics for monitoring systems; the Admin module formats them.
 
-/// One figure of a node, with all values that it has at the moment.
+/// One metric of a node, with all its current samples.
 public struct Metric: Sendable {
-    /// The way in which a figure moves.
+    /// The Prometheus type of a metric.
     public enum Kind: String, Sendable {
-        /// It only rises, until the node restarts.
+        /// A value that only increases until the node restarts.
         case counter
-        /// It goes up and down.
+        /// A value that can go up and down.
         case gauge
-        /// Counts of values up to certain bounds.
+        /// Cumulative counts of observations by upper bound.
         case histogram
     }
 
-    /// One value.
+    /// One value of a metric.
     public struct Sample: Sendable {
-        /// The end of the name: `_bucket`, `_sum` and `_count` of a histogram.
+        /// The name suffix of a histogram sample: `_bucket`, `_sum` or `_count`.
         public var suffix = ""
-        /// The labels that tell it from the other values.
+        /// The labels that distinguish this sample from the metric's others.
         public var labels: [(name: String, value: String)] = []
         /// The value.
         public var value: Double
     }
 
-    /// Prometheus' name for it, the unit included.
+    /// The Prometheus name, including the unit.
     public let name: String
-    /// One sentence.
+    /// The help text.
     public let help: String
-    /// The way in which it moves.
+    /// The metric's type.
     public let kind: Kind
-    /// Its values; never none.
+    /// The metric's samples; never empty.
     public internal(set) var samples: [Sample]
 }
 
-/// Metrics being put together.
+/// A builder for a list of metrics.
 struct MetricList {
     private(set) var metrics: [Metric] = []
 
@@ -48,7 +48,7 @@ struct MetricList {
         add(name, help, .counter, [([], Double(value))])
     }
 
-    /// Adds a metric whose values differ in labels.
+    /// Adds a metric with labelled samples.
     mutating func add(
         _ name: String, _ help: String, _ kind: Metric.Kind,
         _ samples: [(labels: [(name: String, value: String)], value: Double)]
@@ -59,7 +59,7 @@ struct MetricList {
                 samples: samples.map { Metric.Sample(labels: $0.labels, value: $0.value) }))
     }
 
-    /// Adds a metric whose values differ in one label.
+    /// Adds a metric whose samples have a single label.
     mutating func add(
         _ name: String, _ help: String, _ kind: Metric.Kind, by label: String,
         _ samples: [(String, some BinaryInteger)]
@@ -67,7 +67,7 @@ struct MetricList {
         add(name, help, kind, samples.map { ([(label, $0.0)], Double($0.1)) })
     }
 
-    /// Adds histograms that differ in labels; none adds nothing.
+    /// Adds a metric with labelled histograms, unless `histograms` is empty.
     mutating func add(_ name: String, _ help: String, histograms: [[Metric.Sample]]) {
         guard !histograms.isEmpty else { return }
         metrics.append(

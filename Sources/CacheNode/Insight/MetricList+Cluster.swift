@@ -1,4 +1,4 @@
-// Membership and consensus as this node sees them, and the process as the system sees it.
+// Metrics for membership, consensus and the process.
 internal import CLinux
 internal import Glibc
 internal import NodeControl
@@ -89,7 +89,7 @@ extension MetricList {
         gauge("kiln_gossip_rumours", "News still to be passed on.", figures.rumours)
     }
 
-    /// The names that every Prometheus client has for its process.
+    /// Adds the standard process metrics that Prometheus client libraries export.
     mutating func addStandardProcess(_ shared: NodeShared) {
         gauge(
             "process_start_time_seconds", "When the process started, in seconds since 1970.",
@@ -118,7 +118,7 @@ extension MetricList {
 }
 
 extension NodeView {
-    /// Everything there is to measure, since the node started: `stats reset` changes none of it.
+    /// All metrics, counted since the node started and unaffected by `stats reset`.
     public var metrics: [Metric] {
         let totals = NodeTotals(publishedBy: shared)
         var list = MetricList()

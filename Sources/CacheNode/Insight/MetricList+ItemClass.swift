@@ -1,5 +1,5 @@
-// What memcached_exporter tells of memcached's slab classes. Here is one class, number 1: a page is
-// a segment, and a chunk an item of the mean size, as in `stats items` and `stats slabs`.
+// memcached_exporter's slab class metrics. As in `stats items` and `stats slabs`, Kiln reports a
+// single class, number 1, with segments as pages and the mean item size as the chunk size.
 internal import DataPlane
 internal import Storage
 

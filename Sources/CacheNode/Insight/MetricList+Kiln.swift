@@ -1,4 +1,4 @@
-// Kiln's own figures of one node: data path, memory, hot keys, copies, forwards.
+// Kiln's own per-node metrics: data path, memory, hot keys, copies and forwarding.
 internal import DataPlane
 internal import HotKeys
 internal import NodeViews

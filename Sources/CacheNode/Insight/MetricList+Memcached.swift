@@ -1,9 +1,9 @@
-// What Prometheus' memcached_exporter tells of memcached, under its names, so that dashboards and
-// rules made for it work here. Left out is what Kiln has not: external storage, the proxy, the
-// parts of memcached's queues.
+// The metrics of Prometheus' memcached_exporter under the same names, so that its dashboards and
+// rules work with Kiln. Metrics for features that Kiln lacks are omitted: external storage, the
+// proxy and the segmented LRU.
 //
 // Two types differ: `memcached_uptime_seconds` and `memcached_slab_items_evicted_time_seconds` are
-// gauges, as promtool demands of such names.
+// gauges, as promtool requires for such names.
 internal import CLinux
 internal import DataPlane
 internal import Glibc
@@ -73,7 +73,7 @@ extension MetricList {
 
     private mutating func addCommands(_ totals: NodeTotals) {
         let shards = totals.shards
-        // `cmd_set` counts compare-and-swaps, too.
+        // `cmd_set` includes compare-and-swap commands.
         let swaps = shards.casHits &+ shards.casMisses &+ shards.casBadval
         let counts: [(command: String, status: String, UInt64)] = [
             ("get", "hit", shards.getHits), ("get", "miss", shards.getMisses),

@@ -16,7 +16,7 @@ extension MetricList {
         add(
             "kiln_prefix_bytes", "Bytes of these items, estimated.", .gauge, by: "prefix",
             stored.map { (percentEncoded($0.prefix), Int($0.bytes.rounded())) })
-        // Those that have metrics come first.
+        // The prefixes with metrics come first in `named`.
         let counts = shared.usage.named.prefix(prefixes.count)
         let events: [(String, String, UsageBoard.Event)] = [
             ("hits", "Reads under a prefix that found an item, estimated.", .hit),

@@ -1,30 +1,30 @@
-// The last minutes of a node: whoever opens its page when something is wrong sees how it began.
+// A node's recent metrics, so that the dashboard can show how a problem began.
 internal import DataPlane
 internal import NodeTransport
 internal import Primitives
 internal import Storage
 internal import Synchronization
 
-/// A node's figures for each of the last seconds, in bounded memory.
+/// A bounded history of a node's per-second metrics.
 public final class NodeHistory: Sendable {
-    /// Seconds kept: five minutes, some 100 KiB.
+    /// The number of seconds kept: five minutes, about 100 KiB.
     static let limit = 300
 
     private struct State {
         var former: Moment?
-        /// The end of each second, in milliseconds since 1970, and its figures.
+        /// Each second's end time, in Unix milliseconds, and its metrics.
         var seconds: [(end: Int64, line: JSONLine)] = []
     }
 
     private let shared: NodeShared
     private let state = Mutex(State())
 
-    /// Nothing yet.
+    /// Creates an empty history.
     public init(of node: NodeView) {
         shared = node.shared
     }
 
-    /// Keeps what has happened since the last call; to be called once a second.
+    /// Records the activity since the previous call; call it once per second.
     public func note() {
         let moment = Moment(shared)
         state.withLock { state in
@@ -36,7 +36,7 @@ public final class NodeHistory: Sendable {
         }
     }
 
-    /// The seconds that ended after a moment, in milliseconds since 1970, the oldest first.
+    /// Returns the seconds that ended after a time in Unix milliseconds, oldest first.
     public func json(after: Int64) -> String {
         let lines = state.withLock { state in
             state.seconds.filter { $0.end > after }.map(\.line)
@@ -48,13 +48,13 @@ public final class NodeHistory: Sendable {
     }
 }
 
-/// All counts of a node at one moment.
+/// A snapshot of a node's counters.
 private struct Moment {
-    /// The date, which a correction may move, and the moment, which rates are taken by.
+    /// The wall-clock time, which may jump, and the monotonic time used for rates.
     let milliseconds: Int64
     private let instant: Instant
     private let totals: NodeTotals
-    /// Latencies inside the node, and those of requests to others.
+    /// The latency histograms for local execution and for forwarded requests.
     private let near: [UInt64]
     private let far: [UInt64]
 
@@ -98,7 +98,7 @@ private struct Moment {
         return json
     }
 
-    /// Null for each quantile where nothing was counted.
+    /// Returns the latency quantiles, which are null if nothing was counted.
     private static func quantiles(_ counts: [UInt64], since former: [UInt64]) -> JSONLine {
         let summary = LatencySummary(buckets: zip(counts, former).map { $0 &- $1 })
         var json = JSONLine()
@@ -111,7 +111,7 @@ private struct Moment {
 }
 
 extension NodeTotals {
-    /// Requests to other nodes that were not executed, or whose end nobody knows.
+    /// The number of forwarded requests that were refused or never answered.
     var failedForwards: UInt64 {
         self[.ownerRefused] &+ self[.ownerSilent] &+ self[.holderRefused] &+ self[.holderSilent]
     }

@@ -1,5 +1,5 @@
-// A node that is alone answers like a cluster of one, so that pages and programs need no second
-// way.
+// A standalone node answers like a one-node cluster, so that pages and programs need no special
+// case.
 internal import HotKeys
 internal import NodeControl
 internal import NodeTransport
@@ -9,7 +9,7 @@ internal import Primitives
 internal import Synchronization
 
 extension NodeView {
-    /// Answers a verb that in a cluster the control thread answers.
+    /// Answers a verb that the control thread would answer in a cluster.
     func answerAlone(_ verb: String) -> NodeAnswer {
         switch verb {
         case "members": .json(members().closed)
@@ -69,7 +69,7 @@ extension NodeView {
         return json
     }
 
-    /// A lone node's only events are what it thinks of hot keys.
+    /// Returns the hot-key decisions, which are a standalone node's only events.
     private func events() -> JSONLine {
         let origin = shared.clock.originSeconds
         let decisions = shared.hotKeys.current.decisions.latest(EventLog.limit).reversed()

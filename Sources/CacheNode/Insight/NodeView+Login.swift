@@ -1,17 +1,17 @@
-// Who may look at the admin pages.
+// Access control for the admin pages.
 internal import MemcacheProtocol
 internal import NodeTransport
 
 extension NodeView {
-    /// True if the pages ask for a user: if clients have to log in, so has everybody.
+    /// True if the admin pages require a login, which they do whenever clients must log in.
     public var asksForUsers: Bool { shared.accounts != nil }
 
-    /// Judges an `Authorization` header of HTTP's Basic scheme (RFC 7617).
+    /// Checks an HTTP Basic `Authorization` header (RFC 7617).
     ///
     /// - Parameters:
-    ///   - header: The header's value, or nil where there is none.
-    ///   - address: The client's, in numbers: machines take turns where passwords take long.
-    ///   - then: Told once whether it names a user who has the right `stats`, on any thread.
+    ///   - header: The header's value, or nil if it is missing.
+    ///   - address: The client's IP address, used to schedule slow password checks fairly.
+    ///   - then: Called once, on any thread, with true if the user has the `stats` right.
     public func judge(
         _ header: String?, from address: String?, then: @escaping @Sendable (Bool) -> Void
     ) {

@@ -1,5 +1,5 @@
-// One answer with what a page needs every second: this node, the cluster as it sees it, and how
-// busy all nodes are.
+// The overview that the dashboard polls every second: this node, its view of the cluster, and the
+// load of all nodes.
 internal import DataPlane
 internal import NodeControl
 internal import NodeMemory
@@ -13,7 +13,7 @@ internal import Synchronization
 extension NodeView {
     func askForOverview(_ then: @escaping @Sendable (@escaping UnspokenAnswer) -> Void) {
         guard shared.hotKeys.isOn else {
-            // Without reports of the loops nobody knows rates.
+            // Rates come from the loops' hot-key reports, so none are available.
             return then { .json(overview(nil).closed) }
         }
         var question = HotKeyQuestion()
@@ -51,7 +51,7 @@ extension NodeView {
         return json
     }
 
-    /// nil on a node that is alone.
+    /// Describes the cluster; returns nil on a standalone node.
     private func cluster() -> JSONLine? {
         guard let cluster = shared.cluster else { return nil }
         let figures = cluster.figures.withLock { $0 }
@@ -71,7 +71,7 @@ extension NodeView {
         return json
     }
 
-    /// Counts since the node started: who asks twice can make rates of them.
+    /// Returns the counters since the node started, from which the caller can compute rates.
     private func counts(_ totals: NodeTotals) -> JSONLine {
         let shards = totals.shards
         let answered = totals[.ownerAnswered] &+ totals[.holderAnswered]
@@ -101,7 +101,7 @@ extension NodeView {
         return json
     }
 
-    /// Histograms since the node started, without their empty buckets.
+    /// Returns the latency histograms since the node started, omitting empty buckets.
     private func latencies() -> [JSONLine] {
         CommandPath.allCases.flatMap { path in
             CommandGroup.allCases.compactMap { group in

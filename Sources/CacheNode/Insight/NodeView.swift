@@ -1,5 +1,5 @@
-// What a running node shows to the rest of its process: the admin pages are made of it. Nothing
-// here goes into a shard or waits for a loop.
+// A running node's read-only interface for the rest of the process, used by the admin pages.
+// Nothing here accesses a shard or waits for an event loop.
 internal import NodeControl
 internal import NodeTransport
 internal import NodeViews
@@ -7,40 +7,41 @@ internal import Placement
 internal import Primitives
 internal import Synchronization
 
-/// The answer to a question about a node.
+/// The answer to a query about a node.
 public enum NodeAnswer: Equatable, Sendable {
     /// The answer, as JSON.
     case json(String)
-    /// The question is not one that is answered; says what is.
+    /// The query is invalid; the text explains why.
     case refused(String)
-    /// Nobody can tell at the moment; says why.
+    /// The query cannot be answered now; the text explains why.
     case unavailable(String)
 }
 
-/// An answer still to be put into words: that is the asker's work, not that of the thread that has
-/// found it.
+/// A closure that formats an answer, so that the caller does this work instead of the node's
+/// threads.
 public typealias UnspokenAnswer = @Sendable () -> NodeAnswer
 
-/// A window into a running node, for any thread.
+/// A thread-safe view of a running node.
 public struct NodeView: Sendable {
     let shared: NodeShared
-    /// The address of its admin pages.
+    /// The address of the node's admin pages.
     let http: NodeAddress
 
     /// True if the node takes part in a cluster.
     public var isClustered: Bool { shared.cluster != nil }
 
-    /// The loops that have not ended a turn for a second, by number; a node with any is ill.
+    /// The numbers of the loops that have not finished a turn for a second; empty on a healthy
+    /// node.
     public var hangingLoops: [Int] {
         let now = shared.clock.now.nanoseconds
         return shared.counters.indices.filter { number in
             let last = Int64(bitPattern: shared.counters[number][.lastTurn])
-            // 0: it has only just begun.
+            // 0 means that the loop has only just started.
             return last != 0 && now - last >= LoopUpkeep.hangNanoseconds
         }
     }
 
-    /// The reason why clients should be sent elsewhere; nil if the node serves what it owns.
+    /// The reason why clients should use another node; nil if this node is serving its keys.
     public var reasonNotReady: String? {
         if shared.isLeaving.load(ordering: .relaxed) { return "the node is stopping" }
         let hanging = hangingLoops
@@ -50,20 +51,20 @@ public struct NodeView: Sendable {
             return "the node belongs to no cluster yet"
         }
         guard cluster.lease.end <= shared.clock.now else { return nil }
-        // Clients are told the same words: a search for them finds the cause here.
+        // Quote the clients' error text, so that searching for it leads to this reason.
         let reason = cluster.figures.withLock { $0.voters.whyNothingIsServed }
         return "\(reason); its clients are told \"no serve lease\""
     }
 
-    // MARK: Questions
+    // MARK: Queries
 
-    /// Asks what `kiln` and these words ask on the client port, as far as it changes nothing.
+    /// Runs a read-only `kiln` verb, as on the client port.
     ///
     /// - Parameters:
-    ///   - words: The verb and its arguments: `members`, `ring`, `events`, `hotkeys n=20`,
-    ///     `why KEY` with the key percent-encoded, `usage PREFIX` likewise; or `overview`, for what
-    ///     only this way tells.
-    ///   - then: Told once, on any thread; never where the node stops meanwhile.
+    ///   - words: The verb and its arguments, such as `members`, `ring`, `events`, `hotkeys n=20`,
+    ///     `why KEY` or `usage PREFIX`, with keys and prefixes percent-encoded. The verb `overview`
+    ///     is available only here.
+    ///   - then: Called once, on any thread, unless the node stops first.
     public func ask(_ words: [String], then: @escaping @Sendable (@escaping UnspokenAnswer) -> Void)
     {
         switch (words.first, words.count) {
@@ -141,7 +142,7 @@ public struct NodeView: Sendable {
         if !shared.hotKeys.ask(request) { then { .unavailable(Self.busy) } }
     }
 
-    /// Asks the merging thread for hot keys, and then a loop for what their items look like.
+    /// Gets a report from the hot-key thread, then has a loop add the item details.
     func askForPicture(
         _ subject: HotKeySubject, then: @escaping @Sendable (HotKeyReport?) -> Void
     ) {
@@ -154,7 +155,7 @@ public struct NodeView: Sendable {
 }
 
 extension NodeAnswer {
-    /// Shows what the control thread has answered to a verb.
+    /// Converts the control thread's answer to a verb.
     init(_ answer: ControlAnswer) {
         switch answer {
         case .json(let text): self = .json(text)

@@ -1,21 +1,21 @@
-// A client that has asked for a lock, or gives one back, and waits for the cluster's word.
+// Lock commands, which wait for the cluster's decision.
 internal import ControlPlane
 internal import MemcacheProtocol
 internal import NodeControl
 internal import NodeTransport
 internal import Primitives
 
-/// Waits for the control thread's answer; only this client's connection waits with it.
+/// Waits for the control thread's answer to a lock command, blocking only this connection.
 struct LockStream: ReplyStream {
-    /// Seconds that a lock lasts where its client does not say.
+    /// The default lock duration in seconds.
     private static let lockSeconds = 10
 
     let request: ControlRequest
-    /// The client's own name for its request, which the answer repeats.
+    /// The client's opaque token, which the reply echoes.
     let opaque: String
     private var isAsked = false
 
-    /// Reads `ml` or `mu`, whose arguments lie in the buffer of its line.
+    /// Parses `ml` or `mu`, whose arguments are in `bytes`.
     init(
         _ command: MemcacheProtocol.Command, _ bytes: UnsafeRawBufferPointer, of session: Int,
         loop: Int
@@ -43,8 +43,7 @@ struct LockStream: ReplyStream {
             waitMilliseconds: Int(command.number))
     }
 
-    /// A client that has gone wants no lock; locks that it releases or renews with its last words
-    /// count.
+    /// True for an acquire, which a disconnect cancels; a release or renewal still takes effect.
     var watchesClient: Bool {
         if case .lock(let lock) = request.question, case .acquire = lock.action {
             true
@@ -53,10 +52,10 @@ struct LockStream: ReplyStream {
         }
     }
 
-    /// Asks, and answers when there is an answer.
+    /// Posts the request on the first call and writes the reply once the answer arrives.
     ///
-    /// It does not ask before: what the client sent earlier must have been done when it gives a
-    /// lock back, and a stream's first piece waits for that.
+    /// The client's earlier commands must finish before it releases a lock, and a stream is first
+    /// called only after they have.
     mutating func produce(
         _ shared: NodeShared, at now: ClockReading, into reply: inout ByteWriter
     ) -> StreamStep {

@@ -1,4 +1,4 @@
-// The node, as one loop's router sees it.
+// The node's interface for one loop's router.
 internal import Coherence
 internal import DataPlane
 internal import Logging
@@ -11,13 +11,13 @@ internal import Primitives
 internal import Routing
 internal import Synchronization
 
-/// Gives a router the shards, sessions and leases of its node, and passes its news on.
+/// Gives a router access to its node's shards, sessions and leases, and delivers its events.
 final class LoopHost: RouterHost {
     private let shared: NodeShared
     private let shards: ShardAccess
     private let parser: RequestParser
     let loop: Int
-    /// The clients that are to see copies on their way.
+    /// The regions that are waiting for copies still being fetched.
     var awaited = AwaitedCopies()
 
     init(_ shared: NodeShared, loop: Int, _ parser: RequestParser) {
@@ -32,7 +32,7 @@ final class LoopHost: RouterHost {
     var copiesHotKeys: Bool { shared.hotKeys.mode == .on }
     var count: Int { shards.count }
 
-    /// The state of copies and hand-offs, which no router of a node that is alone asks for.
+    /// The state of copies and hand-offs, which a standalone node's router never accesses.
     private var clustered: (cluster: ClusterShared, copies: CoherenceShared) {
         guard let cluster = shared.cluster, let copies = shared.coherence else {
             preconditionFailure("the node is alone")
@@ -109,7 +109,7 @@ final class LoopHost: RouterHost {
         }
     }
 
-    /// Lets the programs of a region read a copy that this node has.
+    /// Publishes one of this node's copies in a region, for local programs to read.
     @inline(never)
     func show(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, in region: SharedRegion, at time: Instant

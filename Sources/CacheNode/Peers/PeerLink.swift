@@ -1,13 +1,13 @@
-// One loop's connection to one other node. What is asked over it is the router's matter.
+// One loop's connection to another node. The router manages the requests sent over it.
 internal import NodeTransport
 internal import Placement
 internal import Primitives
 internal import Routing
 internal import Placement
 
-/// A connection that a loop opens to another node, again and again.
+/// An outgoing connection from a loop to another node, reopened after every failure.
 final class PeerLink: PeerConnection {
-    /// The longest pause in the middle of an answer; less than membership waits for one.
+    /// The longest gap allowed within an answer, shorter than the membership probe timeout.
     private static let pause: Duration = .milliseconds(200)
 
     let id: NodeID
@@ -16,7 +16,7 @@ final class PeerLink: PeerConnection {
     let slot: Int
     /// The time of the last received bytes.
     @exclusivity(unchecked) var receivedAt = Instant(nanoseconds: 0)
-    /// The version that both ends speak, from the welcome on.
+    /// The peer protocol version, negotiated by the welcome frame.
     var version = PeerVersions.oldest
 
     init(_ caller: PeerCaller, to member: Member, _ output: SendBuffer, slot: Int) {
@@ -26,13 +26,13 @@ final class PeerLink: PeerConnection {
         super.init(caller, to: member.peer, number: DataLoop.firstLink + UInt64(slot), output)
     }
 
-    /// Returns true if the node has said something over this link since a probe that failed now was
-    /// begun.
+    /// Returns true if the link received data recently enough to contradict a probe that just
+    /// failed.
     func isHeard(at now: Instant) -> Bool {
         state == .open && now < receivedAt.advanced(by: Self.pause)
     }
 
-    /// Returns true while an answer has come in part, and goes on coming.
+    /// Returns true if an answer is partly received and still arriving.
     func isReceiving(at now: Instant) -> Bool {
         input.count > 0 && now < receivedAt.advanced(by: Self.pause)
     }

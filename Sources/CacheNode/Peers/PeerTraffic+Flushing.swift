@@ -1,5 +1,4 @@
-// `flush_all`, and the same for all keys that begin alike; and clients whose next change waits for
-// a flush that this node got before it.
+// `flush_all` and prefix flushes, and the waiting of writes for flushes that arrived before them.
 internal import DataPlane
 internal import MemcacheProtocol
 internal import NodeControl
@@ -9,33 +8,32 @@ internal import Primitives
 internal import Routing
 internal import Synchronization
 
-/// A loop's notes on the flushes that this node got.
+/// A loop's view of the flushes that this node has received.
 struct LoopFlushes {
-    /// True while one is not done yet, and may still be.
+    /// True while a flush is in flight and has not timed out.
     var isUnderWay = false
-    /// Prefixes of those under way; an empty one for `flush_all`.
+    /// The prefixes of the flushes in flight; `flush_all` has an empty prefix.
     var prefixes: [[UInt8]] = []
-    /// Clients whose next command waits for them.
+    /// The clients whose next command waits for a flush.
     var waiters: [ConnectionNumber] = []
-    /// The flush that was asked for last, and since when the loop knows of it.
+    /// The number of the latest flush, and the time when this loop first saw it.
     var last = (number: UInt64(0), since: Instant(nanoseconds: 0))
-    /// A delayed `flush_all` whose time has come, until it is done.
+    /// The request for a delayed `flush_all` that is due but not yet complete.
     var due: ControlRequest?
-    /// True where the deletion of a key that ends in `*` is that of all keys which begin so.
+    /// True if deleting a key that ends in `*` deletes all keys with that prefix.
     let areByWildcard: Bool
 
     init(_ configuration: NodeConfiguration) {
         areByWildcard = configuration.deletesPrefixes
     }
 
-    /// Tells whether a flush under way ends the item of a key.
+    /// Returns true if a flush in flight covers the key.
     @inline(never)
     func end(_ key: UnsafeRawBufferPointer) -> Bool {
         prefixes.contains { key.starts(with: $0) }
     }
 
-    /// Tells whether a flush under way ends the item of any key of a retrieval; true where more of
-    /// its line is still to come.
+    /// Returns true if a flush in flight covers any key of a retrieval, or if more keys may follow.
     @inline(never)
     func endAny(of command: borrowing Command, in bytes: UnsafeRawBufferPointer) -> Bool {
         guard let base = bytes.baseAddress else { return false }
@@ -52,10 +50,10 @@ struct LoopFlushes {
 }
 
 extension PeerTraffic {
-    /// The longest time that a change waits for a flush.
+    /// The longest time that a write waits for a flush.
     private static let flushPatience = Duration.seconds(1)
 
-    /// `flush_all`.
+    /// Handles `flush_all`.
     mutating func flushAll(
         _ command: Command, _ connection: ConnectionPointer, _ clients: inout LoopClients
     ) {
@@ -84,13 +82,13 @@ extension PeerTraffic {
         if !isSilent { clients.reply.bytes.append("OK\r\n") }
     }
 
-    /// Ends everything under a prefix for a client.
+    /// Flushes all items under a prefix at a client's request.
     ///
     /// - Parameters:
-    ///   - prefix: The beginning of the keys.
-    ///   - connection: The client's; its next command waits.
-    ///   - isSilent: True if it is told neither of success nor of failure.
-    ///   - success: The answer when all nodes have done it.
+    ///   - prefix: The key prefix.
+    ///   - connection: The client's connection, whose next command waits for the flush.
+    ///   - isSilent: True if the command has `noreply`.
+    ///   - success: The reply to send once all nodes have flushed.
     ///   - clients: The loop's connections.
     mutating func flush(
         _ prefix: [UInt8], _ connection: ConnectionPointer, isSilent: Bool, success: [UInt8],
@@ -113,7 +111,7 @@ extension PeerTraffic {
         clients.reply.bytes.append(text: "SERVER_ERROR \(ControlAnswer.flushesAreFull)\r\n")
     }
 
-    /// Notes a flush that the cluster is to agree on; returns the question to the control thread.
+    /// Registers a cluster-wide flush and returns the request for the control thread.
     private mutating func beginFlush(
         _ prefix: [UInt8], _ cluster: ClusterShared
     ) -> ControlQuestion {
@@ -122,7 +120,7 @@ extension PeerTraffic {
         return .flush(number: cluster.flushes.begin(prefix), prefix: prefix)
     }
 
-    /// Flushes where a delayed flush is due; in a cluster until the nodes have agreed on it.
+    /// Runs a delayed flush that is due, retrying in a cluster until it is committed.
     mutating func flushIfDue(at now: ClockReading) {
         guard let cluster = shared.cluster else {
             if shared.takeDueFlush(at: now) { shared.flush(at: now) }
@@ -130,14 +128,14 @@ extension PeerTraffic {
         }
         if let answer = flushes.due?.take() {
             flushes.due = nil
-            // One that is incomplete is agreed on: again, it would take what was stored since.
+            // An incomplete flush is still committed; repeating it would remove newer items.
             if answer == .flushed || answer == .flushIncomplete { return shared.endDueFlush() }
         } else if !shared.takeDueFlush(at: now) {
             return
         }
         let number = cluster.flushes.begin([])
         let request = ControlRequest(.flush(number: number, prefix: []), loop: nil)
-        // It is due again where too many wait.
+        // If the control thread's queue is full, retry in a second.
         if cluster.post(.request(request)) {
             flushes.due = request
         } else {
@@ -146,27 +144,28 @@ extension PeerTraffic {
         }
     }
 
-    // MARK: Clients that wait
+    // MARK: Waiting clients
 
-    /// Returns true if a client's change has to wait: what it stored would vanish with older items.
+    /// Returns true if a client's write must wait, because a flush in flight would remove the new
+    /// item.
     ///
-    /// It waits for the flushes that this node got before it, not for later ones; and only where
-    /// one of those under way ends the item of a key of its own, which `isEnded` says.
+    /// A write waits only for flushes that this node received before it, and only if one of them
+    /// covers its key, which the caller passes as `isEnded`.
     func mustWaitForFlush(_ connection: ConnectionPointer, _ isEnded: Bool) -> Bool {
         guard flushes.isUnderWay, !connection.pointee.isPeer else { return false }
         let mustWait = isEnded && !connection.pointee.hasAwaitedFlush
-        // The mark is for this command alone: the next one waits for the flushes before it.
+        // The flag covers one command; the next command must check for flushes again.
         connection.pointee.hasAwaitedFlush = false
         if !mustWait { connection.pointee.awaitedFlush = nil }
         return mustWait
     }
 
-    /// Lets a client wait with its next command until the flushes are done that came before it.
+    /// Pauses a client until the flushes that precede its next command are complete.
     mutating func waitForFlush(_ connection: ConnectionPointer, _ clients: inout LoopClients) {
         guard let cluster = shared.cluster else { return }
         let queue = clients.replyQueue(of: connection)
         connection.pointee.isPaused = true
-        // Something else may have let it go on meanwhile.
+        // The client may already be registered, if something else resumed it early.
         guard connection.pointee.awaitedFlush == nil else { return }
         connection.pointee.awaitedFlush = (
             cluster.flushes.progress.asked,
@@ -175,14 +174,14 @@ extension PeerTraffic {
         flushes.waiters.append(queue)
     }
 
-    /// Looks whether a flush is under way; lets those go on that have waited long enough.
+    /// Updates the flush state and resumes the clients whose flush has completed or timed out.
     mutating func reviewFlush(_ cluster: ClusterShared, _ clients: inout LoopClients) {
         let ((asked, done), now) = (cluster.flushes.progress, clients.now.instant)
         if asked != flushes.last.number { flushes.last = (asked, now) }
         if asked > done || !flushes.prefixes.isEmpty {
             flushes.prefixes = cluster.flushes.prefixes
         }
-        // Where nobody can flush, the node goes on as before.
+        // If the cluster cannot complete a flush in time, the node resumes normal service.
         flushes.isUnderWay =
             asked > done && now < flushes.last.since.advanced(by: Self.flushPatience)
         guard !flushes.waiters.isEmpty else { return }
@@ -198,8 +197,8 @@ extension PeerTraffic {
             }
             connection.pointee.awaitedFlush = nil
             clients.resumeIfPossible(connection)
-            // Only for a command that is parsed in this turn: later it may find no flush under way,
-            // and would leave the mark to the next one.
+            // Set the flag only for a command parsed in this turn. A later one might find no flush
+            // in flight and leave the flag set for its successor.
             connection.pointee.hasAwaitedFlush =
                 flushes.isUnderWay && connection.pointee.hasYielded
         }
@@ -207,7 +206,7 @@ extension PeerTraffic {
 }
 
 extension LoopClients {
-    /// Tells a client why nothing was flushed.
+    /// Sends a client the reason why its flush was rejected.
     mutating func refuseFlush(_ reason: String, _ isSilent: Bool) {
         if !isSilent { reply.bytes.append(text: "CLIENT_ERROR \(reason)\r\n") }
     }

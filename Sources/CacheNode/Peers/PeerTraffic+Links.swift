@@ -1,4 +1,4 @@
-// The loop's own connections to other nodes.
+// The loop's outgoing connections to other nodes.
 internal import Logging
 internal import MemcacheProtocol
 internal import NodeControl
@@ -10,7 +10,7 @@ internal import Routing
 extension PeerTraffic {
     private static let receiveBytes = 64 << 10
 
-    /// Looks whether a link is due to be opened, or has let something wait for too long.
+    /// Reconnects a link if it is due and checks its handshake and request timeouts.
     mutating func expire(_ link: PeerLink, _ clients: inout LoopClients) {
         let now = clients.now.instant
         switch link.state {
@@ -25,7 +25,7 @@ extension PeerTraffic {
         carryOut(&clients)
     }
 
-    /// Does something with a link, which is given up where it fails.
+    /// Runs `action` on a link and drops the link if the action fails.
     mutating func use(
         _ link: PeerLink, _ clients: inout LoopClients,
         _ action: (inout PeerTraffic, inout LoopClients) throws(PeerFailure) -> Void
@@ -35,9 +35,9 @@ extension PeerTraffic {
         }
     }
 
-    /// Goes on with what epoll tells of a link.
+    /// Handles a link's epoll events.
     mutating func handleLink(_ slot: Int, _ events: UInt32, _ clients: inout LoopClients) {
-        // The link may have gone earlier in this turn.
+        // The link may have been closed earlier in this turn.
         guard slot < links.count, let link = links[slot], link.state != .down else { return }
         use(link, &clients) { traffic, clients throws(PeerFailure) in
             let now = clients.now.instant
@@ -88,7 +88,7 @@ extension PeerTraffic {
         }
     }
 
-    /// Gives a link up until it is tried again: what it was asked has no answer.
+    /// Closes a link until its next reconnect, leaving its requests in flight unanswered.
     mutating func drop(
         _ link: PeerLink, _ reason: String, _ clients: inout LoopClients
     ) {
@@ -101,15 +101,15 @@ extension PeerTraffic {
         shared.logger.warning("peer \(link.name) at \(link.place.text) can't be asked: \(reason)")
     }
 
-    /// Notes that a member is doubted, or no longer.
+    /// Marks a member as suspect or clears the mark.
     func mark(_ id: NodeID, isSuspect: Bool, _ clients: inout LoopClients) {
         let link = clients.router.forwarder.links.number(of: id).flatMap { links[$0] }
         let isHeard = link?.isHeard(at: clients.now.instant) ?? false
         clients.router.forwarder.links.mark(id, isSuspect: isSuspect, isHeard: isHeard)
     }
 
-    /// Returns true if a member takes a key: former releases refuse one that is longer than 250
-    /// bytes in base64.
+    /// Returns true if a member accepts a key; older releases reject keys longer than 250 bytes in
+    /// base64.
     func canTake(_ key: UnsafeRawBufferPointer, _ member: Int, _ clients: borrowing LoopClients)
         -> Bool
     {

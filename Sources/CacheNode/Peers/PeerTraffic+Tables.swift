@@ -1,4 +1,4 @@
-// The loop's part in tables and epochs, beside its router's.
+// The loop's handling of routing tables and epochs, apart from what its router does.
 internal import Coherence
 internal import DataPlane
 internal import NodeControl
@@ -10,22 +10,22 @@ internal import Routing
 internal import Synchronization
 
 extension PeerTraffic {
-    /// Uses another table from now on, or knows of later flushes under the same one.
+    /// Installs a new routing table, or the same table with newer flushes.
     mutating func install(_ table: ClusterTable, _ clients: inout LoopClients) {
-        // What was composed under the table before is sent as it is.
+        // First send the replies built under the previous table.
         clients.deliver()
         clients.router.install(table.gate, table.handOffs, table.flushes)
         carryOut(&clients)
         shared.cluster?.acknowledge()
     }
 
-    /// Mints versions in `epoch` from now on, in this loop's part of the shards: no loop uses an
-    /// older table any more.
+    /// Switches this loop's shards to minting versions in `epoch`, once no loop uses an older
+    /// table.
     func adopt(epoch: UInt64, _ clients: inout LoopClients) {
         guard let cluster = shared.cluster else { return }
         clients.router.adopt(epoch: epoch, counter: UnsafeSwitches.active.firstCounter)
         let members = clients.router.gate?.pointee.table.topology.members ?? []
-        // The next process is to see that the table knows this one by its life.
+        // Record for the next process that the table lists this process's boot ID.
         if members.contains(where: { $0.id == cluster.member.id && $0.incarnation == cluster.life })
         {
             shared.shards.pool.noteOwner(
@@ -34,12 +34,12 @@ extension PeerTraffic {
         cluster.acknowledge()
     }
 
-    /// The interval between requests for another epoch, until it comes.
+    /// The interval between repeated requests for a new epoch.
     private static let renewalNanoseconds: Int64 = 10_000_000_000
 
-    /// Has versions go on in another epoch: the numbers of some shard run out.
+    /// Moves to a new epoch because a shard is running out of version numbers.
     ///
-    /// Half of them are left then, which at full speed takes a day or more.
+    /// Half of the numbers remain at that point, which lasts a day or more at full load.
     mutating func renewEpoch(at now: Instant) {
         if let cluster = shared.cluster {
             guard now >= nextRenewal else { return }
@@ -53,10 +53,10 @@ extension PeerTraffic {
         }
     }
 
-    /// The pause of a loop between two counts.
+    /// The pause between two range censuses of a loop.
     private static let censusPauseNanoseconds: Int64 = 200_000_000
 
-    /// Counts some more of what is in the ranges that this node owns.
+    /// Advances the count of items in the key ranges that this node owns.
     mutating func countRanges(_ gate: UnsafePointer<ServeGate>?, at now: Instant) {
         guard let cluster = shared.cluster, let table = gate?.pointee.table,
             table.topology.ring.kind == .range,
@@ -73,7 +73,7 @@ extension PeerTraffic {
         cluster.ranges.put(done.tallies, loop: number)
     }
 
-    /// Clears up what is over of copies in the loop's part of the shards, and counts what is left.
+    /// Removes stale copies from the loop's shards and updates the copy counters.
     func sweepCopies(_ clients: borrowing LoopClients) {
         guard leases != nil else { return }
         clients.router.sweepCopies()

@@ -1,4 +1,4 @@
-// Traffic between one loop and the other nodes of its cluster: the router decides, this does it.
+// Performs the I/O between one loop and the other nodes, as directed by the loop's router.
 internal import Coherence
 internal import MemcacheProtocol
 internal import NodeControl
@@ -9,7 +9,7 @@ internal import Routing
 
 /// One loop's connections to other nodes, and the effects of its ``ClusterRouter``.
 struct PeerTraffic: ~Copyable {
-    /// Links open or being opened, at most: members of one table, and those that just left it.
+    /// The maximum number of links, covering a table's members and those that just left.
     private static let linkLimit = 2_048
 
     private let anchor = Anchor()
@@ -18,19 +18,19 @@ struct PeerTraffic: ~Copyable {
     let shards: ShardAccess
     /// The number of the loop.
     let number: Int
-    /// Reads commands as other nodes may send them.
+    /// The parser for commands from other nodes.
     let parser: RequestParser
-    /// The node's read leases; nil on a node that is alone.
+    /// The node's read leases; nil on a standalone node.
     let leases: LeaseCells?
     private let caller: PeerCaller?
-    /// Links by the numbers that the router and epoll know them by.
+    /// The links, indexed by the numbers that the router and epoll use.
     private(set) var links: [PeerLink?] = []
-    /// Flushes that this node got, and who waits for them.
+    /// The flushes in flight and the clients waiting for them.
     var flushes: LoopFlushes
-    /// The loop's count of what is in the node's ranges, and when the next begins.
+    /// The range census in progress, and the start time of the next one.
     var census: RangeCensus?
     var nextCensus = Instant(nanoseconds: 0)
-    /// The time at which the coordinator may be asked for another epoch again.
+    /// The earliest time for the next request for a new epoch.
     var nextRenewal = Instant(nanoseconds: 0)
 
     init(_ clients: borrowing LoopClients, _ parser: RequestParser) {
@@ -43,7 +43,7 @@ struct PeerTraffic: ~Copyable {
         caller = shared.cluster?.caller(clients.epoll, for: .data, clients.encryption.workspace)
     }
 
-    /// True if something is to be sent to another node.
+    /// True if any open link has unsent frames.
     var hasFrames: Bool { links.contains { $0?.state == .open && $0?.unsent != 0 } }
 
     // MARK: Turns
@@ -56,7 +56,7 @@ struct PeerTraffic: ~Copyable {
         flushReplies(&clients)
     }
 
-    /// Ends the turn of what goes between nodes: time-outs, frames, replies.
+    /// Ends a turn by checking timeouts and sending frames and replies.
     mutating func finishTurn(holdsFrames: Bool, _ clients: inout LoopClients) {
         clients.router.finishTurn(hasRoom: !clients.memory.isOverUnreadLimit)
         carryOut(&clients)
@@ -74,7 +74,7 @@ struct PeerTraffic: ~Copyable {
         if again > 0 { clients.counters.add(.resentRequests, again) }
     }
 
-    /// Sends what has become ready in the turn.
+    /// Sends the replies that became ready in this turn.
     private mutating func flushReplies(_ clients: inout LoopClients) {
         guard clients.router.flush() else { return }
         carryOut(&clients)
@@ -83,9 +83,9 @@ struct PeerTraffic: ~Copyable {
 
     // MARK: Effects
 
-    /// Carries out what the router has asked for, in its order.
+    /// Carries out the router's pending effects in order.
     ///
-    /// Some of it makes the router ask for more, which is done in the same go.
+    /// New effects produced along the way are carried out in the same call.
     @inline(__always)
     mutating func carryOut(_ clients: inout LoopClients) {
         guard clients.router.hasEffects else { return }
@@ -104,7 +104,7 @@ struct PeerTraffic: ~Copyable {
         case .finished(let request): clients.counters.count(request)
         case .connect(let number): connect(number, clients)
         case .disconnect(let number):
-            // The router has forgotten it, and may have given its number away.
+            // The router has already dropped this link and may have reused its number.
             _ = links[number].take()?.reset("it is no member any more", at: clients.now.instant)
         case .suspect(let number):
             if let link = links[number] { shared.cluster?.post(.linkClosed(link.id)) }
@@ -114,7 +114,7 @@ struct PeerTraffic: ~Copyable {
         }
     }
 
-    /// Begins a link to a member, which may be this node itself.
+    /// Creates a link to a member, which may be this node itself.
     private mutating func connect(_ number: Int, _ clients: borrowing LoopClients) {
         precondition(number < Self.linkLimit, "epoll would take link \(number) for a connection")
         while links.count <= number { links.append(nil) }
@@ -127,7 +127,7 @@ struct PeerTraffic: ~Copyable {
 }
 
 extension LoopCounters {
-    /// Counts a request that is over, and what it took where it was answered.
+    /// Counts a finished request and records its latency if it was answered.
     fileprivate func count(_ request: FinishedRequest) {
         let counter: LoopCounter =
             switch (request.result, request.isToHolder) {

@@ -1,22 +1,22 @@
-// What the ranges of a node hold, counted by its loops a little at a time.
+// Incrementally estimates the number of items in each key range that a node owns.
 internal import DataPlane
 internal import NodeControl
 internal import Placement
 internal import Primitives
 internal import Storage
 
-/// One loop's count of what is in the ranges that its node owns.
+/// One loop's count of the items in the key ranges that its node owns.
 ///
-/// It looks at every n-th bucket of the index, so that a count costs the same however much there
-/// is: a key's bucket says nothing about its place among the keys.
+/// The census samples every nth index bucket, so its cost is independent of the item count. The
+/// sample is unbiased because a key's bucket is unrelated to its sort order.
 struct RangeCensus {
-    /// Items and buckets looked at under one hold of a shard's lock: some 50 microseconds.
+    /// The items and buckets scanned per shard lock acquisition, about 50 microseconds of work.
     private static let stepLimit = 256
-    /// Holds of a lock before others have their turn.
+    /// The number of lock acquisitions before the census yields to other work.
     private static let holdLimit = 4
-    /// Buckets looked at in one count over all of a loop's shards.
+    /// The number of buckets sampled per census across all of a loop's shards.
     private static let bucketLimit = 1_024
-    /// Keys kept of a range: its median is then right to some 4 %.
+    /// The number of keys sampled per range, which locates the median to within about 4%.
     static let keyLimit = 128
 
     private(set) var tallies: LoopTallies
@@ -26,14 +26,14 @@ struct RangeCensus {
     private var stride = 1
     private var found: [Item] = []
 
-    /// A count for the loop `number` of `loops`.
+    /// Creates a census for loop `number` out of `loops`.
     init(epoch: UInt64, loop number: Int, of loops: Int) {
         tallies = LoopTallies(epoch: epoch)
         shard = number
         step = loops
     }
 
-    /// Counts some more; true when that was all.
+    /// Advances the census; returns true once it is complete.
     mutating func advance(
         _ shards: ShardAccess, _ table: RoutingTable, at now: Instant
     ) -> Bool {
@@ -62,7 +62,7 @@ struct RangeCensus {
         let version = store.attributes(of: item).version
         let key = store.key(of: item)
         let route = table.route(key, KeyHash(value: 0))
-        // What is left of an earlier ownership is a miss, and no item.
+        // Skip items left over from an earlier ownership, which read as misses.
         guard table.isOwn(route), version >= table.minVersion(route) else { return }
         var tally = tallies.byRange.removeValue(forKey: Int(route.arc)) ?? RangeTally()
         tally.items += Double(stride)

@@ -1,36 +1,36 @@
-// The file of accounts: memcached's `-Y` file, and hashes and rights beside it.
+// The accounts file: memcached's `-Y` format, extended with password hashes and rights.
 internal import COpenSSL
 internal import HotKeys
 internal import TextFiles
 
-/// Everybody who may log in, as of one reading of the file.
+/// The accounts from one version of the accounts file.
 struct AccountList: Sendable {
-    /// More users than a cache has; checking a name walks over all of them.
+    /// The maximum number of users, limited because every login scans the whole list.
     static let userLimit = 1_024
 
     let accounts: [Account]
-    /// Keyed hashes of the names, in the same order: comparing them tells nothing of a name.
+    /// Keyed hashes of the user names, in the same order, so that comparisons leak nothing.
     private let names: [[UInt8]]
-    /// True if a password of the list takes long to check.
+    /// True if any account has an scrypt hash, which is slow to check.
     let hasHashes: Bool
-    /// The key under which plain passwords are kept, as long as the node runs.
+    /// The HMAC key for plain passwords, which stays the same while the node runs.
     let key: [UInt8]
 
-    /// Reads the file, `user:password` a line as memcached has it, or what `kiln auth hash`
-    /// prints; one bad line makes all of them void.
+    /// Parses a file whose lines are `user:password`, as in memcached, or the output of `kiln auth
+    /// hash`.
     ///
     /// - Parameters:
     ///   - file: The file's text.
-    ///   - key: Under which plain passwords are kept: that of the list before this one, if there
-    ///     was one, so that equal passwords are known.
-    /// - Throws: `TextProblem`, the first there is.
+    ///   - key: The HMAC key for plain passwords. Pass the previous list's key, if any, so that
+    ///     unchanged passwords compare equal.
+    /// - Throws: The first `TextProblem`; one bad line invalidates the whole file.
     init(_ file: TextFile, key: [UInt8]) throws(TextProblem) {
         var accounts: [Account] = []
         var hasHashes = false
         var userCount = 0
         for line in file.lines {
             if line.trimmed.isEmpty || line.trimmed.first == UInt8(ascii: "#") { continue }
-            // Before the line is compared with all others.
+            // Check the limit before comparing this line with all earlier ones.
             userCount += 1
             guard userCount <= Self.userLimit else {
                 throw line.problem("it names more than \(Self.userLimit) users")
@@ -38,8 +38,8 @@ struct AccountList: Sendable {
             let found = try Self.accounts(line, key)
             let isHashed = found.contains { $0.secret.isHash }
             hasHashes = hasHashes || isHashed
-            // Several plain passwords are memcached's way to change one; beside a hash, which has
-            // rights of its own, they would be a way around them.
+            // memcached allows several plain passwords per user, for rotation. A user with a hash
+            // may have no other line, since that could bypass the hash line's rights.
             guard
                 !accounts.contains(where: {
                     $0.name == found[0].name && (isHashed || $0.secret.isHash)
@@ -54,12 +54,12 @@ struct AccountList: Sendable {
         self.hasHashes = hasHashes
     }
 
-    /// The user of a line: once for each form of a plain password that may be meant.
+    /// Returns a line's accounts, one for each possible reading of a plain password.
     private static func accounts(
         _ line: TextFile.Line, _ key: [UInt8]
     ) throws(TextProblem) -> [Account] {
         guard line.doubt != nil else { return try accounts(line, Array(try line.text().utf8), key) }
-        // Clients may send the bytes as they stand, or in UTF-8.
+        // Clients may send either the raw bytes or their UTF-8 form.
         return try accounts(line, Array(line.bytes), key)
             + accounts(line, Array(line.fromLatin1.utf8), key)
     }
@@ -85,8 +85,8 @@ struct AccountList: Sendable {
         return [try hashed(name, words, line)]
     }
 
-    /// The names and plain passwords that a line may mean: quotation marks may stand around each of
-    /// them, or around the line.
+    /// Returns the possible names and passwords of a line, given that quotes may surround either
+    /// field or the whole line.
     private static func readings(
         _ name: [UInt8], _ password: ArraySlice<UInt8>
     ) -> [(name: [UInt8], password: [UInt8])] {
@@ -99,14 +99,14 @@ struct AccountList: Sendable {
         return written + passwords(password.dropLast(end)).map { (bareName, $0) }
     }
 
-    /// A plain password as it stands and, where it has some, without the blanks or quotation marks
-    /// around it: whether they belong to it, the file cannot tell.
+    /// Returns a plain password both as written and without surrounding blanks or quotes, since the
+    /// format is ambiguous.
     private static func passwords(_ text: ArraySlice<UInt8>) -> [[UInt8]] {
         let bare = TextFile.bare(text)
         return bare.isEmpty || bare == text ? [Array(text)] : [Array(text), Array(bare)]
     }
 
-    /// A user with a hash, and what may follow it.
+    /// Parses an account with a password hash, optional rights and an optional prefix.
     private static func hashed(
         _ name: [UInt8], _ text: String, _ line: TextFile.Line
     ) throws(TextProblem) -> Account {
@@ -130,7 +130,7 @@ struct AccountList: Sendable {
         return Account(name: name, secret: .scrypt(hash), rights: rights, prefix: prefix)
     }
 
-    /// A keyed hash of a plain password: all are equally long, so comparing tells nothing of them.
+    /// Returns a fixed-length keyed hash of a password, so that comparisons leak nothing about it.
     private static func code(_ password: [UInt8], _ key: [UInt8]) -> [UInt8] {
         var code = [UInt8](repeating: 0, count: 32)
         precondition(kiln_hmac(key, 32, password, UInt(password.count), &code) == 1)
@@ -139,7 +139,7 @@ struct AccountList: Sendable {
 
     // MARK: Checking
 
-    /// Returns the user with this name and plain password; looks at every user, whoever matches.
+    /// Returns the user with this name and plain password, scanning all users in constant time.
     func quickMatch(_ name: [UInt8], _ password: [UInt8]) -> Account? {
         let code = Self.code(password, key)
         let nameCode = Self.code(name, key)
@@ -153,7 +153,7 @@ struct AccountList: Sendable {
         return found
     }
 
-    /// Returns the user with this name and hashed password: one hash's time, whoever there is.
+    /// Returns the user with this name and hashed password, always computing exactly one hash.
     func slowMatch(_ name: [UInt8], _ password: [UInt8]) -> Account? {
         let nameCode = Self.code(name, key)
         var found: Account?
@@ -168,8 +168,8 @@ struct AccountList: Sendable {
         return hash.matches(password) ? found : nil
     }
 
-    /// The present form of a user who logged in by an earlier list; nil where that password is none
-    /// any more.
+    /// Returns this list's version of an account from an earlier list, or nil if its password is no
+    /// longer valid.
     func successor(of account: Account) -> Account? {
         accounts.first { $0.name == account.name && $0.secret == account.secret }
     }

@@ -1,37 +1,37 @@
-// Who may use a node, and who has proved to be whom.
+// Authenticates users against the accounts file.
 internal import COpenSSL
 internal import NodeTransport
 internal import Synchronization
 internal import TextFiles
 
-/// The accounts in force, and passwords that have been checked before.
+/// The current accounts and a cache of verified logins.
 final class Accounts: Sendable {
-    /// The verdict on a login that needs no hashing.
+    /// The result of the fast login check.
     enum Verdict {
         case admitted(Account)
         case refused
-        /// The password's hash has to be made first, which takes too long for a loop.
+        /// The password must be hashed, which is too slow for an event loop.
         case slow
     }
 
     private static let fileLimitBytes = 256 << 10
-    /// Logins remembered; more users than that pay the hash's time again.
+    /// The maximum number of cached logins; beyond it, passwords must be hashed again.
     private static let rememberedLimit = 4_096
 
     private struct State {
         var list: AccountList
-        /// Codes of names with their passwords, for those that take long to check.
+        /// The verified slow logins, by keyed hash of name and password.
         var remembered: [[UInt8]: Account] = [:]
     }
 
     private let path: String
     private let state: Mutex<State>
-    /// The key under which logins are remembered.
+    /// The HMAC key for the login cache.
     private let key = SecureRandom.bytes(32)
-    /// Rises with each reading of the file: loops then look whom they still may serve.
+    /// Increases with every reload, which prompts the loops to recheck their clients.
     let generation = Atomic<Int>(0)
 
-    /// Reads the file; a node that cannot must not start.
+    /// Reads the accounts file; the node must not start if this fails.
     init(file path: String) throws(NodeError) {
         self.path = path
         state = Mutex(State(list: try Self.read(path)))
@@ -46,19 +46,19 @@ final class Accounts: Sendable {
         } catch { throw .badAuthFile(path: path, line: error.line, reason: error.reason) }
     }
 
-    /// Reads the file again; where it is wrong, the accounts stay as they were.
+    /// Reloads the file, keeping the current accounts if it is invalid.
     func reload() throws(NodeError) {
         let key = state.withLock { $0.list.key }
         let list = try Self.read(path, key: key)
         state.withLock { state in
-            // Who has the same password still need not have it checked again.
+            // Keep the cached logins whose passwords have not changed.
             state.remembered = state.remembered.compactMapValues { list.successor(of: $0) }
             state.list = list
         }
         generation.wrappingAdd(1, ordering: .releasing)
     }
 
-    /// Judges a login without taking long: microseconds, whatever it says.
+    /// Runs the fast login check, which takes microseconds whatever the result.
     func judge(_ name: [UInt8], _ password: [UInt8]) -> Verdict {
         let code = code(name, password)
         let (list, known) = state.withLock { ($0.list, $0.remembered[code]) }
@@ -67,13 +67,13 @@ final class Accounts: Sendable {
         return list.hasHashes ? .slow : .refused
     }
 
-    /// Judges a login that has to be thought about: some 50 ms.
+    /// Runs the slow login check, which hashes the password in about 50 ms.
     func check(_ name: [UInt8], _ password: [UInt8]) -> Account? {
         let list = state.withLock { $0.list }
         guard let account = list.slowMatch(name, password) else { return nil }
         let code = code(name, password)
         state.withLock { state in
-            // Another list may have come meanwhile: then it is asked anew next time.
+            // Do not cache the result if the accounts were reloaded in the meantime.
             guard state.list.accounts.contains(where: { $0 === account }) else { return }
             if state.remembered.count >= Self.rememberedLimit { state.remembered = [:] }
             state.remembered[code] = account
@@ -81,7 +81,7 @@ final class Accounts: Sendable {
         return account
     }
 
-    /// Prefixes of the users that have a part of the keys, each once.
+    /// The distinct key prefixes of the users that are restricted to one.
     var prefixes: [[UInt8]] {
         let list = state.withLock { $0.list }
         return Set(list.accounts.map(\.prefix).filter { !$0.isEmpty })
@@ -93,7 +93,7 @@ final class Accounts: Sendable {
     }
 
     private func code(_ name: [UInt8], _ password: [UInt8]) -> [UInt8] {
-        // A name has no space.
+        // The separator is unambiguous because names cannot contain spaces.
         let text = name + [UInt8(ascii: " ")] + password
         var code = [UInt8](repeating: 0, count: 32)
         precondition(kiln_hmac(key, 32, text, UInt(text.count), &code) == 1)

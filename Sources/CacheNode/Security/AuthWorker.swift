@@ -1,4 +1,4 @@
-// What takes too long for a loop: reading certificates again, and checking passwords.
+// Work that is too slow for an event loop: reloading certificates and checking passwords.
 internal import CLinux
 internal import Glibc
 internal import Logging
@@ -8,15 +8,15 @@ internal import Synchronization
 internal import TLS
 internal import TextFiles
 
-/// The worker's answer to a question.
+/// The auth worker's answer to a request.
 enum AuthAnswer: ClientAnswer {
-    /// All files of secrets have been read again.
+    /// All certificate, key and account files were reloaded.
     case reloaded
-    /// The password is that of the account.
+    /// The login succeeded for this account.
     case admitted(Account)
-    /// Nobody has that password.
+    /// The user name or password is wrong.
     case notAdmitted
-    /// It could not be done.
+    /// The request failed for the given reason.
     case failed(String)
 
     var text: String {
@@ -35,43 +35,44 @@ enum AuthAnswer: ClientAnswer {
         }
     }
 
-    /// The account that was logged in to.
+    /// The account, if this is a successful login.
     var account: Account? { if case .admitted(let account) = self { account } else { nil } }
 }
 
-/// A question to the worker.
+/// A request to the auth worker.
 struct AuthQuestion: Sendable {
-    /// The work that it asks for.
+    /// The work to be done.
     enum Work: Equatable, Sendable {
-        /// `refresh_certs`: read all files of secrets again.
+        /// Reload all certificate, key and account files (`refresh_certs`).
         case reload
-        /// A login with this name and password.
+        /// Check a login with this name and password.
         case login([UInt8], [UInt8])
     }
 
     let work: Work
-    /// The machine that the question came from, as far as that is known.
+    /// The host that the request came from, if known.
     var host: PeerAddress.Host?
 }
 
 typealias AuthRequest = PendingAnswer<AuthQuestion, AuthAnswer>
 
-/// A thread of its own, and the questions that wait for it.
+/// The thread that checks passwords and reloads secrets, with its request queue.
 final class AuthWorker: Sendable {
-    /// Questions that may wait at once.
+    /// The maximum number of queued requests.
     ///
-    /// So many passwords are checked in some 3 s. Who has logged in before needs no check.
+    /// This many password checks take about 3 s. Cached logins skip the queue.
     private static let waitingLimit = 64
-    /// Those that may wait for the answer to a question of another: after a restart all of an
-    /// application's connections log in at once, by the same password.
+    /// The maximum number of logins that share another's result, as when all of an application's
+    /// connections log in with the same password after a restart.
     private static let sharingLimit = 16_384
 
-    /// The machines take turns, so that one which tries many passwords keeps nobody else out.
+    /// A queue that alternates between hosts, so that one host guessing passwords cannot starve
+    /// others.
     private struct Queue {
         var requests: [AuthRequest] = []
-        /// The question that is being answered.
+        /// The request being processed.
         var current: AuthQuestion.Work?
-        /// Those who ask what another has asked already.
+        /// The logins that wait for the result of an identical one.
         var sharing: [AuthRequest] = []
         var lastHost: PeerAddress.Host?
 
@@ -84,8 +85,7 @@ final class AuthWorker: Sendable {
             return next
         }
 
-        /// Lets a login wait for the answer that another one with that password gets; false where
-        /// there is none.
+        /// Lets a login share the result of an identical pending one; returns false if it cannot.
         mutating func share(_ request: AuthRequest) -> Bool {
             guard case .login = request.question.work, sharing.count < sharingLimit,
                 current == request.question.work
@@ -95,7 +95,7 @@ final class AuthWorker: Sendable {
             return true
         }
 
-        /// All who share the place of a question that has been answered, or dropped.
+        /// Removes and returns the logins that share the result of a finished or dropped request.
         mutating func takeSharing(_ work: AuthQuestion.Work) -> [AuthRequest] {
             guard !sharing.isEmpty else { return [] }
             let taken = sharing.filter { $0.question.work == work }
@@ -103,8 +103,8 @@ final class AuthWorker: Sendable {
             return taken
         }
 
-        /// Makes room for a question from `host`: the last one goes of whoever has asked most, if
-        /// that is somebody else.
+        /// Makes room for a request from `host` by dropping the newest request of the busiest host,
+        /// if that host has at least two more queued.
         mutating func makeRoom(for host: PeerAddress.Host?) -> AuthRequest? {
             var counts: [PeerAddress.Host?: Int] = [:]
             for request in requests { counts[request.question.host, default: 0] += 1 }
@@ -117,18 +117,18 @@ final class AuthWorker: Sendable {
     }
 
     private let waiting = Mutex(Queue())
-    /// Rings once for each question.
+    /// Wakes the thread once per request.
     private let bell: Bell
 
     private let inboxes: [LoopInbox]
 
-    /// Makes one that answers the loops of these inboxes.
+    /// Creates a worker that answers the loops with these inboxes.
     init(inboxes: [LoopInbox]) throws(NodeError) {
         self.inboxes = inboxes
         bell = try Bell(isPolled: false, countsRings: true)
     }
 
-    /// Leaves a question; false where too many wait.
+    /// Queues a request; returns false if the queue is full.
     func ask(_ request: AuthRequest) -> Bool {
         var dropped: [AuthRequest] = []
         let isTaken = waiting.withLock { waiting in
@@ -148,12 +148,12 @@ final class AuthWorker: Sendable {
         return isTaken
     }
 
-    /// Lets the loop see that its question has been answered.
+    /// Wakes the loop whose request has been answered.
     private func tell(_ request: AuthRequest) {
         if let loop = request.loop { inboxes[loop].ring() }
     }
 
-    /// Lets the thread see that the node stops.
+    /// Wakes the thread so that it notices the node is stopping.
     func stop() { bell.ring() }
 
     /// Starts the thread.
@@ -185,7 +185,7 @@ final class AuthWorker: Sendable {
         case .reload:
             return shared.reloadSecrets().map { .failed($0) } ?? .reloaded
         case .login(let name, let password):
-            // Others may have logged in by the same meanwhile.
+            // An identical login may have been cached in the meantime.
             var account: Account?
             if case .admitted(let known)? = shared.accounts?.judge(name, password) {
                 account = known
@@ -198,10 +198,10 @@ final class AuthWorker: Sendable {
 }
 
 extension NodeShared {
-    /// Reads certificates and passwords again; says what was wrong with them, where they stay as
-    /// they were.
+    /// Reloads certificates, accounts and keys; returns a description of any that failed and kept
+    /// their previous values.
     func reloadSecrets(_ configuration: NodeConfiguration? = nil) -> String? {
-        // Else who has begun earlier, with older settings, could end later.
+        // Serialize reloads, or an earlier one with stale settings could finish last.
         reloading.withLock { _ in reload(configuration) }
     }
 
@@ -213,7 +213,7 @@ extension NodeShared {
         }
         do throws(NodeError) {
             if let wanted = configuration?.tls {
-                // Who had to show a certificate until now must not be let in without one.
+                // A reload must not drop a certificate requirement and leave a port unprotected.
                 var next = self.configuration
                 next.tls = wanted
                 try ProtectedMode.check(next, listeners, nil)
@@ -228,7 +228,7 @@ extension NodeShared {
             try cluster?.keyring.reload()
         } catch { failed("cluster keys", error) }
         do throws(NodeError) {
-            // Whether links are encrypted, and by what, is settled when a node starts.
+            // The way links are authenticated and encrypted is fixed at startup.
             let wanted = configuration?.cluster
             let isKept = wanted?.linkProof == cluster?.configuration.linkProof
             try cluster?.tls?.reload(isKept ? wanted?.peerTLS : nil)
@@ -237,9 +237,10 @@ extension NodeShared {
         return problems.isEmpty ? nil : problems.joined(separator: "; ")
     }
 
-    /// Says which keys of certificates others may read.
+    /// Warns about private key files that other users can read.
     ///
-    /// They are used all the same: memcached does, and volumes of secrets often look like that.
+    /// The keys are still used, because memcached does so and mounted secrets often have such
+    /// modes.
     func warnOfOpenKeys() {
         let files = [
             tls.flatMap { $0.settings.key ?? $0.settings.certificate },

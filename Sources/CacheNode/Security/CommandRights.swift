@@ -1,10 +1,10 @@
-// Whether a client may do what it asks for; only those whose account is limited come here.
+// Permission checks for commands, applied only to clients with restricted accounts.
 internal import DataPlane
 internal import MemcacheProtocol
 internal import NodeTransport
 
 extension Rights {
-    /// The rights that a command takes; empty if everybody may use it.
+    /// The rights that a command requires; empty if anyone may use it.
     init(for command: Command) {
         switch command.verb {
         case .get, .gets, .metaDebug: self = .read
@@ -26,14 +26,14 @@ extension Rights {
         }
     }
 
-    /// The rights that a command takes, with its arguments in the buffer of its line.
+    /// The rights that a command requires, given its arguments in `bytes`.
     init(for command: Command, in bytes: UnsafeRawBufferPointer) {
         let rights = Rights(for: command)
         self = rights == .stats ? Rights(for: command.verb, command.words(in: bytes)) : rights
     }
 
-    /// The rights for a question to the node: fewer where a user with a part of the keys is told
-    /// of, or ends, his own alone.
+    /// The rights for a `stats`, `kiln` or dump command, which are lower if the command can be
+    /// limited to the user's own keys.
     private init(for verb: Verb, _ words: [String]) {
         switch (verb, words.first) {
         case (.kiln, "flush"): self = .flush
@@ -48,13 +48,13 @@ extension Rights {
 }
 
 extension Account {
-    /// Judges a command.
+    /// Checks whether the account may run a command.
     ///
     /// - Parameters:
     ///   - command: The command.
-    ///   - bytes: The buffer that its line and keys lie in.
-    ///   - isContinuing: True if a part of its line was executed already.
-    /// - Returns: The refusal, if the account does not allow it.
+    ///   - bytes: The buffer that contains the command line and keys.
+    ///   - isContinuing: True if part of the line has already been executed.
+    /// - Returns: The error, if the account may not run the command.
     @inline(never)
     func refusal(
         of command: Command, in bytes: UnsafeRawBufferPointer, isContinuing: Bool
@@ -71,7 +71,7 @@ extension Account {
     /// Returns true if the account does not allow a binary request.
     func forbids(_ head: BinaryHead, _ command: Command, in bytes: UnsafeRawBufferPointer) -> Bool {
         switch head.opcode {
-        // Whoever logs in anew is somebody else, and the name of a way to do it is no key.
+        // Anyone may log in again, and the key field then holds a mechanism name.
         case .logIn, .continueLogin, .listMechanisms: return false
         default: break
         }
@@ -100,7 +100,7 @@ extension Account {
             guard command.meta.keyIsBase64 else { return mayUse(sent) }
             return withUnsafeTemporaryAllocation(byteCount: 256, alignment: 1) { space in
                 guard let count = Base64.decode(sent.bytes, into: space), count > 0 else {
-                    // It is refused for that, whoever sends it.
+                    // The command is rejected later for its invalid key.
                     return true
                 }
                 return mayUse(UnsafeRawBufferPointer(rebasing: space[0..<count]))
@@ -110,17 +110,17 @@ extension Account {
 }
 
 extension Connection {
-    /// True if it may change the node or its cluster: a client of this machine, unless its account
-    /// says otherwise, and one whose account says so.
+    /// True if the client may change the node or cluster: a restricted account needs the `admin`
+    /// right, and any other client must be local.
     var mayAdminister: Bool {
         if let limits { return limits.rights.contains(.admin) }
         return peer.isOfThisMachine
     }
 
-    /// Returns true if it must not send a command that changes the node.
+    /// Returns true if the client may not send this administrative command.
     ///
-    /// Whoever has an account without a list of rights may on the node's own machine. Without
-    /// accounts everybody may, as in memcached.
+    /// An account without a list of rights may send such commands only from the node's own machine.
+    /// Without accounts, any client may, as in memcached.
     func isForbidden(_ command: Command) -> Bool {
         account != nil && limits == nil && Rights(for: command).contains(.admin)
             && !mayAdminister

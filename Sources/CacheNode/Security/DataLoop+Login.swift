@@ -1,11 +1,11 @@
-// Clients that must say who they are first.
+// Handles clients that must log in before they can send commands.
 internal import DataPlane
 internal import MemcacheProtocol
 internal import NodeTransport
 internal import Primitives
 
 extension DataLoop {
-    /// Reads one line and its block, or refuses it; false where more has to come.
+    /// Parses and handles a text login; returns false if more input is needed.
     mutating func parseLogin(_ window: Int) -> Bool {
         let connection = windows[window].connection
         let bytes = UnsafeRawBufferPointer(
@@ -32,7 +32,7 @@ extension DataLoop {
         return true
     }
 
-    /// Judges a password, and answers as text, or in binary where a request is given.
+    /// Checks a password and replies in text, or in binary if `head` is given.
     private mutating func logIn(
         _ connection: ConnectionPointer, _ name: [UInt8], _ password: [UInt8],
         _ head: BinaryHead? = nil
@@ -62,7 +62,7 @@ extension DataLoop {
         }
     }
 
-    /// Has another thread judge a password; the connection waits for the answer.
+    /// Sends a password to the auth worker; the connection waits for the result.
     private mutating func judgeLater(
         _ connection: ConnectionPointer, _ name: [UInt8], _ password: [UInt8], _ head: BinaryHead?
     ) {
@@ -94,7 +94,7 @@ extension DataLoop {
         connection.pointee.refusals += 1
     }
 
-    /// Replies outside of a batch: what other clients wait for goes first.
+    /// Writes a login reply after running the current batch.
     private mutating func answerLogin(
         _ connection: ConnectionPointer, _ compose: (inout ByteWriter) -> Void
     ) {
@@ -110,9 +110,9 @@ extension DataLoop {
         if connection.pointee.phase != .closed { connection.pointee.phase = .closing }
     }
 
-    // MARK: Logins of the binary protocol: SASL's PLAIN (RFC 4616) with the same accounts
+    // MARK: Binary protocol logins with SASL PLAIN (RFC 4616)
 
-    /// Has a client that speaks the binary protocol log in anew.
+    /// Returns a binary protocol client to the login phase.
     func beginLogin(_ connection: ConnectionPointer) {
         connection.pointee.account = nil
         connection.pointee.limits = nil
@@ -120,7 +120,8 @@ extension DataLoop {
         connection.pointee.admissionSecond = now.second + LoopEncryption.admissionSeconds
     }
 
-    /// Carries out a request of a client that has not logged in; false where more has to come.
+    /// Handles a binary request from a client that has not logged in; returns false if more input
+    /// is needed.
     mutating func parseLoginRequest(_ window: Int, _ slot: Int) -> Bool {
         let command = batch.commands[slot]
         let head = batch.heads[slot]

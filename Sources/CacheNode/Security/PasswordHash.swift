@@ -1,14 +1,14 @@
-// Passwords that whoever reads the file of accounts does not learn.
+// Password hashes, which keep the accounts file from revealing passwords.
 internal import COpenSSL
 internal import Glibc
 internal import NodeTransport
 
-/// A salted hash of a password by scrypt (Percival, "Stronger Key Derivation via Sequential
+/// A salted scrypt hash of a password (Percival, "Stronger Key Derivation via Sequential
 /// Memory-Hard Functions", 2009).
 ///
-/// All have the same cost, so that nobody learns from the time of an answer whose was checked.
+/// All hashes have the same cost, so the response time does not reveal which user was checked.
 public struct PasswordHash: Equatable, Sendable {
-    /// The beginning of the text form: the scheme and its cost.
+    /// The prefix of the text form, which gives the scheme and its cost.
     private static let head = "$scrypt$ln=14,r=8,p=1$"
     private static let saltBytes = 16
     private static let hashBytes = 32
@@ -16,7 +16,7 @@ public struct PasswordHash: Equatable, Sendable {
     let salt: [UInt8]
     let hash: [UInt8]
 
-    /// Stands for users that there are not, so that looking for one takes equally long.
+    /// A dummy hash that makes checking an unknown user take as long as checking a known one.
     static let ofNobody = PasswordHash(
         salt: SecureRandom.bytes(saltBytes), hash: SecureRandom.bytes(hashBytes))
 
@@ -31,7 +31,7 @@ public struct PasswordHash: Equatable, Sendable {
         self.init(salt: salt, hash: Self.hash(password, salt))
     }
 
-    /// Reads ``text``; nil where it is not of that form and cost.
+    /// Parses ``text``; fails if the format or cost differs.
     public init?(_ text: String) {
         guard text.hasPrefix(Self.head) else { return nil }
         let parts = text.dropFirst(Self.head.count).split(
@@ -43,15 +43,15 @@ public struct PasswordHash: Equatable, Sendable {
         self.init(salt: salt, hash: hash)
     }
 
-    /// Returns true if `text` claims to be a hash, good or not.
+    /// Returns true if `text` starts like an scrypt hash, even a malformed one.
     static func isClaimed(by text: String) -> Bool { text.hasPrefix("$scrypt$") }
 
-    /// One word, as other programs write scrypt hashes, too.
+    /// The hash in the text format that other programs also use for scrypt.
     public var text: String {
         Self.head + UnpaddedBase64.text(salt) + "$" + UnpaddedBase64.text(hash)
     }
 
-    /// Returns true if it is that of `password`: some 50 ms of work.
+    /// Returns true if `password` matches the hash, which takes about 50 ms.
     func matches(_ password: [UInt8]) -> Bool {
         let other = Self.hash(password, salt)
         return kiln_same_bytes(other, hash, UInt(hash.count)) == 1
@@ -61,7 +61,7 @@ public struct PasswordHash: Equatable, Sendable {
         var hash = [UInt8](repeating: 0, count: hashBytes)
         let isDone = kiln_scrypt(
             password, UInt(password.count), salt, UInt(salt.count), &hash)
-        // Out of memory: a hash that nothing matches, as its last bytes are drawn.
+        // If scrypt runs out of memory, return random bytes, which match nothing.
         return isDone == 1 ? hash : SecureRandom.bytes(hashBytes)
     }
 }

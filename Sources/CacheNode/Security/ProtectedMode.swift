@@ -1,11 +1,12 @@
-// Whoever reaches an open cache reads and changes all of it: a network's address needs a reason.
+// Protected mode. Anyone who can reach an unauthenticated cache can read and change all of it, so
+// listening on a network requires authentication or `--insecure`.
 internal import Logging
 internal import NodeTransport
 internal import TLS
 
-/// Judges a node's open addresses before anybody is served on them.
+/// Checks a node's listeners before it serves any client.
 enum ProtectedMode {
-    /// Refuses addresses that a network reaches and nothing protects, unless told otherwise.
+    /// Throws if a non-loopback address has no authentication, unless `--insecure` is set.
     static func check(
         _ configuration: NodeConfiguration, _ listeners: [Listener], _ pages: HTTPSockets?
     ) throws(NodeError) {
@@ -19,12 +20,12 @@ enum ProtectedMode {
         }
     }
 
-    /// An address as people write it.
+    /// Formats a host and port, with brackets around IPv6 addresses.
     fileprivate static func text(_ host: String, _ port: Int) -> String {
         host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
     }
 
-    /// Tells what half of a protection does not protect from.
+    /// Warns about non-loopback listeners that lack authentication or send passwords unencrypted.
     static func warn(_ configuration: NodeConfiguration, _ listeners: [Listener], _ logger: Logger)
     {
         let open = listeners.filter { !$0.isLocal }
@@ -50,13 +51,12 @@ enum ProtectedMode {
 }
 
 extension NodeConfiguration {
-    /// Returns true if clients have to show a certificate at an address: encryption alone keeps
-    /// nobody out.
+    /// Returns true if a listener requires client certificates; TLS alone authenticates no client.
     fileprivate func asksForCertificates(_ listener: Listener) -> Bool {
         listener.usesTLS && (listener.clientCheck ?? tls?.clientCheck) == .require
     }
 
-    /// True if clients have to say who they are, at some address at least.
+    /// True if at least one listener requires clients to authenticate.
     var asksWho: Bool {
         let checks = [tls?.clientCheck] + listen.map(\.clientCheck)
         return authFile != nil || checks.contains(.require)

@@ -1,29 +1,29 @@
-// What a user may do, and with which keys.
+// Accounts, with the commands and keys that each may use.
 
-/// Groups of commands that a user may be given.
+/// The groups of commands that a user can be allowed to run.
 public struct Rights: OptionSet, Hashable, Sendable {
-    /// One bit for each.
+    /// The bit mask, with one bit per right.
     public let rawValue: UInt8
 
-    /// Those with these bits.
+    /// Creates a set of rights from a bit mask.
     public init(rawValue: UInt8) { self.rawValue = rawValue }
 
     /// `get`, `gets`, `mg`, `me`.
     public static let read = Rights(rawValue: 1)
-    /// All that stores or changes an item: `set` and its like, `incr`, `touch`, `ms`, `ma`, locks.
+    /// Storing or changing items: `set` and its variants, `incr`, `touch`, `ms`, `ma` and locks.
     public static let write = Rights(rawValue: 2)
     /// `delete`, `md`.
     public static let delete = Rights(rawValue: 4)
-    /// `flush_all`, and flushes of prefixes; of the user's own keys alone where they have one.
+    /// `flush_all` and prefix flushes, limited to the user's prefix if the user has one.
     public static let flush = Rights(rawValue: 8)
-    /// `stats`, `kiln` questions, `watch`, dumps and admin pages: names of keys are among them.
+    /// `stats`, `kiln` queries, `watch`, dumps and the admin pages, which can reveal key names.
     public static let stats = Rights(rawValue: 16)
-    /// All that changes a node or its cluster.
+    /// Commands that change a node or its cluster.
     public static let admin = Rights(rawValue: 32)
-    /// The part of ``stats`` that can be of a user's own keys alone; no word of its own.
+    /// The part of ``stats`` that can be limited to a user's own keys; it has no name in the file.
     static let ownStats = Rights(rawValue: 64)
 
-    /// The rights of a user without a list.
+    /// The rights of a user whose line lists none.
     static let usual: Rights = [.read, .write, .delete, .flush, .stats, .ownStats]
 
     private static let names: [(String, Rights)] = [
@@ -31,7 +31,7 @@ public struct Rights: OptionSet, Hashable, Sendable {
         ("stats", .stats), ("admin", .admin), ("all", [.usual, .admin]),
     ]
 
-    /// Reads `read,write`; nil where a word is none of the rights.
+    /// Parses a list such as `read,write`; fails if a name is unknown.
     public init?(words: String) {
         var rights: Rights = []
         for word in words.split(separator: ",", omittingEmptySubsequences: false) {
@@ -41,17 +41,17 @@ public struct Rights: OptionSet, Hashable, Sendable {
         self = rights
     }
 
-    /// The words that ``init(words:)`` reads.
+    /// The names that ``init(words:)`` accepts.
     public static let allWords = names.map(\.0)
 }
 
-/// Somebody who may log in, as the file of accounts has it.
+/// A user from the accounts file.
 final class Account: Sendable {
     /// The proof of a user's identity.
     enum Secret: Equatable, Sendable {
-        /// A password as memcached keeps it, hashed as soon as it was read.
+        /// A plain password from the file, stored as a keyed hash.
         case plain(code: [UInt8])
-        /// A hash that `kiln auth hash` made.
+        /// A hash produced by `kiln auth hash`.
         case scrypt(PasswordHash)
 
         var isHash: Bool { if case .scrypt = self { true } else { false } }
@@ -60,16 +60,16 @@ final class Account: Sendable {
     let name: [UInt8]
     let secret: Secret
     let rights: Rights
-    /// The beginning that all keys of the user must have.
+    /// The prefix that all of the user's keys must have.
     let prefix: [UInt8]
-    /// True if anything is kept from the user: other users' commands are not looked at.
+    /// True if the user has restrictions; commands of unrestricted users skip the permission check.
     let isLimited: Bool
 
     init(name: [UInt8], secret: Secret, rights: Rights?, prefix: [UInt8] = []) {
         self.name = name
         self.secret = secret
         let hasList = rights != nil
-        // Who has a part of the keys has no say about the others'.
+        // By default, a user with a prefix cannot see statistics about other users' keys.
         var rights =
             rights ?? (prefix.isEmpty ? .usual : [.read, .write, .delete, .flush, .ownStats])
         if rights.contains(.stats) { rights.insert(.ownStats) }
@@ -78,7 +78,7 @@ final class Account: Sendable {
         isLimited = hasList || !prefix.isEmpty
     }
 
-    /// The prefix of the keys that he is told of: his own, unless he has ``Rights/stats``.
+    /// The prefix of the keys that the user may see: their own, unless they have ``Rights/stats``.
     var visiblePrefix: [UInt8] { rights.contains(.stats) ? [] : prefix }
 
     func mayUse(_ key: UnsafeRawBufferPointer) -> Bool {

@@ -4,24 +4,23 @@ internal import NodeTransport
 internal import Primitives
 internal import Synchronization
 
-/// A list of connections in the making.
+/// A `stats conns` listing in progress.
 ///
-/// A loop's connections are its own: it lists them itself.
+/// Only a loop may access its connections, so each loop lists its own.
 final class ConnectionSurvey: Sendable {
-    /// Bytes a loop lists at a time; some 400 connections.
+    /// The bytes that a loop lists per page, about 400 connections.
     static let pageBytes = 64 << 10
 
     private struct State {
         var text: [UInt8] = []
-        /// True once the loop that was asked has answered.
+        /// True once the queried loop has delivered its page.
         var hasAnswered = false
-        /// The number of the last connection listed: a loop's list goes from the youngest to the
-        /// oldest.
+        /// The number of the last connection listed; a loop lists from newest to oldest.
         var cursor = Int.max
         var isAtEnd = false
     }
 
-    /// The connection that asks.
+    /// The number of the connection that sent `stats conns`.
     let asking: Int
     private let askingLoop: Int
     private let state = Mutex(State())
@@ -31,10 +30,10 @@ final class ConnectionSurvey: Sendable {
         askingLoop = loop
     }
 
-    /// The place at which the loop that is asked has to go on.
+    /// The position at which the queried loop continues.
     var cursor: Int { state.withLock { $0.cursor } }
 
-    /// Takes a page from the loop asked and wakes the loop that asks.
+    /// Stores a page from the queried loop and wakes the requesting loop.
     func answer(_ text: [UInt8], cursor: Int, isAtEnd: Bool, waking inboxes: [LoopInbox]) {
         state.withLock {
             $0 = State(text: text, hasAnswered: true, cursor: cursor, isAtEnd: isAtEnd)
@@ -42,7 +41,7 @@ final class ConnectionSurvey: Sendable {
         inboxes[askingLoop].ring()
     }
 
-    /// The page, and whether it was the loop's last; nil where it has not come yet.
+    /// Returns the page and whether it is the loop's last, or nil if it has not arrived.
     func takePage() -> (text: [UInt8], isAtEnd: Bool)? {
         state.withLock { state in
             guard state.hasAnswered else { return nil }
@@ -53,7 +52,7 @@ final class ConnectionSurvey: Sendable {
     }
 }
 
-/// Sends the listeners, then what the loops list.
+/// Streams the listeners, followed by each loop's connections.
 struct ConnectionStream: ReplyStream {
     private let survey: ConnectionSurvey
     private var loop = -1
@@ -87,7 +86,7 @@ struct ConnectionStream: ReplyStream {
     }
 }
 
-/// The lines of one descriptor.
+/// Formats the `stats conns` lines for one descriptor.
 enum ConnectionLines {
     static func append(_ listener: Listener, to output: inout ByteWriter, uptime: Int64) {
         let address =
@@ -115,7 +114,7 @@ enum ConnectionLines {
         end(descriptor, isAsking ? "conn_parse_cmd" : state(of: connection), idle, &output)
     }
 
-    /// memcached's name for what a connection is doing.
+    /// Returns memcached's name for a connection's state.
     private static func state(of connection: ConnectionPointer) -> StaticString {
         if connection.pointee.isBlocked { return "conn_mwrite" }
         switch connection.pointee.phase {

@@ -1,21 +1,22 @@
-// What `lru_crawler` may set, and how many dumps run.
+// The `lru_crawler` settings and the limit on concurrent dumps.
 internal import Synchronization
 
-/// The switches and counters of dumps.
+/// The settings and counters of key dumps.
 ///
-/// There is no crawler thread: ended items come back by themselves.
+/// Kiln has no crawler thread, because expired items are reclaimed without one.
 final class CrawlerControl: Sendable {
-    /// Dumps at once; each holds a piece of ``StreamStep/pieceBytes``, twice where its client lags.
+    /// The maximum concurrent dumps; each buffers ``StreamStep/pieceBytes``, or twice that for a
+    /// slow client.
     static let dumpLimit = 8
-    /// Microseconds that memcached's crawler sleeps between items, unless told otherwise.
+    /// memcached's default crawler sleep between items, in microseconds.
     static let defaultSleepMicroseconds = 100
-    /// memcached's limit of that.
+    /// memcached's maximum crawler sleep, in microseconds.
     static let longestSleepMicroseconds = 1_000_000
 
     let isEnabled = Atomic<Bool>(true)
     let sleepMicroseconds = Atomic<Int>(defaultSleepMicroseconds)
     let itemsPerRun = Atomic<Int>(0)
-    /// `stats sizes_enable`.
+    /// True if `stats sizes` is enabled.
     let tracksSizes = Atomic<Bool>(false)
     let starts = Atomic<UInt64>(0)
     let itemsChecked = Atomic<UInt64>(0)
@@ -30,14 +31,14 @@ final class CrawlerControl: Sendable {
     }
 }
 
-/// The right to one dump, given back with the last reference.
+/// A permit for one dump, released when the last reference goes away.
 final class DumpTicket: Sendable {
     private let control: CrawlerControl
 
-    /// Takes a place; nil where all are taken.
+    /// Acquires a permit; fails if the dump limit is reached.
     init?(_ control: CrawlerControl) {
         if control.running.wrappingAdd(1, ordering: .relaxed).newValue > CrawlerControl.dumpLimit {
-            // Nothing is initialized yet: `deinit` does not run for what fails here.
+            // Undo the count here, because `deinit` does not run if this initializer fails.
             control.running.wrappingSubtract(1, ordering: .relaxed)
             return nil
         }

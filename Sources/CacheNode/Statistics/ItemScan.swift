@@ -1,29 +1,28 @@
-// All items of a node, a few at a time: what dumps and size counts share.
+// An incremental scan of all items on a node, used by key dumps and `stats sizes`.
 internal import DataPlane
 internal import NodeTransport
 internal import Primitives
 internal import Storage
 
-/// The position of a walk over all shards.
+/// A cursor for scanning all shards.
 ///
-/// An item that is there throughout is met at least once, and a second time where its shard's index
-/// grows meanwhile.
+/// An item that exists throughout the scan is visited at least once, and may be visited twice if
+/// its shard's index grows.
 struct ItemScan {
-    /// Items and buckets looked at under one hold of a shard's lock: some 50 microseconds at the
-    /// most.
+    /// The items and buckets scanned per shard lock acquisition, at most about 50 microseconds.
     private static let stepLimit = 256
-    /// Holds of a lock before the loop turns to its other connections.
+    /// The number of lock acquisitions before the scan yields to other connections.
     private static let holdLimit = 32
 
     private var shard = 0
     private var bucket = 0
-    /// The items of one bucket, kept for its memory only.
+    /// A reusable buffer for the items of one bucket.
     private var found: [Item] = []
 
-    /// Calls `body` with items until there are no more, `isFull` says so, or others must have their
-    /// turn.
+    /// Calls `body` for each item until the scan ends, `isFull` returns true or the scan must
+    /// yield.
     ///
-    /// - Returns: Whether there may be more.
+    /// - Returns: True if items may remain.
     mutating func advance(
         _ shared: NodeShared, at now: ClockReading, until isFull: () -> Bool,
         _ body: (inout ShardInstance, Item) -> Void
@@ -63,9 +62,9 @@ struct DumpStream: ReplyStream {
     let listing: ItemListing
     /// The prefix of the keys that are listed.
     let prefix: [UInt8]
-    /// Lines still wanted.
+    /// The number of lines left before the limit.
     var left: Int
-    /// Bytes still wanted.
+    /// The number of bytes left before the limit.
     var bytesLeft: Int
     private var scan = ItemScan()
 
@@ -104,9 +103,9 @@ struct DumpStream: ReplyStream {
     }
 }
 
-/// `stats sizes`: how many items there are of each size, in steps as memcached has them.
+/// Streams `stats sizes`, a histogram of item sizes with memcached's buckets.
 struct SizesStream: ReplyStream {
-    /// Steps of 32 bytes below this, of ``coarseStep`` above.
+    /// Buckets are 32 bytes wide up to this size, and ``coarseStep`` wide above it.
     private static let fineLimit = 1 << 20
     private static let fineStep = 32
     private static let coarseStep = 64 << 10
@@ -120,17 +119,17 @@ struct SizesStream: ReplyStream {
         self.ticket = ticket
         let fine = Self.fineLimit / Self.fineStep
         let coarse = max(0, itemSizeLimit - Self.fineLimit) / Self.coarseStep
-        // Keys and headers come on top of the largest value.
+        // The extra buckets cover the key and header added to the largest value.
         counts = Array(repeating: 0, count: fine + coarse + 3)
     }
 
-    /// The step that an item of `bytes` bytes is counted in: the first that it does not exceed.
+    /// Returns the first bucket whose upper bound is at least `bytes`.
     static func step(of bytes: Int) -> Int {
         if bytes <= fineLimit { return (bytes + fineStep - 1) / fineStep }
         return fineLimit / fineStep + (bytes - fineLimit + coarseStep - 1) / coarseStep
     }
 
-    /// The largest size that is counted in a step.
+    /// Returns the upper bound of a bucket in bytes.
     static func size(ofStep step: Int) -> Int {
         let fine = fineLimit / fineStep
         return step <= fine ? step * fineStep : fineLimit + (step - fine) * coarseStep

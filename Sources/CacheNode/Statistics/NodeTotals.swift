@@ -1,26 +1,25 @@
-// What a node has done and holds, added up over its loops and shards.
+// A node's counters and gauges, summed over its loops and shards.
 internal import DataPlane
 internal import Storage
 
-/// A sum over all loops and shards at one moment; not a consistent cut, as nobody is stopped for
-/// it.
+/// The sum over all loops and shards, which is not an atomic snapshot because they keep running.
 struct NodeTotals: Sendable {
-    /// By ``LoopCounter``.
+    /// The loop counters, indexed by ``LoopCounter``.
     var loops = [UInt64](repeating: 0, count: LoopCounter.allCases.count)
     var shards = ShardCounters()
     var store = StoreStatistics()
-    /// Events that a shard's log had no room for.
+    /// Events dropped because a shard's event log was full.
     var eventsDropped: UInt64 = 0
     /// Buckets of all indexes.
     var indexBuckets = 0
     /// Counters of fill leases, since the start.
     var fills = FillLeases.Statistics()
-    /// Items that this node had kept of arcs that came back to it, since the start.
+    /// Items reused when an arc returned to this node, since the start.
     var keptItems: UInt64 = 0
 
     subscript(_ counter: LoopCounter) -> UInt64 { loops[counter.rawValue] }
 
-    /// Adds up what `shared` knows now; for loops only.
+    /// Sums the current values; event loops only.
     init(of shared: NodeShared) {
         addLoops(of: shared)
         for shard in 0..<shared.shards.access.count {
@@ -28,7 +27,7 @@ struct NodeTotals: Sendable {
         }
     }
 
-    /// Adds up what loops have published, at most a tick ago; for every thread.
+    /// Sums the values that the loops published at their last tick; safe on any thread.
     init(publishedBy shared: NodeShared) {
         addLoops(of: shared)
         for summary in shared.summaries { add(summary.value) }
@@ -54,10 +53,10 @@ struct NodeTotals: Sendable {
         keptItems &+= part.keptItems
     }
 
-    /// All zero.
+    /// Creates zero totals.
     init() {}
 
-    /// Takes what was counted up to `base` off; what is a size and no count stays.
+    /// Returns the totals with the counters of `base` subtracted; gauges are unchanged.
     func since(_ base: NodeTotals) -> NodeTotals {
         var result = self
         for counter in LoopCounter.allCases where counter.isCount {
@@ -71,7 +70,7 @@ struct NodeTotals: Sendable {
 }
 
 extension LoopCounter {
-    /// True if loops are compared instead of added up.
+    /// True if the node's value is the maximum over the loops instead of the sum.
     var isMaximum: Bool {
         switch self {
         case .longestTurn, .longestResent, .indexGrowthPause: true
@@ -79,7 +78,7 @@ extension LoopCounter {
         }
     }
 
-    /// True if it only rises, so that `stats reset` can begin anew.
+    /// True if this is a monotonic counter, which `stats reset` restarts from zero.
     var isCount: Bool {
         switch self {
         case .currentConnections, .blockedConnections, .bufferBytes, .acceptsPaused: false
@@ -108,10 +107,10 @@ struct LatencySummary {
         total = buckets.reduce(0, &+)
     }
 
-    /// Commands counted.
+    /// The number of commands counted.
     var count: UInt64 { total }
 
-    /// Every bucket's count, to begin anew from.
+    /// The count of every bucket, used as the baseline after a reset.
     var counts: [UInt64] { buckets }
 
     /// The latency that `thousandths` of the commands did not exceed, in nanoseconds; at most 1/16

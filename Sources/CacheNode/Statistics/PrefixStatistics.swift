@@ -1,17 +1,16 @@
-// `stats detail`: what is asked of each key prefix.
+// `stats detail`: command counts per key prefix.
 internal import MemcacheProtocol
 internal import NodeTransport
 internal import Primitives
 internal import Synchronization
 
-/// Commands by the part of the key before its first colon, or another character, while that is
-/// switched on.
+/// Counts commands by key prefix, which ends at the first delimiter (a colon by default).
 ///
-/// As in memcached only classic commands count, and keys without that character do not.
+/// As in memcached, only classic commands count, and keys without the delimiter are ignored.
 final class PrefixStatistics: Sendable {
-    /// Prefixes kept; commands on further ones are not counted.
+    /// The maximum number of prefixes tracked; further prefixes are not counted.
     static let limit = 4_096
-    /// Ends a prefix; `stats settings` names it.
+    /// The character that ends a prefix, shown in `stats settings`.
     let delimiter: UInt8
 
     private struct Counts {
@@ -29,7 +28,7 @@ final class PrefixStatistics: Sendable {
     private let enabled: Atomic<Bool>
     private let table = Mutex(Table())
 
-    /// Counts from the start where a `delimiter` is chosen.
+    /// Creates the statistics, enabled from the start if a `delimiter` is given.
     init(delimiter: UInt8?) {
         self.delimiter = delimiter ?? UInt8(ascii: ":")
         enabled = Atomic(delimiter != nil)
@@ -76,8 +75,8 @@ final class PrefixStatistics: Sendable {
     /// Appends one line per prefix, in the order they were first seen.
     ///
     /// - Parameters:
-    ///   - reply: The lines.
-    ///   - visible: What the keys begin with that somebody is told of.
+    ///   - reply: The buffer to append to.
+    ///   - visible: The prefix of the keys that the client may see.
     func dump(into reply: inout ByteWriter, under visible: [UInt8] = []) {
         for (name, counts) in table.withLock({ $0.prefixes })
         where (name + [delimiter]).starts(with: visible) {

@@ -1,5 +1,5 @@
-// What shards have done and hold, and how it gets from the loops to whoever asks without a way into
-// the shards: on a node of one loop their locks are not used, so no other thread may go there.
+// Shard statistics that the loops publish for other threads. Those threads must not access shards
+// directly, because a node with one loop does not use the shard locks.
 internal import DataPlane
 internal import NodeTransport
 internal import Primitives
@@ -10,26 +10,25 @@ internal import Synchronization
 struct ShardSummary: Sendable {
     var counters = ShardCounters()
     var store = StoreStatistics()
-    /// Events that a shard's log had no room for.
+    /// Events dropped because a shard's event log was full.
     var eventsDropped: UInt64 = 0
     /// Buckets of the indexes.
     var indexBuckets = 0
     /// Seconds since the last access of the oldest item, as of ``agedAt``.
     var oldestSeconds = 0
-    /// The time at which that was looked for, in seconds of the node's clock; nil before the first
-    /// time.
+    /// The time of the last search for the oldest item, in seconds of the node's clock.
     var agedAt: Int64?
     /// Counters of fill leases.
     var fills = FillLeases.Statistics()
-    /// Items that this node had kept of arcs that came back to it.
+    /// Items reused when an arc returned to this node.
     var keptItems: UInt64 = 0
-    /// All that was flushed by prefixes up to this number is removed.
+    /// The number of the last prefix flush whose items have all been removed.
     var sweptFlush = UInt64.max
 
-    /// Of no shard.
+    /// Creates an empty summary.
     init() {}
 
-    /// Of one shard.
+    /// Summarizes one shard.
     init(of shard: inout ShardInstance) {
         counters = shard.counters
         store = shard.store.statistics
@@ -63,10 +62,10 @@ final class PublishedSummary: Sendable {
 }
 
 extension NodeShared {
-    /// Seconds between two looks for the oldest item: it may lie behind thousands of dead ones.
+    /// Seconds between searches for the oldest item, which may skip thousands of dead ones.
     private static let agingSeconds: Int64 = 10
 
-    /// Tells everybody what a loop's part of the shards has done and holds.
+    /// Publishes the statistics of the shards that a loop maintains.
     func publishSummary(of loop: Int, at now: Instant) {
         var summary = ShardSummary()
         let former = summaries[loop].value

@@ -1,4 +1,4 @@
-// How a statistic is written: `STAT <name> <value>`, as memcached's clients parse it.
+// Formats statistics as memcached's `STAT <name> <value>` lines.
 internal import Primitives
 
 extension ByteWriter {
@@ -11,7 +11,7 @@ extension ByteWriter {
         append("\r\n")
     }
 
-    /// The same for a number that is never negative; one that is, for a moment, shows as 0.
+    /// Appends `STAT <name> <value>`, showing a briefly negative value as 0.
     mutating func appendStatistic(_ name: StaticString, _ value: Int) {
         appendStatistic(name, UInt64(max(0, value)))
     }
@@ -30,7 +30,7 @@ extension ByteWriter {
         appendStatistic(name, text: flag ? "yes" : "no")
     }
 
-    /// Appends seconds with six decimals, as memcached shows processor time.
+    /// Appends seconds with six decimals, as memcached shows CPU time.
     mutating func appendStatistic(_ name: StaticString, seconds: Int, microseconds: Int) {
         append("STAT ")
         append(name)
@@ -61,10 +61,10 @@ extension ByteWriter {
     }
 }
 
-/// memcached sorts items into slab classes by their size; here all are in one.
+/// The single slab class that Kiln reports in place of memcached's size classes.
 enum ItemClass {
     /// The class of every item, in every reply that names one.
     static let only = 1
-    /// memcached's classes are numbered below this: others are refused.
+    /// The exclusive upper bound of memcached's class numbers; higher numbers are rejected.
     static let limit = 64
 }

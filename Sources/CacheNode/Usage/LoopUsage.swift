@@ -1,12 +1,12 @@
-// Samples that a loop puts down for estimates by prefix.
+// The samples that a loop collects for per-prefix usage estimates.
 internal import NodeViews
 internal import Storage
 
-/// A loop's part in estimates by prefix.
+/// One loop's state for per-prefix usage estimates.
 struct LoopUsage {
-    /// Some of the keys that were found, and not found, in a sub-window of the hot keys' detector.
+    /// Samples of the keys that hit and missed in the current sub-window.
     private(set) var (hits, misses) = (SampledKeys(limit: 64), SampledKeys(limit: 64))
-    /// The number of the loop's shard that is looked at next.
+    /// The index of the loop's next shard to sample.
     var turn = 0
 
     mutating func note(_ key: UnsafeRawBufferPointer, wasFound: Bool) {
@@ -19,20 +19,20 @@ struct LoopUsage {
 }
 
 extension NodeShared {
-    /// The reason why nobody can be told of usage by prefix; nil where it is known.
+    /// The reason why per-prefix usage is unavailable; nil if it is available.
     var whyUsageIsUnknown: String? {
         guard hotKeys.isOn else { return "usage is estimated with hot keys, which are off" }
         return hotKeys.redactsKeys ? "names are redacted: usage by prefix would tell them" : nil
     }
 
-    /// The prefixes that have metrics, each once: no series may come twice.
+    /// The prefixes that have metrics, deduplicated so that no time series appears twice.
     var measuredPrefixes: [[UInt8]] {
         configuration.usagePrefixes.reduce(into: []) { prefixes, prefix in
             if !prefixes.contains(prefix.bytes) { prefixes.append(prefix.bytes) }
         }
     }
 
-    /// Counts by the prefixes that have metrics, and by those of users.
+    /// Registers the prefixes to count: those with metrics, then those of accounts.
     func nameUsage() {
         let named = measuredPrefixes
         let others = (accounts?.prefixes ?? []).filter { !named.contains($0) }

@@ -5,24 +5,24 @@ internal import MemcacheProtocol
 internal import NodeViews
 internal import Primitives
 
-/// Composes what is known of the usage under a prefix.
+/// Builds the usage report for a prefix.
 enum UsageAnswer {
-    /// Parts of the prefix that are shown, at most.
+    /// The maximum number of sub-prefixes shown.
     static let shownParts = 100
 
-    /// The prefix that somebody asks about: percent-encoded, with or without a `*` behind it; nil
-    /// where it is none.
+    /// Decodes a percent-encoded prefix with an optional trailing `*`; returns nil if it is
+    /// invalid.
     static func prefix(_ word: String) -> [UInt8]? {
         decodedPrefix(word).flatMap { $0.count <= ProtocolLimits.keyBytes ? $0 : nil }
     }
 
-    /// Adds up what nodes have told.
+    /// Sums the usage that the nodes reported.
     ///
     /// - Parameters:
-    ///   - prefix: What was asked about.
-    ///   - accounts: What nodes have told; nil for who told nothing.
-    ///   - shared: The node that was asked.
-    /// - Returns: The answer.
+    ///   - prefix: The requested prefix.
+    ///   - accounts: Each node's report, or nil if the node did not answer.
+    ///   - shared: The node that received the request.
+    /// - Returns: The JSON reply.
     static func json(
         _ prefix: [UInt8],
         _ accounts: [(node: NodeID?, account: CoherenceMessage.Account?)], _ shared: NodeShared
@@ -31,7 +31,7 @@ enum UsageAnswer {
         var silent: [String] = []
         for (node, account) in accounts {
             let rows = account?.usage ?? []
-            // A node of an earlier release answers, and tells nothing of it.
+            // A node of an older release answers without usage data.
             if rows.isEmpty { silent.append(shared.clientName(of: node)) }
             sum.add(rows)
         }

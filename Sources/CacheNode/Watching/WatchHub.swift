@@ -1,17 +1,16 @@
-// From the loops' lines to the watchers' queues.
+// Distributes event lines from the loops to the watchers' queues.
 internal import NodeTransport
 internal import Primitives
 internal import Synchronization
 
-/// The watchers with the kinds that they watch, and the lines that wait for them.
+/// The watchers, with their subscriptions and queued lines.
 ///
-/// A loop publishes the lines of a turn at its end; each watcher has a bounded queue, from which
-/// the loop that serves it takes them. A watcher that does not keep up misses lines and is told how
-/// many.
+/// Each loop publishes its lines at the end of a turn. Every watcher has a bounded queue that its
+/// own loop drains. A watcher that falls behind misses lines and is told how many.
 final class WatchHub: Sendable {
-    /// Watchers at once, as in memcached.
+    /// The maximum number of watchers, as in memcached.
     static let watcherLimit = 20
-    /// Bytes that wait for one watcher, as memcached's watcher_logbuf_size.
+    /// The queue size per watcher in bytes, like memcached's watcher_logbuf_size.
     static let queueBytes = 256 << 10
 
     private struct Watcher {
@@ -21,7 +20,7 @@ final class WatchHub: Sendable {
         var queue: [UInt8] = []
         /// Lines missed since the last one queued.
         var skipped: UInt64 = 0
-        /// True if its loop has been told of the queue and has not looked yet.
+        /// True if the watcher's loop has been woken but has not drained the queue yet.
         var isRung = false
     }
 
@@ -35,9 +34,9 @@ final class WatchHub: Sendable {
     private let asked = Atomic<UInt16>(0)
     private let lineNumbers = Atomic<UInt64>(0)
 
-    /// Lines that loops had room for.
+    /// Lines that the loops have written.
     let written = Atomic<UInt64>(0)
-    /// Events that loops had no room for.
+    /// Events dropped because a loop's buffer was full.
     let dropped = Atomic<UInt64>(0)
     /// Lines put into watchers' queues.
     let sent = Atomic<UInt64>(0)
@@ -48,18 +47,18 @@ final class WatchHub: Sendable {
         self.clock = clock
     }
 
-    /// The kinds that anybody watches.
+    /// The union of all watchers' subscriptions.
     var interests: WatchInterest { WatchInterest(rawValue: asked.load(ordering: .relaxed)) }
 
-    /// Watchers now.
+    /// The current number of watchers.
     var count: Int { state.withLock { $0.watchers.count } }
 
-    /// The next line's number, by which watchers can sort lines of different loops.
+    /// Returns the next line number, which lets watchers order lines from different loops.
     func nextLineNumber() -> UInt64 {
         lineNumbers.wrappingAdd(1, ordering: .relaxed).newValue
     }
 
-    /// Adds a watcher served by `loop`; its number, or nil at the limit.
+    /// Adds a watcher served by `loop` and returns its number, or nil at the limit.
     func add(_ interest: WatchInterest, loop: Int) -> Int? {
         state.withLock { state in
             guard state.watchers.count < Self.watcherLimit else { return nil }
@@ -83,7 +82,7 @@ final class WatchHub: Sendable {
         asked.store(all.rawValue, ordering: .relaxed)
     }
 
-    /// The lines that wait for a watcher.
+    /// Removes and returns a watcher's queued lines.
     func take(_ number: Int) -> [UInt8] {
         state.withLock { state in
             guard let position = state.watchers.firstIndex(where: { $0.number == number }) else {
@@ -95,7 +94,7 @@ final class WatchHub: Sendable {
         }
     }
 
-    /// Queues the lines of `tap` for all who asked for them, and wakes their loops.
+    /// Queues the lines of `tap` for their subscribers and wakes the subscribers' loops.
     func publish(_ tap: borrowing WatchTap, waking inboxes: [LoopInbox]) {
         var rings: [Int] = []
         state.withLock { state in
@@ -131,10 +130,10 @@ final class WatchHub: Sendable {
         }
     }
 
-    /// Room kept for the line that tells of missed ones.
+    /// The bytes reserved for the `skipped=` line.
     private static let skipLineBytes = 32
 
-    /// Begins all counts anew.
+    /// Resets all counters.
     func resetCounts() {
         written.store(0, ordering: .relaxed)
         dropped.store(0, ordering: .relaxed)
@@ -143,12 +142,12 @@ final class WatchHub: Sendable {
     }
 }
 
-/// A place among the watchers, given up with the last reference.
+/// A watcher's registration, removed when the last reference goes away.
 final class WatchSubscription: Sendable {
     private let shared: NodeShared
     let number: Int
 
-    /// Begins to watch; nil where there are too many watchers.
+    /// Registers a watcher; fails if there are too many.
     init?(_ interest: WatchInterest, loop: Int, shared: NodeShared) {
         guard let number = shared.watchers.add(interest, loop: loop) else { return nil }
         self.shared = shared
@@ -162,12 +161,12 @@ final class WatchSubscription: Sendable {
     }
 }
 
-/// The lines of one watcher, sent as they come.
+/// Streams one watcher's lines as they arrive.
 struct WatchStream: ReplyStream {
     let subscription: WatchSubscription
 
-    /// A watcher has no further commands: what it sends is thrown away, and tells whether it is
-    /// still there.
+    /// True because a watcher sends no more commands; its input is read only to detect a
+    /// disconnect.
     var discardsInput: Bool { true }
 
     mutating func produce(

@@ -1,4 +1,4 @@
-// The words of `watch`.
+// The arguments of `watch`.
 internal import DataPlane
 
 /// The kinds of lines that a watcher asked for.
@@ -10,10 +10,10 @@ struct WatchInterest: OptionSet, Sendable {
     static let mutations = WatchInterest(rawValue: 4)
     static let deletions = WatchInterest(rawValue: 8)
     static let connevents = WatchInterest(rawValue: 16)
-    /// Kinds that memcached knows and of which nothing is ever told here: they may be asked for.
+    /// memcached event kinds that Kiln accepts but never emits.
     static let silent = WatchInterest(rawValue: 32)
 
-    /// The kind of that name; nil for none of memcached's.
+    /// Parses an event kind; fails if memcached has no such kind.
     init?(word: String) {
         switch word {
         case "evictions": self = .evictions
@@ -38,7 +38,7 @@ struct WatchInterest: OptionSet, Sendable {
         if mask.contains(.deletions) { insert(.deletions) }
     }
 
-    /// The events that the shards have to note for it.
+    /// The events that shards must record for this subscription.
     var shardMask: WatchMask {
         var mask: WatchMask = []
         if contains(.evictions) { mask.insert(.evictions) }

@@ -1,4 +1,4 @@
-// Where a loop collects the lines of a turn for watchers.
+// A loop's buffer for one turn's watcher lines.
 internal import DataPlane
 internal import MemcacheProtocol
 internal import NodeTransport
@@ -6,7 +6,7 @@ internal import Primitives
 internal import Storage
 internal import Synchronization
 
-/// The reason why a connection ended, in memcached's words.
+/// The reason why a connection closed, using memcached's names.
 enum CloseReason {
     case normal, error, idleTimeout, shutdown
 
@@ -20,9 +20,9 @@ enum CloseReason {
     }
 }
 
-/// Takes what shards and connections note for watchers, while there are any.
+/// Collects shard and connection events while there are watchers.
 struct WatchTap: ~Copyable {
-    /// Bytes of lines per turn; events on top are dropped and counted.
+    /// The maximum bytes of lines per turn; further events are dropped and counted.
     static let limitBytes = 256 << 10
 
     /// The lines' kinds, and where each ends in ``text``.
@@ -43,7 +43,7 @@ struct WatchTap: ~Copyable {
         text.removeAll()
     }
 
-    /// Takes the events of the command that has just run on `shard`, whose lock is held.
+    /// Collects the events of the command that just ran on `shard`, whose lock must be held.
     mutating func take(
         _ shard: inout ShardInstance, _ verb: Verb, _ key: UnsafeRawBufferPointer,
         descriptor: Int32,
@@ -66,7 +66,7 @@ struct WatchTap: ~Copyable {
         shard.events.removeAll()
     }
 
-    /// Takes the evictions recorded since the last call.
+    /// Collects the evictions recorded since the last call.
     mutating func takeEvictions(_ shard: inout ShardInstance, at now: ClockReading) {
         guard shard.watching.contains(.evictions) else { return }
         let (records, skipped) = shard.store.takeEvictions()
@@ -116,7 +116,7 @@ struct WatchTap: ~Copyable {
         text.append(peer.isUnix ? " transport=local" : " transport=tcp")
     }
 
-    /// Begins a line with its time and number; false where there is no room for it.
+    /// Starts a line with its time and number; returns false if the buffer is full.
     private mutating func begin() -> Bool {
         guard text.count < Self.limitBytes else {
             hub.dropped.wrappingAdd(1, ordering: .relaxed)
