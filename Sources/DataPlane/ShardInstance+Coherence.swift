@@ -93,7 +93,7 @@ extension ShardInstance {
         let hash = KeyHash(of: key)
         var command = Command(verb: .quit, lineCount: 0)
         guard parser.parse(line, from: 0, into: &command) == .complete else {
-            preconditionFailure("what is queued was parsed before")
+            preconditionFailure("a queued command must parse")
         }
         switch command.verb {
         case .get, .gets, .gat, .gats:

@@ -87,7 +87,7 @@ extension UnsafeMutableRawPointer {
     /// Converts an address, the form in which callers pass memory to this module, to a pointer.
     static func at(_ address: UInt) -> UnsafeMutableRawPointer {
         guard let memory = UnsafeMutableRawPointer(bitPattern: address) else {
-            preconditionFailure("no memory lies at 0")
+            preconditionFailure("the address is null")
         }
         return memory
     }

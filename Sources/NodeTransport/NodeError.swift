@@ -121,118 +121,116 @@ extension NodeError: CustomStringConvertible {
         switch self {
         case .outOfRange(let setting, let value, let allowed):
             "\(setting) is \(value); it must be from \(allowed.lowerBound) through"
-                + " \(allowed.upperBound): choose a value in that range"
+                + " \(allowed.upperBound)"
         case .itemLimitAboveMemory(let item, let memory):
             "-I allows items of \(item) bytes, but an item may take at most half of the memory"
                 + " limit of \(memory) bytes: raise -m or lower -I"
         case .noTestSwitches(let variable):
-            "\(variable) is set, which only a build for tests knows: unset it, or build with"
+            "\(variable) is set, but only test builds support it: unset it, or build with"
                 + " KILN_TEST_SWITCHES=1"
         case .nothingToListenOn:
-            "no address to listen on is left: give -l ADDRESS or -s PATH"
+            "no address to listen on: set -l ADDRESS or -s PATH"
         case .listenNeedsTLS(let address):
-            "-l asks for TLS at \(address), and the node has no certificate: give --tls-cert, or -Z"
-                + " with -o ssl_chain_cert=..,ssl_key=.."
+            "-l requires TLS on \(address), but the node has no certificate: set --tls-cert, or -Z"
+                + " with -o ssl_chain_cert=FILE,ssl_key=FILE"
         case .unknownAddress(let address, _):
-            "cannot use the listen address \(address) (\(reason)): give -l an address of this"
+            "cannot use the listen address \(address) (\(reason)): set -l to an address of this"
                 + " machine"
         case .cannotListen(let path, let code) where path.hasPrefix("/"):
-            "cannot open the socket \(path) (\(Self.text(code))): give -s a path in a directory"
-                + " that is there, and in which this user may make files"
+            "cannot open the socket \(path) (\(Self.text(code))): set -s to a path in an existing"
+                + " directory that this user can write to"
         case .cannotListen(let address, let code):
             "cannot listen on \(address) (\(Self.text(code))): choose another port with -p or"
-                + " another address with -l, or stop the program that holds it"
+                + " another address with -l, or stop the program that is using it"
         case .cannotListenForHTTP(let address, let cause):
-            "cannot serve the admin pages on \(address) (\(cause.reason)): give --http-listen"
-                + " another HOST:PORT, or off"
+            "cannot serve the admin pages on \(address) (\(cause.reason)): set --http-listen to"
+                + " another HOST:PORT, or to off"
         case .cannotServeHTTP(let reason):
-            "cannot serve the admin pages (\(reason)): start again, or give --http-listen off"
+            "cannot serve the admin pages (\(reason)): restart the node, or use --http-listen off"
         case .unknownUser(let name):
-            "there is no user \(name) on this machine: give -u the name of an existing user"
+            "there is no user \(name) on this machine: set -u to the name of an existing user"
         case .cannotBecomeUser(let name, let code):
             "cannot become user \(name) (\(Self.text(code))): start as root, or leave out -u"
         case .cannotWrite(let path, let code):
-            "cannot write \(path) (\(Self.text(code))): choose a path this user may write"
+            "cannot write \(path) (\(Self.text(code))): choose a path that this user can write to"
         case .tooFewDescriptors(let needed, let allowed):
-            "the connection limit needs \(needed) open files, this process may have \(allowed):"
-                + " raise `ulimit -n` or lower -c"
+            "the connection limit needs \(needed) open files, but this process is limited to"
+                + " \(allowed): raise `ulimit -n` or lower -c"
         case .cannotReserveMemory(let bytes):
-            "the system refused \(bytes) bytes of address space: lower -m, or raise `ulimit -v`"
+            "cannot reserve \(bytes) bytes of address space: lower -m, or raise `ulimit -v`"
         case .cannotShareMemory(let bytes, let code):
-            "the system refused \(bytes >> 20) MiB of memory to share with programs"
-                + " (\(Self.text(code))): lower --near-memory, or give the node more; Linux must be"
-                + " 5.1 or later"
+            "cannot allocate \(bytes >> 20) MiB of shared memory for near clients"
+                + " (\(Self.text(code))): lower --near-memory, or give the node more memory; Linux"
+                + " 5.1 or later is required"
         case .damagedLog(let path, let error):
             "\(path): \(error)"
         case .missingLogFile(let path):
-            "\(path) is missing beside other files of the same log, so what this node promised is"
-                + " not known: restore it, or \(RaftError.remedy)"
+            "\(path) is missing from the consensus log, so this node's votes and log entries are"
+                + " unknown: restore the file, or \(RaftError.remedy)"
         case .logFileFailed(let call, let path, let code):
-            "\(call) of \(path) failed (\(Self.text(code))), so what is on disk is not known and"
-                + " the node stops: check the disk and who may write there, then start it again"
+            "\(call) of \(path) failed (\(Self.text(code))); the node is stopping because the state"
+                + " on disk is unknown: check the disk and its permissions, then restart the node"
         case .badKeyFile(let path, let reason):
             "--cluster-key-file \(path): \(reason)"
         case .cannotAdvertise(let host):
-            "other nodes and clients cannot be told \"\(host)\": give --advertise the name or"
-                + " address by which they reach this machine"
+            "cannot advertise \"\(host)\" to other nodes and clients: set --advertise to the name"
+                + " or address at which they can reach this machine"
         case .badName(let option, let word):
-            "\(option) \"\(word)\": it must have 1 through 255 letters, digits and"
-                + " signs of ASCII, without spaces and |"
+            "\(option) \"\(word)\": it must be 1 to 255 printable ASCII characters, without spaces"
+                + " or |"
         case .expectsWithoutJoin(let count):
-            "--bootstrap-expect \(count) waits for nodes it has no way to find: give --join their"
-                + " addresses"
+            "--bootstrap-expect \(count) needs the addresses of the other nodes: list them with"
+                + " --join"
         case .needsClusterKey(let address):
-            "other nodes reach this one at \(address), over a network, and whoever else can would"
-                + " belong to the cluster: give --cluster-key-file, or a loopback address, or"
-                + " --insecure"
+            "the peer address \(address) is reachable over the network, so anyone could join the"
+                + " cluster: set --cluster-key-file, use a loopback address, or pass --insecure"
         case .needsClusterKeyForAccounts(let address):
-            "clients have to log in, but any program that reaches \(address) could join the cluster"
-                + " and read everything: give --cluster-key-file, or --insecure"
+            "clients must log in, but any program that can reach \(address) could join the cluster"
+                + " and read all data: set --cluster-key-file, or pass --insecure"
         case .peerPortOutOfRange(let port):
-            "other nodes would connect to port \(port), the client port + 10000; the highest is"
-                + " 65535: give --peer-listen HOST:PORT, or a lower -p"
+            "the peer port would be \(port) (the client port + 10000), but the highest port is"
+                + " 65535: set --peer-listen HOST:PORT, or lower -p"
         case .clusterNeedsTCP:
-            "a node of a cluster serves TCP, as the others' clients must reach it: give -l an"
-                + " address"
+            "a cluster node needs a TCP address so that clients on other machines can reach it: set"
+                + " one with -l"
         case .memoryFileInUse(let path):
-            "another node keeps its items in \(path): stop it, or give each node a --memory-file of"
-                + " its own"
+            "another node keeps its items in \(path): stop it, or give each node its own"
+                + " --memory-file"
         case .dataDirectoryInUse(let path):
-            "--data-dir \(path) is in use by another process: stop it, or give another directory"
+            "--data-dir \(path) is in use by another process: stop it, or choose another directory"
         case .foreignDataDirectory(let path, let name, let wanted):
-            "--data-dir \(path) belongs to the node \(name), not to \(wanted): give the directory"
-                + " of this node, or --node-name \(name)"
+            "--data-dir \(path) belongs to the node \(name), not to \(wanted): use this node's own"
+                + " directory, or --node-name \(name)"
         case .damagedIdentity(let path):
-            "\(path) is damaged, so this node does not know who it was: \(RaftError.remedy)"
+            "\(path) is damaged, so this node cannot recover its identity: \(RaftError.remedy)"
         case .controlPlane(let error): "the node cannot take part in a cluster: \(error)"
         case .nameTaken(let name, let address):
-            "the node at \(address) is called \(name), too, and was there first: give this one"
-                + " another --node-name"
+            "the node at \(address) already has the name \(name): give this node a different"
+                + " --node-name"
         case .tooManyHotKeyRules(let count, let limit):
-            "--hot-keys-policy is given \(count) times; \(limit) are allowed: shorter prefixes are"
-                + " for more keys"
+            "--hot-keys-policy is given \(count) times, but the limit is \(limit): use shorter"
+                + " prefixes to cover more keys with one rule"
         case .twoHotKeyRules(let prefix):
-            "--hot-keys-policy is given twice for the prefix \"\(prefix)\": leave one out"
+            "--hot-keys-policy is given twice for the prefix \"\(prefix)\": remove one of them"
         case .tls(let error): "\(error)"
         case .foreignPeerCertificate(let path, let names, let wanted):
-            "--peer-tls-cert \(path) is a certificate of [\(names)], not of this node: it must have"
-                + " \(wanted) among its subject alternative names, or --node-name must be one of"
+            "--peer-tls-cert \(path) is a certificate for [\(names)], not for this node: its"
+                + " subject alternative names must include \(wanted), or --node-name must be one of"
                 + " them"
         case .unprotected(.clients(let address)):
-            "whoever reaches \(address) could read and change everything: give --auth-file"
-                + " (KILN_AUTH_FILE), so that clients log in, or --tls-cert with --tls-ca"
-                + " (KILN_TLS_CERT, KILN_TLS_CA), so that they show a certificate; or a loopback"
-                + " address with -l; or --insecure (KILN_INSECURE=true), on a network where"
-                + " everybody may"
+            "anyone who can reach \(address) could read and change all data: require a login with"
+                + " --auth-file (KILN_AUTH_FILE), require client certificates with --tls-cert and"
+                + " --tls-ca (KILN_TLS_CERT, KILN_TLS_CA), listen on a loopback address with -l, or"
+                + " pass --insecure (KILN_INSECURE=true) on a trusted network"
         case .unprotected(.pages(let address)):
-            "whoever reaches the admin pages on \(address) could read the names of keys: give"
-                + " --auth-file, which they ask for, too; or a loopback address with --http-listen;"
-                + " or --insecure (KILN_INSECURE=true), on a network where everybody may"
+            "anyone who can reach the admin pages on \(address) could read key names: require a"
+                + " login with --auth-file, use a loopback address with --http-listen, or pass"
+                + " --insecure (KILN_INSECURE=true) on a trusted network"
         case .badAuthFile(let path, let line, let reason):
             "--auth-file \(path)\(line > 0 ? ", line \(line)" : ""): \(reason)"
         case .system(let call, let code):
-            "\(call) failed (\(Self.text(code))): the system is out of a resource the node needs;"
-                + " free it and start again"
+            "\(call) failed (\(Self.text(code))): the system is out of a resource that the node"
+                + " needs; free some and restart the node"
         }
     }
 

@@ -84,8 +84,8 @@ package struct UnsafeSwitches: OptionSet, Sendable {
         guard !isEmpty else { return }
         logger.critical(
             """
-            \(Self.variable) is set: this node breaks the promises of the cache on purpose. It is \
-            for tests of tests
+            \(Self.variable) is set: this node deliberately breaks the cache's guarantees. Use \
+            it only for testing
             """)
     }
 

@@ -51,11 +51,11 @@ extension ClusterRouter {
             let (number, read) = (queue.pointee.number, fills.reads.read(of: queue.pointee.number))
             // Allow for a request to the owner that was sent just before the deadline.
             if let read, read.deadline.advanced(by: .milliseconds(1_500)) < forwarder.now {
-                throw BrokenInvariant(description: "\(number) waits longer than it wanted")
+                throw BrokenInvariant(description: "\(number) is waiting past its deadline")
             }
             for slot in queue.pointee.reservedNumbers
             where read?.slot != slot && !deferred.awaits(slot, of: number) {
-                throw BrokenInvariant(description: "nobody gives \(number) reply \(slot)")
+                throw BrokenInvariant(description: "reply \(slot) of \(number) has no source")
             }
         }
     }
@@ -95,7 +95,7 @@ extension Forwarder {
                 missing -= 1
                 let queue = replies.connections.find(connection)
                 guard queue?.pointee.blockedBy.contains(number) != true else { continue }
-                throw BrokenInvariant(description: "link \(number) blocks one that is not blocked")
+                throw BrokenInvariant(description: "link \(number) lists an unblocked connection")
             }
         }
         guard missing == 0 else {
@@ -113,12 +113,12 @@ extension Forwarder {
                 before > request.slot
             {
                 throw BrokenInvariant(
-                    description: "request \(request.slot) would be sent again behind \(before)")
+                    description: "request \(request.slot) would be resent after \(before)")
             }
             guard let queue = replies.connections.find(request.connection) else { continue }
             if !queue.pointee.isPaused {
                 throw BrokenInvariant(
-                    description: "commands behind request \(request.slot) can overtake it")
+                    description: "commands after request \(request.slot) can overtake it")
             }
         }
     }
@@ -170,15 +170,15 @@ private struct Claims {
             if claim.slot != slots.last {
                 slots.append(claim.slot)
             } else if claim.part == claimed[place - 1].part {
-                return "two requests are to give reply \(claim.slot)"
+                return "two requests claim reply \(claim.slot)"
             }
         }
         let awaited = queue.awaitedNumbers
         if slots != awaited {
             if let lost = awaited.first(where: { !slots.contains($0) }) {
-                return "nobody gives reply \(lost)"
+                return "no request will supply reply \(lost)"
             }
-            return "replies \(slots) are to be given, \(awaited) are awaited"
+            return "requests claim replies \(slots), but \(awaited) are awaited"
         }
         for claim in claimed {
             if let broken = objection(to: requests[claim.request], queue.keys) { return broken }
@@ -221,7 +221,7 @@ extension DeferredCommands {
             if reply.request == nil, !queue.pointee.reservedNumbers.contains(reply.slot) {
                 throw BrokenInvariant(
                     description:
-                        "command \(ticket) is to give reply \(reply.slot), which is not its")
+                        "command \(ticket) claims reply \(reply.slot), which is not reserved")
             }
         }
         let noted = forwarder.replies.connections.queues.reduce(0) {

@@ -66,6 +66,7 @@ def test_copies_of_large_values_close_no_link() -> None:
                 assert writer.set(other, b"v") == b"STORED"
         assert "does not read its replies" not in owner.log()
         assert "hung up" not in home.log()
+        assert "it closed the connection" not in home.log()
 
 
 def test_clients_that_pipeline_wait_for_each_other() -> None:

@@ -30,7 +30,7 @@ def key_file(path: Path, byte: int = 7, mode: int = 0o600) -> str:
 
 def test_a_duplicate_name_is_refused_and_the_first_stays(five: Cluster) -> None:
     # It may end before it could be asked for its port: it is run to its end, not as a server.
-    assert "is called n1, too" in fails("--node-name", "n1", *PEER, "--join", five.nodes[0].peer)
+    assert "already has the name n1" in fails("--node-name", "n1", *PEER, "--join", five.nodes[0].peer)
     five.await_ring(5)
 
 
@@ -39,7 +39,7 @@ def test_another_cluster_key_gets_nowhere(tmp_path: Path) -> None:
     with Cluster([1, 1], "--cluster-key-file", right) as cluster:
         for flags in (("--cluster-key-file", key_file(tmp_path / "wrong", 8)), ()):
             with Node("--node-name", "stranger", *PEER, *flags, "--join", cluster.nodes[0].peer) as node:
-                wait_until(lambda node=node: "its cluster key is another one" in node.log(), "it is told why")
+                wait_until(lambda node=node: "its cluster key is different" in node.log(), "it is told why")
                 names = [m["name"] for m in cluster.nodes[0].verb("members")["members"]]
                 assert names == ["n0", "n1"]
         cluster.await_ring(2)
@@ -50,7 +50,7 @@ def test_a_key_file_must_be_private_and_hold_a_key(tmp_path: Path) -> None:
     short = tmp_path / "short"
     short.write_text("abc\n")
     short.chmod(0o600)
-    assert "no 32 bytes" in fails(*PEER, "--cluster-key-file", str(short))
+    assert "expected a 32-byte key" in fails(*PEER, "--cluster-key-file", str(short))
     assert "cannot be opened" in fails(*PEER, "--cluster-key-file", str(tmp_path / "absent"))
 
 
@@ -92,7 +92,7 @@ def test_a_data_directory_is_one_nodes_and_one_processs(tmp_path: Path) -> None:
     assert "belongs to the node a" in fails("--node-name", "b", *PEER, "--data-dir", directory)
     identity = Path(directory) / "identity"
     identity.write_bytes(identity.read_bytes()[:-3])
-    assert "does not know who it was" in fails("--node-name", "a", *PEER, "--data-dir", directory)
+    assert "cannot recover its identity" in fails("--node-name", "a", *PEER, "--data-dir", directory)
 
 
 def test_a_join_address_that_never_answers_is_asked_for_ever() -> None:
@@ -120,7 +120,7 @@ def test_peers_that_talk_garbage_or_an_older_protocol(five: Cluster) -> None:
                     pass
             except ConnectionResetError:
                 pass
-    assert "it speaks version 1 of the protocol" in five.nodes[2].log()
+    assert "it supports version 1 of the peer protocol" in five.nodes[2].log()
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as stranger:
         for size in (0, 1, 13, 1400, 9000):
             stranger.sendto(os.urandom(size), ("127.0.0.1", five.nodes[2].peer_port))

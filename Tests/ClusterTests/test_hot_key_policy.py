@@ -61,7 +61,7 @@ def test_rules_that_cannot_be_are_refused_before_the_node_starts() -> None:
         assert "=never, =always or =auto" in done.stderr
     done = serve(*[word for number in range(65) for word in ("--hot-keys-policy", f"p{number}=never")])
     assert done.returncode == 78
-    assert "--hot-keys-policy is given 65 times; 64 are allowed" in done.stderr
+    assert "--hot-keys-policy is given 65 times, but the limit is 64" in done.stderr
     done = serve("--hot-keys-policy", "a%20=never", "--hot-keys-policy=a =auto")
     assert done.returncode == 78
     assert 'twice for the prefix "a%20"' in done.stderr

@@ -119,7 +119,7 @@ def has_little_room() -> None:
 def test_a_node_without_room_for_its_memory_says_how_much_it_wants(cluster: Cluster, path: Path) -> None:
     words = [kiln_binary(), "near", "--join", cluster.nodes[0].peer, "-s", path, "--near-memory", "40"]
     done = subprocess.run(words, capture_output=True, text=True, timeout=60, check=False, preexec_fn=has_little_room)
-    assert done.returncode > 0 and re.search(r"refused 3[0-9] MiB .* lower --near-memory", done.stderr + done.stdout), done
+    assert done.returncode > 0 and re.search(r"cannot allocate 3[0-9] MiB .* lower --near-memory", done.stderr + done.stdout), done
     assert not path.exists()
 
 

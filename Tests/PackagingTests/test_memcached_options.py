@@ -149,4 +149,4 @@ def test_a_session_without_a_certificate_does_not_go_on_where_one_is_needed(
 def test_an_address_that_asks_for_tls_is_refused_without_a_certificate() -> None:
     command = [kiln_binary(), "serve", "-p", "0", "-l", "mtls:127.0.0.1"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=20, check=False)
-    assert done.returncode == 78 and "-l asks for TLS at 127.0.0.1" in done.stderr
+    assert done.returncode == 78 and "-l requires TLS on 127.0.0.1" in done.stderr

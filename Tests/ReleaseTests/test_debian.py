@@ -30,7 +30,7 @@ def test_the_package_comes_changes_and_goes(debian: Debian, package: Path, forme
     debian.run("dpkg -i /root/former.deb")
     assert "not found" not in debian.run("ldd /usr/bin/kiln")
     # What is released keeps its promises, whoever asks it to break them.
-    assert "only a build for tests" in debian.run("! UNSAFE_FOR_TESTS_ONLY_KILN=old-copies kiln serve 2>&1")
+    assert "only test builds support it" in debian.run("! UNSAFE_FOR_TESTS_ONLY_KILN=old-copies kiln serve 2>&1")
     # No manual is read: a plain Debian may have no program for it.
     assert "kiln" not in debian.run("systemd-analyze verify --man=no kiln.service")
     assert debian.run(SERVES).endswith("b")

@@ -27,8 +27,8 @@ private let (latest, next) = (PeerVersions.latest, PeerVersions.latest + 1)
     func objection() {
         #expect(
             PeerVersions.objection(to: hello(next, next + 1))
-                == "it speaks versions \(next) to \(next + 1) of the protocol,"
-                + " this node versions 4 to \(latest)")
-        #expect(PeerVersions.objection(to: hello(3, 0)).hasPrefix("it speaks version 3 of"))
+                == "it supports versions \(next) to \(next + 1) of the peer protocol,"
+                + " but this node supports versions 4 to \(latest)")
+        #expect(PeerVersions.objection(to: hello(3, 0)).hasPrefix("it supports version 3 of"))
     }
 }

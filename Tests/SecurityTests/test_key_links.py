@@ -81,7 +81,7 @@ def test_a_cluster_changes_over_to_certificates(tmp_path: Path, authority: Autho
 
 
 @pytest.mark.parametrize(
-    ("certified", "own"), [(False, "its cluster key is another one ("), (True, "it has no certificate to show (")]
+    ("certified", "own"), [(False, "its cluster key is different ("), (True, "it has no certificate (")]
 )
 def test_strangers_are_refused_and_both_sides_say_why(
     tmp_path: Path, authority: Authority, certified: bool, own: str
@@ -95,7 +95,7 @@ def test_strangers_are_refused_and_both_sides_say_why(
     with KeyedCluster(tmp_path, []) as cluster, Node(*flags, "--join", cluster.nodes[0].peer) as stranger:
         node = cluster.nodes[0]
         wait_until(lambda: own in stranger.log(), lambda: f"the stranger says why: {stranger.log()[-2000:]}")
-        wait_until(lambda: "its cluster key is another one (" in node.log(), lambda: f"so does {node.log()[-2000:]}")
+        wait_until(lambda: "its cluster key is different (" in node.log(), lambda: f"so does {node.log()[-2000:]}")
 
 
 def test_who_shows_a_certificate_instead_is_not_even_greeted(tmp_path: Path, authority: Authority) -> None:
@@ -112,6 +112,6 @@ def test_who_shows_a_certificate_instead_is_not_even_greeted(tmp_path: Path, aut
                 link.settimeout(10)
                 with link, contextlib.suppress(OSError), context.wrap_socket(link, server_side=True):
                     pytest.fail("it goes on with a stranger")
-                return "does not know this node's cluster key" in node.log()
+                return "does not have this node's cluster key" in node.log()
 
             wait_until(is_refused, "it says why")

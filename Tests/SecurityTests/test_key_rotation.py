@@ -52,7 +52,7 @@ def test_a_key_is_added_used_and_the_old_one_removed(tmp_path: Path) -> None:
         cluster.restart(2)
         cluster.await_ring(3)
         for node in cluster.nodes:
-            assert "another one" not in node.log(), node.log()[-2000:]
+            assert "cluster key is different" not in node.log(), node.log()[-2000:]
 
 
 def test_links_can_be_opened_at_every_step(tmp_path: Path) -> None:
@@ -82,4 +82,4 @@ def test_links_can_be_opened_at_every_step(tmp_path: Path) -> None:
                 with node.connect() as connection:
                     assert connection.ask_line(b"refresh_certs\r\n") == b"OK"
         for node in cluster.nodes:
-            assert "another one" not in node.log(), node.log()[-2000:]
+            assert "cluster key is different" not in node.log(), node.log()[-2000:]

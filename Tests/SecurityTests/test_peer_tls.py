@@ -158,7 +158,7 @@ def test_strangers_are_refused_and_both_sides_say_why(
     foreign = stranger.sign("foreign", "DNS:foreign")
     cases = [
         # Its name and flags, what it says, and what the others say.
-        ("plain", [], "--peer-tls-cert", "speaks no TLS"),
+        ("plain", [], "--peer-tls-cert", "does not use TLS"),
         ("foreign", peer_flags(foreign, stranger), "not accept", "not accept"),
         # It trusts the others, and they don't trust it.
         ("foreign", peer_flags(foreign, authority), "this node's certificate", "certificate is not accepted"),
@@ -185,7 +185,7 @@ def test_a_member_without_a_good_certificate_is_left_out_until_it_has_one(author
     with TLSCluster(authority, 3) as cluster:
         cluster.plain = {2}
         cluster.restart(2)
-        wait_until(lambda: "speaks no TLS" in cluster.nodes[0].log(), "it is refused")
+        wait_until(lambda: "does not use TLS" in cluster.nodes[0].log(), "it is refused")
 
         def is_out() -> bool:
             members = cluster.nodes[0].verb("members")["members"]
@@ -237,8 +237,8 @@ def test_a_member_cannot_take_another_ones_name(trio: TLSCluster, authority: Aut
     for name in ("n1", "N0", "a.example", ".example", "n2:1:2"):
         kind, text = greet(trio.nodes[0], context, name)
         assert kind == REFUSED
-        assert b"not of " + name.removesuffix(":2").encode() in text, text
-    assert "not of n1" in trio.nodes[0].log()
+        assert b"not for " + name.removesuffix(":2").encode() in text, text
+    assert "not for n1" in trio.nodes[0].log()
 
 
 def test_certificates_are_read_again(trio: TLSCluster, authority: Authority) -> None:
@@ -299,8 +299,9 @@ def test_a_plain_cluster_changes_over_while_it_serves(authority: Authority) -> N
                     cluster.nodes[number].process.wait(30)
                     cluster.restart(number)
                     cluster.await_ring(3)
-                # "speaks no TLS, and ..": what a refusal says on either side. Nodes that had no TLS have new logs now.
-                assert not [node.log() for node in cluster.nodes if " TLS, and" in node.log()], step
+                # Every refusal, on either side, has one of these texts. Nodes that had no TLS have new logs now.
+                for refusal in ("does not use TLS, which", "uses TLS, but"):
+                    assert not [node.log() for node in cluster.nodes if refusal in node.log()], step
                 cluster.more = []
         reached = [line for node in cluster.nodes for line in node.log().splitlines() if " reached" in line and "can't" not in line]
         assert reached and all("over TLS" in line for line in reached)
@@ -315,7 +316,7 @@ def test_a_plain_cluster_changes_over_while_it_serves(authority: Authority) -> N
         (["--peer-tls-mode", "off"], "--cluster-key-file"),
         (["--peer-tls-mode", "off", "--peer-tls-cert", "CERT", "--peer-tls-ca", "CA"], "leaves links readable"),
         (["--peer-tls-cert", "/nowhere.pem", "--peer-tls-ca", "CA"], "/nowhere.pem"),
-        (["--peer-tls-cert", "CERT", "--peer-tls-key", "KEY", "--peer-tls-ca", "CA"], "not of this node"),
+        (["--peer-tls-cert", "CERT", "--peer-tls-key", "KEY", "--peer-tls-ca", "CA"], "not for this node"),
     ],
 )
 def test_what_cannot_be_used_is_told(authority: Authority, flags: list[str], words: str) -> None:

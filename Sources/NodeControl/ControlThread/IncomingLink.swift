@@ -216,7 +216,7 @@ extension ControlThread {
             }
             guard link.input.count >= PeerFrame.headerBytes else { return true }
             guard let frame = PeerFrame(at: base), frame.payloadCount <= 1_024 else {
-                refuse(&link, "it does not speak the protocol of kiln's nodes")
+                refuse(&link, "it does not speak Kiln's peer protocol")
                 return false
             }
             let total = PeerFrame.headerBytes + frame.payloadCount
@@ -244,7 +244,7 @@ extension ControlThread {
                 return PeerVersions.objection(to: frame, newest: PeerVersions.newest)
             }
             guard let greeting = PeerGreeting(payload) else {
-                return "it does not speak the protocol of kiln's nodes"
+                return "it does not speak Kiln's peer protocol"
             }
             if let reason = objection(to: greeting, over: link.tls) { return reason }
             let nonce = SecureRandom.bytes(PeerGreeting.nonceBytes)
@@ -256,7 +256,7 @@ extension ControlThread {
             guard
                 cluster.keyring.isCode(
                     payload, of: greeting.text(for: .caller, listenerNonce: nonce))
-            else { return "its cluster key is another one" }
+            else { return "its cluster key is different" }
             reply(.welcome, [], link, version: version)
             welcome(greeting, &link)
             return nil
@@ -354,7 +354,7 @@ extension ControlThread {
             let sealed = Array(UnsafeRawBufferPointer(start: base + 4, count: count))
             link.input.consume(4 + count)
             guard let text = cluster.keyring.open(sealed[...], .stream) else {
-                refuse(&link, "its cluster key is another one")
+                refuse(&link, "its cluster key is different")
                 return false
             }
             // A message of a later release that this one cannot read is skipped.

@@ -44,14 +44,14 @@ public struct ClusterKey: Equatable, Sendable {
                 let bytes = hexadecimal(word) ?? base64(word)
                 guard let key = bytes.flatMap({ ClusterKey($0) }) else {
                     throw line.problem(
-                        "it holds no 32 bytes in base64 or hexadecimal: `head -c 32 /dev/urandom |"
-                            + " base64` makes some")
+                        "expected a 32-byte key in base64 or hexadecimal: generate one with"
+                            + " `head -c 32 /dev/urandom | base64`")
                 }
                 keys.append(key)
             }
-            guard !keys.isEmpty else { throw TextProblem(reason: "it holds no key") }
+            guard !keys.isEmpty else { throw TextProblem(reason: "the file contains no key") }
             guard keys.count <= ClusterKeyring.keyLimit else {
-                throw TextProblem(reason: "it holds more than \(ClusterKeyring.keyLimit) keys")
+                throw TextProblem(reason: "the file has more than \(ClusterKeyring.keyLimit) keys")
             }
             return keys
         } catch { throw .badKeyFile(path: path, reason: "\(error)") }

@@ -39,8 +39,8 @@ package enum PeerHandshake {
         guard stream.hasReceived || PeerTLS.isSession(descriptor) != false else { return .plain }
         var nothing: UInt8 = 0
         let count = withUnsafeMutableBytes(of: &nothing) { stream.receive(descriptor, into: $0) }
-        if count == 0 { return .failed("it hung up") }
-        if count > 0 { return .failed("it speaks before it was asked") }
+        if count == 0 { return .failed("it closed the connection") }
+        if count > 0 { return .failed("it sent data before the greeting") }
         guard errno == EAGAIN || errno == EINTR else {
             return .failed(
                 errno == EPROTO

@@ -7,34 +7,36 @@ extension PeerTLS {
     /// The message to log and send back when a caller does not use TLS.
     package var plainCaller: String {
         guard isByKey else {
-            return "it speaks no TLS, and this cluster's nodes do: start it with --peer-tls-cert"
+            return "it does not use TLS, which this cluster requires: start it with --peer-tls-cert"
                 + " and --peer-tls-ca"
         }
-        return "it speaks no TLS, and this cluster's nodes do: its cluster key is another one or"
-            + " missing, or it has --peer-tls-mode off; start it like the others, or those with"
-            + " --peer-tls-mode prefer until all speak it"
+        return "it does not use TLS, which this cluster requires: its cluster key is different or"
+            + " missing, or it has --peer-tls-mode off; start it with the same settings as the"
+            + " other nodes, or start those with --peer-tls-mode prefer until all nodes use TLS"
     }
 
     /// The message to log when the listener does not use TLS.
     package var plainListener: String {
         guard isByKey else {
-            return "it speaks no TLS, and this node does: start it with --peer-tls-cert and"
-                + " --peer-tls-ca, or this one with --peer-tls-mode prefer until all have them"
+            return "it does not use TLS, which this node requires: start it with --peer-tls-cert"
+                + " and --peer-tls-ca, or start this node with --peer-tls-mode prefer until all"
+                + " nodes have certificates"
         }
-        return "it speaks no TLS, and this node does: start it with this cluster's"
-            + " --cluster-key-file and without --peer-tls-mode off, or this one with"
-            + " --peer-tls-mode prefer until all speak it"
+        return "it does not use TLS, which this node requires: start it with this cluster's"
+            + " --cluster-key-file and without --peer-tls-mode off, or start this node with"
+            + " --peer-tls-mode prefer until all nodes use TLS"
     }
 
     /// Returns the message for a caller that uses TLS when this node does not.
     package static func unexpectedCaller(hasKey: Bool) -> String {
         guard !hasKey else {
-            return "it speaks TLS, and this node does not: start this one without --peer-tls-mode"
-                + " off, or the others with --peer-tls-mode prefer until none has that"
+            return "it uses TLS, but this node does not: start this node without --peer-tls-mode"
+                + " off, or start the others with --peer-tls-mode prefer until all nodes use TLS"
         }
-        return "it speaks TLS, and this node does not: start this one with the others'"
-            + " --cluster-key-file; or, where they have certificates, with --peer-tls-cert and"
-            + " --peer-tls-ca, and the others with --peer-tls-mode prefer until all have them"
+        return "it uses TLS, but this node does not: start this node with the cluster's"
+            + " --cluster-key-file; if the others use certificates, start this node with"
+            + " --peer-tls-cert and --peer-tls-ca, and the others with --peer-tls-mode prefer until"
+            + " all nodes have certificates"
     }
 
     /// Returns an explanation of a TLS failure, with advice on how to fix it.
@@ -46,31 +48,33 @@ extension PeerTLS {
     private static func reasonByKey(_ failure: String) -> String? {
         // The caller gets an alert. The listener fails for lack of a certificate to fall back on.
         if failure.contains("alert handshake failure") || failure.contains("signature algorithm") {
-            return "its cluster key is another one (\(failure)): the first key of the caller's"
-                + " --cluster-key-file must be in the listener's, and --peer-tls-cert is for all"
-                + " nodes or none"
+            return "its cluster key is different (\(failure)): the first key in the connecting"
+                + " node's --cluster-key-file must also be in the accepting node's, and either all"
+                + " nodes or none must have --peer-tls-cert"
         }
         guard failure.contains("verify failed") else { return nil }
-        return "it shows a certificate, and does not know this node's cluster key (\(failure)):"
-            + " start this one with --peer-tls-cert and --peer-tls-ca, too, or that one with"
-            + " --peer-tls-mode prefer until all have them"
+        return "it uses a certificate and does not have this node's cluster key (\(failure)): start"
+            + " this node with --peer-tls-cert and --peer-tls-ca too, or start the peer with"
+            + " --peer-tls-mode prefer until all nodes have certificates"
     }
 
     private static func reasonByCertificates(_ failure: String) -> String? {
         if failure.contains("alert handshake failure") {
-            return "it has no certificate to show (\(failure)): start it with --peer-tls-cert and"
-                + " --peer-tls-ca, too, or this one with --peer-tls-mode prefer until all have them"
+            return "it has no certificate (\(failure)): start it with --peer-tls-cert and"
+                + " --peer-tls-ca too, or start this node with --peer-tls-mode prefer until all"
+                + " nodes have certificates"
         }
         if failure.contains("alert") {
             // An alert means that the peer rejected the handshake.
-            return "it does not accept this node's certificate (\(failure)): both must be valid"
-                + " now, and come from authorities in the other's --peer-tls-ca"
+            return "it does not accept this node's certificate (\(failure)): each node's"
+                + " certificate must be currently valid and issued by an authority in the other"
+                + " node's --peer-tls-ca"
         }
         if failure.contains("verify failed") {
-            return "its certificate is not accepted (\(failure)): it must be valid now, and come"
-                + " from an authority in this node's --peer-tls-ca"
+            return "its certificate is not accepted (\(failure)): it must be currently valid and"
+                + " issued by an authority in this node's --peer-tls-ca"
         }
         guard failure.contains("did not return a certificate") else { return nil }
-        return "it shows no certificate: start it with --peer-tls-cert"
+        return "it presented no certificate: start it with --peer-tls-cert"
     }
 }

@@ -146,9 +146,9 @@ package final class PeerTLS: Sendable {
         guard !stream.isBySharedKey else { return nil }
         let names = nodes.map(nameToShow)
         guard !names.isEmpty, !names.contains(where: stream.isFarEnd(named:)) else { return nil }
-        return "the certificate shown is one of [\(stream.farEndNames)], not of"
-            + " \(names.joined(separator: " or ")): it must have the node's name among its subject"
-            + " alternative names"
+        return "the certificate is for [\(stream.farEndNames)], not for"
+            + " \(names.joined(separator: " or ")): its subject alternative names must include the"
+            + " node's name"
     }
 
     // MARK: Detecting TLS

@@ -23,7 +23,7 @@ package struct InputBuffer {
         var larger = max(capacity, 64)
         while larger - count < extra { larger *= 2 }
         guard let grown = realloc(base, larger) else {
-            fatalError("the system refused \(larger) bytes for a connection's input")
+            fatalError("cannot allocate \(larger) bytes for a connection's input")
         }
         base = grown
         capacity = larger

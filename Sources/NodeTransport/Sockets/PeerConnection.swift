@@ -180,7 +180,7 @@ open class PeerConnection {
     private func begin() throws(PeerFailure) {
         guard let tls = caller.tls, !isPlain else { return sayHello() }
         self.tls = caller.workspace.flatMap { PeerHandshake.begin(tls, $0, descriptor) }
-        guard self.tls != nil else { throw PeerFailure("no encrypted link can be begun") }
+        guard self.tls != nil else { throw PeerFailure("cannot start a TLS handshake") }
         state = .securing
     }
 
@@ -243,7 +243,7 @@ open class PeerConnection {
         switch (frame.kind, state) {
         case (.challenge, .greeting):
             guard let greeting, let proof = caller.keyring.proof(payload, greeting) else {
-                throw PeerFailure("its cluster key is another one")
+                throw PeerFailure("its cluster key is different")
             }
             state = .proving
             append(.proof, proof)
@@ -268,12 +268,12 @@ open class PeerConnection {
         }
         return isClientPort
             ? "it is a client port: \(Self.portHint)"
-            : "it does not speak the protocol of kiln's nodes"
+            : "it does not speak Kiln's peer protocol"
     }
 
     /// Advice for a user who may have given a client port instead of a peer port.
     package static let portHint =
-        "--join takes peer ports: client ports + 10000, unless --peer-listen says otherwise"
+        "--join takes peer ports: the client port + 10000, unless --peer-listen is set"
 
     // MARK: Sending and receiving
 
@@ -312,7 +312,7 @@ open class PeerConnection {
             tls?.receive(descriptor, into: space)
             ?? recv(descriptor, space.baseAddress, space.count, 0)
         if count < 0 && (errno == EAGAIN || errno == EINTR) { return false }
-        guard count != 0 else { throw PeerFailure("it hung up") }
+        guard count != 0 else { throw PeerFailure("it closed the connection") }
         guard count > 0 else { throw failure }
         input.count += count
         return true

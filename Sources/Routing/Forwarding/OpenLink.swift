@@ -271,12 +271,12 @@ struct OpenLink: ~Copyable {
     var brokenInvariant: String? {
         var count = 0
         forEach { _ in count += 1 }
-        if count != underWay { return "\(count) requests are under way, \(underWay) are counted" }
+        if count != underWay { return "\(count) requests are in flight, \(underWay) are counted" }
         if oldest < next && requests[place(of: oldest)] == nil { return "the oldest was answered" }
         if zip(stragglers, stragglers.dropFirst()).contains(where: { $0.number >= $1.number }) {
             return "stragglers are out of order"
         }
-        if let last = stragglers.last, last.number >= oldest { return "a straggler is no old one" }
+        if let last = stragglers.last, last.number >= oldest { return "a straggler is too recent" }
         return nil
     }
 }

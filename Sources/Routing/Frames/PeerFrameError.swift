@@ -27,12 +27,13 @@ extension PeerFrameError: CustomStringConvertible {
     /// The reason, as logged and sent to the peer.
     public var description: String {
         switch self {
-        case .noFrame: "it does not speak the protocol of kiln's nodes"
-        case .unexpected(let count): "it sent what no node asks, or \(count) bytes at once"
-        case .unasked: "it sent what was not asked for"
-        case .severalCommands: "its request is more than one command"
-        case .cutCommand: "its request is not whole"
-        case .unreadable: "it sent a message that can't be read"
+        case .noFrame: "it does not speak Kiln's peer protocol"
+        case .unexpected(let count):
+            "it sent a frame of an unexpected kind or size (\(count) bytes)"
+        case .unasked: "it sent an unexpected frame"
+        case .severalCommands: "its request has more than one command"
+        case .cutCommand: "its request is incomplete"
+        case .unreadable: "it sent a malformed message"
         case .refused(let reason): "it refuses this node: \(reason)"
         }
     }

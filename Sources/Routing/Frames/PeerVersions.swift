@@ -45,8 +45,8 @@ public enum PeerVersions {
 
     /// Returns the error message for a peer with no version in common.
     public static func objection(to hello: PeerFrame, newest: UInt16 = latest) -> String {
-        "it speaks \(text(hello.version, newestVersion(in: hello))) of the protocol, this node"
-            + " \(text(oldest, newest))"
+        "it supports \(text(hello.version, newestVersion(in: hello))) of the peer protocol, but"
+            + " this node supports \(text(oldest, newest))"
     }
 
     private static func text(_ oldest: UInt16, _ newest: UInt16) -> String {
