@@ -1,14 +1,14 @@
-// Processor hints and memory operations that Swift lacks. They make no system call and keep no state, so pure rooms may
+// CPU hints and memory operations that Swift lacks. They make no system call and keep no state, so pure modules may
 // use them.
 #ifndef KILN_CINTRINSICS_SHIM_H
 #define KILN_CINTRINSICS_SHIM_H
 
 #include <stdint.h>
 
-/// Asks the processor to fetch the cache line at `address`. Never faults, whatever the address.
+/// Prefetches the cache line at `address`. Never faults, whatever the address.
 static inline void kiln_prefetch(const void *address) { __builtin_prefetch(address, 0, 3); }
 
-/// Asks the processor to fetch the cache line at `address` for writing.
+/// Prefetches the cache line at `address` for writing.
 static inline void kiln_prefetch_write(const void *address) { __builtin_prefetch(address, 1, 3); }
 
 /// Returns 1 if two byte ranges are equal.

@@ -43,8 +43,8 @@ static inline void kiln_name_thread(const char *name) { pthread_setname_np(pthre
 /// Lets the calling thread wake up within a nanosecond of the requested time, instead of the default 50 microseconds.
 static inline void kiln_sleep_precisely(void) { prctl(PR_SET_TIMERSLACK, 1UL); }
 
-/// Gives the calling thread long slices of processor time (Linux 6.12; ignored by older kernels). Threads that wake for
-/// short work then preempt it at once, instead of waiting some milliseconds for the end of its slice.
+/// Gives the calling thread long CPU time slices (Linux 6.12; ignored by older kernels). Threads that wake for
+/// short work then preempt it at once, instead of waiting milliseconds for the end of its slice.
 static inline void kiln_give_way(void) {
     // The struct of sched_getattr(2), which glibc declares only since 2.41.
     struct {
@@ -73,8 +73,8 @@ static inline int kiln_limit_stops_dumps(void) {
     return is_read && first != '@';
 }
 
-/// Prevents core dumps, and keeps programs that the process starts from gaining rights. A dump would contain keys and
-/// values, and writing its gigabytes would keep the sockets open meanwhile.
+/// Prevents core dumps, and keeps programs that the process starts from gaining privileges. A dump would contain keys
+/// and values, and the sockets would stay open while its gigabytes are written.
 ///
 /// With `dumps` it allows core dumps up to the system's limit, even after the process has changed its user. Returns 0
 /// if that limit is zero.
@@ -104,10 +104,10 @@ static inline int kiln_accept(int listener) {
     return accept4(listener, 0, 0, SOCK_NONBLOCK | SOCK_CLOEXEC);
 }
 
-// Its header would declare `winsize` in this module, and other rooms have it from Glibc.
+// Declared here because <sys/ioctl.h> would redeclare `winsize`, which other modules import from Glibc.
 extern int ioctl(int descriptor, unsigned long request, ...);
 
-/// The number of bytes that a socket has not sent yet; for TCP, those that the far end has not acknowledged.
+/// The number of bytes that a socket has not sent yet; for TCP, those that the peer has not acknowledged.
 static inline int kiln_queued_bytes(int descriptor) {
     int count = 0;
     return ioctl(descriptor, 0x5411 /* SIOCOUTQ */, &count) == 0 ? count : 0;
@@ -135,22 +135,22 @@ static inline int kiln_collapse(void *address, unsigned long count) {
     return madvise(address, count, 25 /* MADV_COLLAPSE */);
 }
 
-/// Gives a part of a file back to its system: it reads as zero from then on, also where it is mapped. 0 on success.
+/// Punches a hole in a file: the range is freed and reads as zeros, including in existing mappings. 0 on success.
 static inline int kiln_remove(int descriptor, long offset, long count) {
     return (int)syscall(SYS_fallocate, descriptor, 1 | 2 /* FALLOC_FL_KEEP_SIZE | FALLOC_FL_PUNCH_HOLE */, offset, count);
 }
 
-/// Has a file's system keep room for `count` bytes from `offset` on; 0 on success, else the error. glibc's own function
-/// would write to systems that can't.
+/// Preallocates `count` bytes of a file at `offset`; returns 0 or an errno. Unlike glibc's posix_fallocate, it does not
+/// fall back to writing zeros on file systems without fallocate.
 static inline int kiln_allocate(int descriptor, long offset, long count) {
     return syscall(SYS_fallocate, descriptor, 0, offset, count) == 0 ? 0 : errno;
 }
 
-/// Makes a file of `count` bytes in memory, without a name, and maps it. All its pages are allocated at once, so that
-/// nobody who uses it later gets SIGBUS. Its length can't change any more; with `is_read_only` only this mapping can
-/// be written (Linux 5.1).
+/// Creates and maps an anonymous memory file of `count` bytes. All pages are allocated up front, so that no later
+/// access gets SIGBUS. The file's size is sealed. With `is_read_only`, it can be written only through this mapping
+/// (Linux 5.1).
 ///
-/// Returns the descriptor; -1 if that failed, with the reason in `errno`.
+/// Returns the descriptor, or -1 with `errno` set.
 static inline int kiln_shared_memory(const char *name, unsigned long count, int is_read_only, void **address) {
     // Constants that glibc declares only under _GNU_SOURCE: MFD_CLOEXEC | MFD_ALLOW_SEALING, F_ADD_SEALS, and the seals
     // F_SEAL_SEAL | F_SEAL_SHRINK | F_SEAL_GROW and F_SEAL_FUTURE_WRITE.
@@ -169,7 +169,7 @@ static inline int kiln_shared_memory(const char *name, unsigned long count, int 
     return -1;
 }
 
-/// Makes an empty file in memory, without a name; -1 if that failed, with the reason in `errno`.
+/// Creates an empty anonymous memory file. Returns the descriptor, or -1 with `errno` set.
 static inline int kiln_memory_file(const char *name) {
     return (int)syscall(SYS_memfd_create, name, 1 /* MFD_CLOEXEC */);
 }

@@ -48,14 +48,14 @@ static inline int kiln_hmac(const unsigned char *key, int keyCount, const unsign
 /// Fills `count` bytes with cryptographically secure random numbers; 1 on success.
 static inline int kiln_random(unsigned char *bytes, int count) { return RAND_bytes(bytes, count) == 1; }
 
-/// The scrypt hash (RFC 7914) of a password, 32 bytes long, with N = 2^14, r = 8 and p = 1: 16 MiB and some 50 ms. 1 on
-/// success.
+/// The scrypt hash (RFC 7914) of a password, 32 bytes long, with N = 2^14, r = 8 and p = 1: 16 MiB and about 50 ms.
+/// 1 on success.
 static inline int kiln_scrypt(const unsigned char *password, unsigned long count, const unsigned char *salt,
                               unsigned long saltCount, unsigned char *hash) {
     return EVP_PBE_scrypt((const char *)password, count, salt, saltCount, 1 << 14, 8, 1, 64 << 20, hash, 32);
 }
 
-/// Returns 1 if `count` bytes are equal, in a time that does not depend on them.
+/// Returns 1 if `count` bytes are equal, comparing in constant time.
 static inline int kiln_same_bytes(const void *left, const void *right, unsigned long count) {
     return CRYPTO_memcmp(left, right, count) == 0;
 }

@@ -10,7 +10,7 @@
 #include <openssl/x509v3.h>
 #include <string.h>
 
-/// The connection between a session and its socket during a call.
+/// The input and output buffers that a session uses in place of a socket during one call.
 struct kiln_pipe {
     const unsigned char *input;
     unsigned long unread;
@@ -64,7 +64,7 @@ static inline BIO_METHOD *kiln_pipe_methods(void) {
     return methods;
 }
 
-/// Writes the reason of the last failure, in OpenSSL's words; at least one byte of `text` is written.
+/// Writes OpenSSL's description of the last failure to `text`, which must hold at least one byte.
 static inline void kiln_tls_reason(char *text, unsigned long count) {
     unsigned long code = ERR_peek_last_error();
     // The system's reason for an unreadable file precedes OpenSSL's "system lib".
@@ -77,7 +77,7 @@ static inline void kiln_tls_reason(char *text, unsigned long count) {
     ERR_clear_error();
 }
 
-/// Sessions can be resumed only if context and session have the same purpose.
+/// The session ID context: OpenSSL resumes a session only if its ID context matches.
 static const unsigned char kiln_tls_purpose[4] = {'k', 'i', 'l', 'n'};
 
 /// Creates a context for TLS 1.2 and later; null on failure.
@@ -98,7 +98,7 @@ static inline SSL_CTX *kiln_tls_context(int is_server) {
     return context;
 }
 
-/// Uses a certificate and the intermediate ones that follow it; 1 on success.
+/// Loads a certificate and the intermediate certificates that follow it; 1 on success.
 static int kiln_tls_use_chain(SSL_CTX *context, BIO *input) {
     X509 *certificate = PEM_read_bio_X509_AUX(input, 0, 0, 0);
     int isUsed = certificate != 0 && SSL_CTX_use_certificate(context, certificate) == 1;
@@ -116,7 +116,7 @@ static int kiln_tls_use_chain(SSL_CTX *context, BIO *input) {
     return 1;
 }
 
-/// Uses a certificate with its chain, and its key, from texts in PEM form; 1 on success.
+/// Loads a certificate chain and its private key from PEM text; 1 on success.
 static inline int kiln_tls_identity(SSL_CTX *context, const void *chain, int chain_count, const void *key,
                                     int key_count) {
     ERR_clear_error();
@@ -132,7 +132,7 @@ static inline int kiln_tls_identity(SSL_CTX *context, const void *chain, int cha
     return isUsed;
 }
 
-/// Trusts the authorities, and reads the revocations, in a text in PEM form; a server names the authorities to its
+/// Loads trusted CA certificates and revocation lists from PEM text. A server also sends the CA names to its
 /// clients. 1 on success.
 static inline int kiln_tls_trust(SSL_CTX *context, const void *text, int count, int is_server) {
     ERR_clear_error();
@@ -171,7 +171,7 @@ static inline int kiln_tls_minimum(SSL_CTX *context, int is_1_3) {
 #define KILN_TLS_KEY_NAME_BYTES 16
 #define KILN_TLS_SECRET_BYTES 32
 
-/// Keys that both ends of a session have in advance: pre-shared keys of RFC 8446, section 4.2.11.
+/// The pre-shared keys of a context (RFC 8446, section 4.2.11).
 struct kiln_tls_keys {
     int count;
     unsigned char names[KILN_TLS_KEY_LIMIT][KILN_TLS_KEY_NAME_BYTES];
@@ -199,7 +199,7 @@ static SSL_SESSION *kiln_tls_known_session(SSL *session, const unsigned char *se
     return 0;
 }
 
-/// Gives a client the key for its handshake, which is the first one.
+/// The client's PSK callback, which always offers the first key.
 static int kiln_tls_use_key(SSL *session, const EVP_MD *hash, const unsigned char **name, size_t *count,
                             SSL_SESSION **known) {
     // All possible suites have the same hash.
@@ -211,8 +211,8 @@ static int kiln_tls_use_key(SSL *session, const EVP_MD *hash, const unsigned cha
     return *known != 0;
 }
 
-/// Gives a server the key that a client names. If there is none, the server falls back to its certificate, and fails
-/// without one.
+/// The server's PSK callback, which looks up the key that the client offers. If the key is unknown, the server falls
+/// back to its certificate, or fails if it has none.
 static int kiln_tls_find_key(SSL *session, const unsigned char *name, size_t count, SSL_SESSION **known) {
     const struct kiln_tls_keys *keys = (const struct kiln_tls_keys *)SSL_CTX_get_app_data(SSL_get_SSL_CTX(session));
     *known = 0;
@@ -230,14 +230,14 @@ static inline int kiln_tls_share_keys(SSL_CTX *context, struct kiln_tls_keys *ke
     ERR_clear_error();
     SSL_CTX_set_psk_use_session_callback(context, kiln_tls_use_key);
     SSL_CTX_set_psk_find_session_callback(context, kiln_tls_find_key);
-    // A shared key makes the handshake as fast as a ticket would.
+    // Session tickets are unnecessary, because a pre-shared key makes the handshake just as fast.
     SSL_CTX_set_num_tickets(context, 0);
-    // A key is tied to one hash function, so only one suite is allowed, which always fits.
+    // A key is tied to one hash function, so allow only one cipher suite, which always matches.
     return SSL_CTX_set_app_data(context, keys) == 1 && kiln_tls_minimum(context, 1) == 1 &&
            SSL_CTX_set_ciphersuites(context, "TLS_AES_256_GCM_SHA384") == 1;
 }
 
-/// Opens a session that reads and writes through `pipe`, which must live as long; null on failure.
+/// Opens a session that reads and writes through `pipe`, which must outlive it; null on failure.
 static inline SSL *kiln_tls_open(SSL_CTX *context, BIO_METHOD *methods, struct kiln_pipe *pipe, int is_server) {
     ERR_clear_error();
     SSL *session = SSL_new(context);
@@ -275,7 +275,7 @@ static inline int kiln_tls_is_named(X509 *certificate, const char *name, unsigne
     return isNamed;
 }
 
-/// Writes a certificate's subject alternative names, separated by spaces, as far as they fit; at least one byte.
+/// Writes a certificate's subject alternative names, separated by spaces, truncated to `count` (at least 1).
 static inline void kiln_tls_names(X509 *certificate, char *text, unsigned long count) {
     BIO *output = BIO_new(BIO_s_mem());
     GENERAL_NAMES *names = certificate == 0 ? 0 : X509_get_ext_d2i(certificate, NID_subject_alt_name, 0, 0);
@@ -294,14 +294,14 @@ static inline void kiln_tls_names(X509 *certificate, char *text, unsigned long c
     ERR_clear_error();
 }
 
-/// Returns the problem with the far end's certificate, in OpenSSL's words; null if there is none, or no certificate.
+/// Returns OpenSSL's verification error for the peer's certificate; null if it is valid or there is no certificate.
 static inline const char *kiln_tls_complaint(const SSL *session) {
-    // For a session by a shared key, OpenSSL reports "unspecified" about the missing certificate.
+    // For a session with a pre-shared key, OpenSSL reports "unspecified" about the missing certificate.
     long result = SSL_session_reused(session) ? X509_V_OK : SSL_get_verify_result(session);
     return result == X509_V_OK ? 0 : X509_verify_cert_error_string(result);
 }
 
-/// Decrypts into `bytes`. Returns the number of bytes, 0 if the far end closed the session, -1 if more input is needed,
+/// Decrypts into `bytes`. Returns the number of bytes, 0 if the peer closed the session, -1 if more input is needed,
 /// or -2 on failure.
 static inline int kiln_tls_read(SSL *session, void *bytes, int count) {
     ERR_clear_error();
