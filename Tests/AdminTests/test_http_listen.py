@@ -43,9 +43,9 @@ def test_a_default_that_can_not_be_had_is_a_line_in_the_log(start_server: Callab
     port = free_client_port(20_000)
     with socket.create_server(("127.0.0.1", port + 20_000)):
         node = start_server("-p", str(port))
-        assert f"no admin pages: port {port + 20_000} cannot be had" in node.log()
+        assert f"no admin pages: port {port + 20_000} is unavailable" in node.log()
     node = start_server("-p", str(free_client_port(0, range(61_000, 65_536))))
-    assert "admin pages are off: no port follows from the client port" in node.log()
+    assert "admin pages are off: no default port is available" in node.log()
     with pytest.raises(AssertionError, match="no admin pages"):
         _ = node.http_port
 

@@ -250,7 +250,7 @@ def test_files_that_could_not_be_read_are_tried_again(authority: Authority, tmp_
         late = (tmp_path / "late.pem", tmp_path / "late.key")
         name(*late)
         server.process.send_signal(signal.SIGHUP)
-        wait_until(lambda: "the former ones stay in use" in server.log(), "the missing file is told")
+        wait_until(lambda: "keeping the previous ones" in server.log(), "the missing file is told")
         assert subject(server) == "before"
         for source, target in zip(authority.sign("after"), late, strict=True):
             target.write_bytes(source.read_bytes())
@@ -267,7 +267,7 @@ def test_a_reload_does_not_let_strangers_in(authority: Authority, identity: Iden
     with Server("kiln", "--config", str(settings), "-l", "0.0.0.0:0", context=context) as server:
         settings.write_text(common)
         server.process.send_signal(signal.SIGHUP)
-        wait_until(lambda: "the former ones stay in use" in server.log(), "the refusal is told")
+        wait_until(lambda: "keeping the previous ones" in server.log(), "the refusal is told")
         with Connection(("127.0.0.1", server.client_ports[1]), context=context) as known:
             assert known.set(b"k", b"v") == b"STORED"
         with pytest.raises(OSError), Connection(

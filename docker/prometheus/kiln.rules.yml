@@ -132,7 +132,7 @@ groups:
           summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of its requests to other nodes fail"
           runbook: >-
             kiln_forwards_total{result="refused"}: the others are not ready, see KilnNodeNotReady; "unanswered":
-            the network, or a node that hangs. The log says which peer can't be asked.
+            the network, or a node that hangs. The log says which peer is unavailable.
       - alert: KilnHandOffsFail
         expr: max by (job) (increase(kiln_handoff_total{outcome=~"aborted|lost"}[15m])) > 5
         labels: {severity: warning}

@@ -86,7 +86,7 @@ extension LoopClients {
             guard seconds >= Self.pauseSeconds,
                 upload.pointee.received < seconds * Self.shortageRate
             else { continue }
-            giveUp(connection, "its value comes too slowly while memory is short")
+            giveUp(connection, "it is sending a value too slowly while memory is low")
         }
     }
 

@@ -40,8 +40,8 @@ extension NodeShared {
         let more = others == 0 ? "" : " (\(others) more requests since the last such warning)"
         logger.warning(
             """
-            a client at \(peer.placeText) speaks memcached's binary protocol, which this node does \
-            not: switch it to the text protocol\(more)
+            a client at \(peer.placeText) uses memcached's binary protocol, which is disabled \
+            on this port: switch it to the text protocol\(more)
             """)
     }
 
@@ -54,9 +54,9 @@ extension NodeShared {
         let what =
             error.reason == .httpRequest
             ? "a client at \(peer.placeText) speaks HTTP on the cache's port"
-            : "a proxy at \(peer.placeText) sends a PROXY header, which this node does not read:"
-                + " take send-proxy or proxy_protocol out of its configuration"
-        logger.warning("\(what); hung up\(more)")
+            : "a proxy at \(peer.placeText) sends a PROXY header, which this node does not support:"
+                + " remove send-proxy or proxy_protocol from its configuration"
+        logger.warning("\(what); connection closed\(more)")
     }
 
     /// Logs a refused login, at most once a minute.
@@ -78,7 +78,7 @@ extension NodeShared {
             known.append(kind)
             return true
         }
-        if isNews { logger.warning("a link from \(peer.hostText) is refused: \(reason)") }
+        if isNews { logger.warning("a link from \(peer.hostText) was refused: \(reason)") }
     }
 }
 

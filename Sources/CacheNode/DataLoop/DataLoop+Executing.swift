@@ -221,7 +221,7 @@ extension DataLoop {
             let place = windows[window].connection.pointee.peer.placeText
             // A malformed line may have no verb.
             let what = error.reason == .forbidden ? "the command \(command.verb)" : "a command"
-            shared.logger.info("refused \(what) of a client at \(place): \(error)")
+            shared.logger.info("refused \(what) from a client at \(place): \(error)")
         }
         if command.tellsErrors && error.reply.utf8CodeUnitCount > 0 {
             clients.reply.bytes.append(error.reply)

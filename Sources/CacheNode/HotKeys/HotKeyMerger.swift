@@ -62,7 +62,7 @@ enum HotKeyMerger {
             let count = arc.replicas.count
             shared.logger.notice(
                 """
-                this node asks for the keys of its arc at \(arc.mark) to be replicated on \
+                requesting replication of the arc at \(arc.mark) to \
                 \(count) other nodes (\(arc.reason))
                 """)
             shared.cluster?.post(.replicate(arc.mark, arc.replicas))

@@ -59,18 +59,20 @@ enum WhyAnswer {
     ) -> String {
         guard let tracked else {
             return listed == nil
-                ? "it is not among the heavy keys" : "its heat or its rate is below the thresholds"
+                ? "it is not among the busiest keys"
+                : "its heat or its rate is below the thresholds"
         }
         let last = state.decisions.latest(1, of: tracked.hash).first?.reason
         if let copies = tracked.pinned, tracked.state == .hot {
-            return "somebody has pinned it: copies \(copies), whatever its traffic is"
+            return "it is pinned with copies=\(copies), regardless of its traffic"
         }
         switch tracked.state {
         case .warm: return last ?? "it has not been above the thresholds for long enough"
-        case .never: return last ?? "its prefix says that it is never copied"
+        case .never: return last ?? "the policy for its prefix forbids copies"
         case .hot: return last ?? "it is above the thresholds"
         case .writeHot:
-            return "each write would have to end all copies first: \(last ?? "it is written often")"
+            return
+                "each write would have to invalidate all copies: \(last ?? "it is written often")"
         }
     }
 

@@ -42,7 +42,7 @@ struct HTTPSockets {
             let port = isFree ? 0 : (client?.port ?? 0) + HTTPListening.portDistance
             guard let client, !client.isUnix, port <= 65_535 else {
                 logger.notice(
-                    "admin pages are off: no port follows from the client port; set --http-listen"
+                    "admin pages are off: no default port is available; set --http-listen"
                 )
                 return nil
             }
@@ -50,7 +50,7 @@ struct HTTPSockets {
                 return HTTPSockets(
                     listeners: try Listener.openTCP("127.0.0.1", port: port, opening))
             } catch {
-                let why = "port \(port) cannot be had (\(error.reason))"
+                let why = "port \(port) is unavailable (\(error.reason))"
                 logger.notice("no admin pages: \(why); see --http-listen")
                 return nil
             }

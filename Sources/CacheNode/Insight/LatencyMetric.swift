@@ -68,8 +68,8 @@ extension MetricList {
         let commands = CommandGroup.allCases.filter { $0 != .indexGrowth }
         add(
             "kiln_command_duration_seconds",
-            "What this node took for a command: from the last receive of a loop's turn to its last"
-                + " send. A command for another node counts until it is handed on.",
+            "Command latency on this node, from the last receive of a loop's turn to its last"
+                + " send. A forwarded command counts only until it is sent on.",
             histograms: commands.map { group in
                 LatencyCounts(group, .here, shared).samples(labels: [("command", "\(group.word)")])
             })
@@ -77,8 +77,8 @@ extension MetricList {
         let forwards = paths.flatMap { path in commands.map { (path, $0) } }
         add(
             "kiln_forward_duration_seconds",
-            "From the arrival of a client's command to the answer of the other node that it was"
-                + " sent to: the key's owner, or a node with a copy.",
+            "Latency of forwarded commands, from their arrival to the answer from"
+                + " the key's owner or a node with a copy.",
             histograms: forwards.compactMap { path, group in
                 let counts = LatencyCounts(group, path, shared)
                 let labels = [("command", "\(group.word)"), ("path", path.word)]

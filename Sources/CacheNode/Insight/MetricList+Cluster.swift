@@ -14,18 +14,18 @@ extension MetricList {
         let figures = cluster.figures.withLock { $0 }
         let left = cluster.lease.end.nanoseconds - shared.clock.now.nanoseconds
         gauge(
-            "kiln_serve_lease_seconds", "What is left of the right to serve; 0: none.",
+            "kiln_serve_lease_seconds", "Time left on the serve lease; 0 if there is none.",
             Double(max(0, left)) / 1e9)
         counter(
-            "kiln_serve_leases_lost_total", "Times the node was left without the right to serve.",
+            "kiln_serve_leases_lost_total", "Times the node lost its serve lease.",
             figures.counters.leasesLost)
-        gauge("kiln_epoch", "The epoch of the table that the control thread knows.", figures.epoch)
+        gauge("kiln_epoch", "Epoch of the control thread's routing table.", figures.epoch)
         add(
             "kiln_members",
-            "Members by what this node thinks of them, itself among them; without near nodes.",
+            "Members by state as this node sees them, including itself but not near nodes.",
             .gauge, by: "state", figures.members.map { ($0.state, $0.count) })
         gauge("kiln_locks", "Locks that are held in the cluster.", figures.locks)
-        gauge("kiln_lock_waiters", "Clients that wait for a lock.", figures.lockWaiters)
+        gauge("kiln_lock_waiters", "Clients waiting for a lock.", figures.lockWaiters)
         addHandOffs(figures)
         addRaft(figures)
         addGossip(figures)
@@ -34,36 +34,36 @@ extension MetricList {
     private mutating func addHandOffs(_ figures: ClusterFigures) {
         let counts = figures.counters
         add(
-            "kiln_handoffs", "Hand-offs of arcs that run in the cluster.", .gauge, by: "phase",
+            "kiln_handoffs", "Arc hand-offs in progress in the cluster.", .gauge, by: "phase",
             [("copying", figures.handOffsCopying), ("switched", figures.handOffsSwitched)])
         add(
             "kiln_handoff_total",
-            "Hand-offs in the cluster that are over; with lost ones, items were lost.", .counter,
+            "Finished hand-offs in the cluster; the outcome lost means items were lost.", .counter,
             by: "outcome",
             [
                 ("completed", counts.handOffsCompleted), ("aborted", counts.handOffsAborted),
                 ("lost", counts.handOffsLost),
             ])
         gauge(
-            "kiln_handoff_paused", "Whether somebody has paused the rebalancing.",
+            "kiln_handoff_paused", "Whether rebalancing is paused.",
             figures.isRebalancingPaused ? 1 : 0)
-        gauge("kiln_handoff_draining", "Members that are to own nothing.", figures.draining)
+        gauge("kiln_handoff_draining", "Members that are draining.", figures.draining)
     }
 
     private mutating func addRaft(_ figures: ClusterFigures) {
         gauge("kiln_raft_term", "The current term.", figures.term)
         let roles: [RaftInstance.Role.Kind] = [.follower, .preCandidate, .candidate, .leader]
         add(
-            "kiln_raft_role", "1 for what this node is in the current term.", .gauge, by: "role",
+            "kiln_raft_role", "1 for this node's current Raft role.", .gauge, by: "role",
             roles.map { ($0.rawValue, $0.rawValue == figures.role ? 1 : 0) })
         gauge(
-            "kiln_raft_leader_known", "Whether the node knows who leads.",
+            "kiln_raft_leader_known", "Whether the node knows the leader.",
             figures.leader == nil ? 0 : 1)
         counter(
-            "kiln_raft_leader_changes_total", "Times another node, or none, led.",
+            "kiln_raft_leader_changes_total", "Leader changes, including losses of the leader.",
             figures.counters.leaderChanges)
-        gauge("kiln_raft_voters", "Nodes whose votes count.", figures.voters.voters)
-        gauge("kiln_raft_commit_index", "The last entry agreed on.", figures.commitIndex)
+        gauge("kiln_raft_voters", "Voting members.", figures.voters.voters)
+        gauge("kiln_raft_commit_index", "The last committed entry.", figures.commitIndex)
         gauge("kiln_raft_last_index", "The last entry of this node's log.", figures.lastIndex)
         gauge(
             "kiln_raft_snapshot_index", "The last entry that the snapshot covers.",
@@ -80,13 +80,14 @@ extension MetricList {
             by: "direction",
             [("in", counts.datagramBytesReceived), ("out", counts.datagramBytesSent)])
         counter(
-            "kiln_gossip_refused_total", "Datagrams that could not be read: another key, or none.",
+            "kiln_gossip_refused_total",
+            "Datagrams rejected as unreadable, as with a wrong or missing cluster key.",
             counts.datagramsRefused)
         gauge(
             "kiln_gossip_health_multiplier",
-            "How much longer than usual this node waits for others, as it seems to be slow itself.",
+            "Factor by which this node extends its probe timeouts when it seems slow itself.",
             figures.healthMultiplier)
-        gauge("kiln_gossip_rumours", "News still to be passed on.", figures.rumours)
+        gauge("kiln_gossip_rumours", "Membership updates waiting to be gossiped.", figures.rumours)
     }
 
     /// Adds the standard process metrics that Prometheus client libraries export.
@@ -97,11 +98,11 @@ extension MetricList {
         var usage = rusage()
         getrusage(__rusage_who_t(RUSAGE_SELF.rawValue), &usage)
         add(
-            "process_cpu_seconds_total", "Processor time used.", .counter,
+            "process_cpu_seconds_total", "CPU time used.", .counter,
             [([], usage.ru_utime.seconds + usage.ru_stime.seconds)])
         guard let pages = Self.residentPages else { return }
         gauge(
-            "process_resident_memory_bytes", "Memory that the process really has.",
+            "process_resident_memory_bytes", "Resident memory of the process.",
             pages * sysconf(Int32(_SC_PAGESIZE)))
     }
 

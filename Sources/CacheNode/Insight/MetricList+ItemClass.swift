@@ -20,7 +20,7 @@ extension MetricList {
             .counter,
             hits.map { ([("slab", "1"), ("command", $0.0), ("status", $0.1)], Double($0.2)) })
         add(
-            "memcached_slab_lru_hits_total", "Reads that found an item, by its queue.", .counter,
+            "memcached_slab_lru_hits_total", "Read hits, by LRU queue.", .counter,
             [([("slab", "1"), ("lru", "cold")], Double(shards.getHits))])
     }
 
@@ -29,32 +29,32 @@ extension MetricList {
         let oldest = shared.summaries.map(\.value.oldestSeconds).max() ?? 0
         gauges([
             ("current_items", "Items stored now.", store.items),
-            ("cold_items", "Items in the one queue there is.", store.items),
+            ("cold_items", "Items in the cold queue, which is all items.", store.items),
             ("items_age_seconds", "Seconds since the oldest item was used.", oldest),
             (
                 "items_evicted_time_seconds",
-                "Seconds that the item evicted last had not been used for.",
+                "Idle time of the most recently evicted item, in seconds.",
                 Int(store.evictedSeconds)
             ),
         ])
         let counts: [(String, String, UInt64)] = [
-            ("evicted_total", "Items removed before their end, to make room.", store.evictions),
+            ("evicted_total", "Unexpired items evicted to free memory.", store.evictions),
             (
-                "evicted_nonzero_total", "Of the evicted items, those that had an end.",
+                "evicted_nonzero_total", "Evicted items that had an expiry time.",
                 store.evictedNonzero
             ),
             (
-                "evicted_unfetched_total", "Of the evicted items, those never read.",
+                "evicted_unfetched_total", "Evicted items that were never read.",
                 store.evictedUnfetched
             ),
             (
-                "expired_unfetched_total", "Items that came to their end and were never read.",
+                "expired_unfetched_total", "Items that expired without being read.",
                 store.expiredUnfetched
             ),
-            ("outofmemory_total", "Requests refused for want of memory.", store.outOfMemory),
-            ("reclaimed_total", "Items whose memory came back after their end.", store.reclaimed),
+            ("outofmemory_total", "Requests refused for lack of memory.", store.outOfMemory),
+            ("reclaimed_total", "Expired items whose memory was reclaimed.", store.reclaimed),
             (
-                "crawler_reclaimed_total", "Items whose memory came back after their end.",
+                "crawler_reclaimed_total", "Expired items whose memory was reclaimed.",
                 store.reclaimed
             ),
         ]
@@ -70,10 +70,13 @@ extension MetricList {
         gauges([
             ("chunk_size_bytes", "Bytes of an item, on average.", mean),
             ("chunks_per_page", "Items that a segment holds.", shared.shards.segmentBytes / mean),
-            ("current_pages", "Segments held now.", store.slots),
-            ("current_chunks", "Items that the held segments have room for.", chunks),
+            ("current_pages", "Allocated segments.", store.slots),
+            ("current_chunks", "Items that fit in the allocated segments.", chunks),
             ("chunks_used", "Items stored now.", store.items),
-            ("chunks_free", "Items there is still room for.", chunks - store.items),
+            (
+                "chunks_free", "Further items that fit in the allocated segments.",
+                chunks - store.items
+            ),
             ("mem_requested_bytes", "Bytes of the items stored now.", store.liveBytes),
         ])
     }

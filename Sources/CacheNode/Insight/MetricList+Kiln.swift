@@ -12,7 +12,7 @@ extension MetricList {
             "kiln_build_info", "The version of the build.", .gauge, by: "version",
             [(KilnVersion.current, 1)])
         gauge(
-            "kiln_ready", "Whether the node serves what it owns.",
+            "kiln_ready", "Whether the node is serving its keys.",
             view.reasonNotReady == nil ? 1 : 0)
         addLoops(shared, totals)
         addMemory(totals)
@@ -28,24 +28,24 @@ extension MetricList {
         counter("kiln_keys_total", "Keys looked up or changed on this node.", totals[.keys])
         counter("kiln_loop_turns_total", "Turns of the event loops.", totals[.turns])
         counter(
-            "kiln_protocol_errors_total", "Commands refused because of the protocol.",
+            "kiln_protocol_errors_total", "Commands rejected with a protocol error.",
             totals[.protocolErrors])
         counter(
             "kiln_idle_connections_closed_total", "Connections closed for being idle.",
             totals[.idleKicks])
         counter(
             "kiln_clients_given_up_total",
-            "Connections closed for a command that did not end, unread replies or many errors.",
+            "Connections closed for an unfinished command, unread replies or too many errors.",
             totals[.clientsGivenUp])
         counter(
-            "kiln_tls_handshakes_total", "TLS sessions of clients that began.", totals[.handshakes])
+            "kiln_tls_handshakes_total", "Successful client TLS handshakes.", totals[.handshakes])
         counter(
-            "kiln_tls_handshake_errors_total", "TLS sessions of clients that failed to begin.",
+            "kiln_tls_handshake_errors_total", "Failed client TLS handshakes.",
             totals[.handshakeErrors])
         counter(
-            "kiln_logins_total", "Names and passwords of clients that were judged.",
+            "kiln_logins_total", "Client login attempts.",
             totals[.authCommands])
-        counter("kiln_login_errors_total", "Those that were wrong.", totals[.authErrors])
+        counter("kiln_login_errors_total", "Failed client logins.", totals[.authErrors])
         gauge(
             "kiln_blocked_connections", "Connections whose clients do not read their replies.",
             totals[.blockedConnections])
@@ -53,7 +53,7 @@ extension MetricList {
         guard !busy.isEmpty else { return }
         add(
             "kiln_loop_busy_ratio",
-            "Share of a processor that an event loop used in the last second.",
+            "Fraction of a CPU that an event loop used in the last second.",
             .gauge, busy.enumerated().map { ([("loop", "\($0.offset)")], $0.element) })
     }
 
@@ -79,42 +79,44 @@ extension MetricList {
             state.policy.hotKeys.count)
         let actions: [PromotionPolicy.Decision.Action] = [.promote, .demote, .holdBack]
         add(
-            "kiln_hot_key_decisions_total", "Decisions on keys of this node.", .counter,
+            "kiln_hot_key_decisions_total", "Hot-key decisions about this node's keys.", .counter,
             by: "decision", actions.map { ($0.rawValue, state.decisionCounts[$0] ?? 0) })
         gauge(
-            "kiln_hot_key_sampling_period", "One request in so many is looked at.",
+            "kiln_hot_key_sampling_period", "Requests per hot-key sample.",
             state.latest.samplingPeriod)
     }
 
     private mutating func addCopies(_ totals: NodeTotals) {
-        gauge("kiln_copies", "Copies here of other nodes' keys.", totals[.copies])
+        gauge("kiln_copies", "Copies of other nodes' keys held by this node.", totals[.copies])
         gauge(
             "kiln_copied_keys", "Keys of this node that others have copies of.", totals[.heldKeys])
-        counter("kiln_copy_reads_total", "Keys read from copies here.", totals[.copyReads])
+        counter(
+            "kiln_copy_reads_total", "Reads served from this node's copies.", totals[.copyReads])
         counter(
             "kiln_near_reads_total",
-            "Reads that programs of this machine have answered from memory shared with the node.",
+            "Reads that local programs served from memory shared with the node.",
             totals[.nearReads])
         counter(
-            "kiln_copy_rounds_total", "Rounds that ended all copies of a key before it changed.",
+            "kiln_copy_rounds_total", "Rounds that invalidated a key's copies before a write.",
             totals[.copyRounds])
         counter(
             "kiln_copy_rounds_suspended_total",
-            "Rounds that had to wait for a node's lease to run out.", totals[.copyRoundsSuspended])
+            "Invalidation rounds that waited for a read lease to expire.",
+            totals[.copyRoundsSuspended])
     }
 
     private mutating func addFills(_ totals: NodeTotals) {
         let fills = totals.fills
         counter(
-            "kiln_fill_leases_total", "Rights to fill a missing key that were given.",
+            "kiln_fill_leases_total", "Fill leases granted for missing keys.",
             fills.granted)
         add(
             "kiln_fill_leases_lost_total",
-            "Of these, those that ended without a value: with their time, or with the connection.",
+            "Fill leases that timed out or lost their connection before a value was stored.",
             .counter, by: "reason", [("timeout", fills.timedOut), ("closed", fills.released)])
         counter(
             "kiln_fills_shielded_total",
-            "Misses that had to wait for the origin's sake: too many fills were under way.",
+            "Misses delayed to protect the origin because too many fills were in flight.",
             fills.shielded)
     }
 
@@ -126,20 +128,20 @@ extension MetricList {
         ]
         add(
             "kiln_forwards_total",
-            "Requests to other nodes for clients, by whom they went to (the key's owner, or a node"
-                + " with a copy) and what became of them.", .counter,
+            "Client requests forwarded to other nodes, by destination (the key's owner or a node"
+                + " with a copy) and result.", .counter,
             counts.map {
                 ([("path", $0.path.word), ("result", $0.result)], Double(totals[$0.counter]))
             })
         counter(
-            "kiln_forwards_resent_total", "Requests sent again after a change of the table.",
+            "kiln_forwards_resent_total", "Requests resent after a routing table change.",
             totals[.resentRequests])
         counter(
-            "kiln_handoff_bytes_total", "Bytes sent to the next owners of arcs, with their items.",
+            "kiln_handoff_bytes_total", "Bytes sent to hand-off targets, including items.",
             totals[.handOffBytes])
         counter(
             "kiln_handoff_kept_items_total",
-            "Items that the node still had of arcs that came back to it, and could keep.",
+            "Items that the node reused when an arc returned to it.",
             totals.keptItems)
     }
 }

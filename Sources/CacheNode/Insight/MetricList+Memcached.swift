@@ -25,22 +25,22 @@ extension MetricList {
 
     private mutating func addProcess(_ shared: NodeShared) {
         let now = shared.clock.reading
-        gauge("memcached_up", "Whether the server answers; it does where this is read.", 1)
+        gauge("memcached_up", "Whether the server is up; always 1.", 1)
         gauge(
             "memcached_uptime_seconds", "Seconds since the server started.",
             shared.uptimeSeconds(at: now.instant))
         gauge(
-            "memcached_time_seconds", "The server's date, in seconds since 1970.", now.unixSeconds)
+            "memcached_time_seconds", "The server's time, in seconds since 1970.", now.unixSeconds)
         add(
-            "memcached_version", "The version that clients are told.", .gauge, by: "version",
+            "memcached_version", "The version reported to clients.", .gauge, by: "version",
             [("\(KilnVersion.memcached)", 1)])
         var usage = rusage()
         getrusage(__rusage_who_t(RUSAGE_SELF.rawValue), &usage)
         add(
-            "memcached_process_user_cpu_seconds_total", "Processor time outside the kernel.",
+            "memcached_process_user_cpu_seconds_total", "User CPU time.",
             .counter, [([], usage.ru_utime.seconds)])
         add(
-            "memcached_process_system_cpu_seconds_total", "Processor time inside the kernel.",
+            "memcached_process_system_cpu_seconds_total", "System CPU time.",
             .counter, [([], usage.ru_stime.seconds)])
     }
 
@@ -59,11 +59,11 @@ extension MetricList {
             totals[.rejectedConnections])
         counter(
             "memcached_connections_yielded_total",
-            "Turns in which a connection had to wait for the others' sake.",
+            "Times a connection yielded so that others could run.",
             totals[.connectionYields])
         counter(
             "memcached_connections_listener_disabled_total",
-            "Times accepting had to stop for want of descriptors.", totals[.acceptPauses])
+            "Times accepting paused for lack of file descriptors.", totals[.acceptPauses])
         gauge(
             "memcached_accepting_connections", "Whether connections are accepted.",
             totals[.acceptsPaused] == 0 ? 1 : 0)
@@ -98,24 +98,24 @@ extension MetricList {
             "memcached_limit_bytes", "Bytes this server may use for storage.",
             shared.shards.pool.limitBytes)
         gauge(
-            "memcached_malloced_bytes", "Bytes of the segments held now.",
+            "memcached_malloced_bytes", "Bytes of allocated segments.",
             store.slots * shared.shards.segmentBytes)
         gauge("memcached_current_items", "Items stored now.", store.items)
         counter("memcached_items_total", "Items ever stored.", store.totalItems)
         counter(
-            "memcached_items_evicted_total", "Items removed before their end, to make room.",
+            "memcached_items_evicted_total", "Unexpired items evicted to free memory.",
             store.evictions)
         counter(
-            "memcached_items_reclaimed_total", "Items whose memory came back after their end.",
+            "memcached_items_reclaimed_total", "Expired items whose memory was reclaimed.",
             store.reclaimed)
         counter(
             "memcached_item_too_large_total", "Values refused because of their size.",
             shards.storeTooLarge)
         counter(
-            "memcached_item_no_memory_total", "Values refused for want of memory.",
+            "memcached_item_no_memory_total", "Values refused for lack of memory.",
             shards.storeNoMemory)
         counter(
-            "memcached_direct_reclaims_total", "Times a write had to make room itself.",
+            "memcached_direct_reclaims_total", "Times a write had to free memory itself.",
             store.merges)
     }
 
@@ -129,16 +129,16 @@ extension MetricList {
             name + "sleep", "Microseconds to sleep between items.",
             crawler.sleepMicroseconds.load(ordering: .relaxed))
         gauge(
-            name + "to_crawl", "Items of a run at the most; 0: all.",
+            name + "to_crawl", "Maximum items per crawl; 0 means all.",
             crawler.itemsPerRun.load(ordering: .relaxed))
         counter(
-            name + "starts_total", "Dumps of the keys begun.",
+            name + "starts_total", "Key dumps started.",
             crawler.starts.load(ordering: .relaxed))
         counter(
             name + "items_checked_total", "Items seen by dumps.",
             crawler.itemsChecked.load(ordering: .relaxed))
         counter(
-            name + "reclaimed_total", "Items whose memory came back after their end.",
+            name + "reclaimed_total", "Expired items whose memory was reclaimed.",
             totals.store.reclaimed)
     }
 }

@@ -14,14 +14,14 @@ extension MetricList {
             "kiln_prefix_items", "Items stored now under a prefix, estimated.", .gauge,
             by: "prefix", stored.map { (percentEncoded($0.prefix), Int($0.items.rounded())) })
         add(
-            "kiln_prefix_bytes", "Bytes of these items, estimated.", .gauge, by: "prefix",
+            "kiln_prefix_bytes", "Bytes stored under a prefix, estimated.", .gauge, by: "prefix",
             stored.map { (percentEncoded($0.prefix), Int($0.bytes.rounded())) })
         // The prefixes with metrics come first in `named`.
         let counts = shared.usage.named.prefix(prefixes.count)
         let events: [(String, String, UsageBoard.Event)] = [
-            ("hits", "Reads under a prefix that found an item, estimated.", .hit),
-            ("misses", "Reads under a prefix that found none, estimated.", .miss),
-            ("evictions", "Items under a prefix that had to make room, estimated.", .eviction),
+            ("hits", "Read hits under a prefix, estimated.", .hit),
+            ("misses", "Read misses under a prefix, estimated.", .miss),
+            ("evictions", "Items evicted under a prefix, estimated.", .eviction),
         ]
         for (name, help, event) in events {
             add(

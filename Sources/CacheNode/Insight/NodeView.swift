@@ -48,12 +48,12 @@ public struct NodeView: Sendable {
         guard hanging.isEmpty else { return "event loops hang: \(hanging)" }
         guard let cluster = shared.cluster else { return nil }
         guard cluster.table.withLock({ $0 != nil }) else {
-            return "the node belongs to no cluster yet"
+            return "the node has not joined a cluster yet"
         }
         guard cluster.lease.end <= shared.clock.now else { return nil }
         // Quote the clients' error text, so that searching for it leads to this reason.
         let reason = cluster.figures.withLock { $0.voters.whyNothingIsServed }
-        return "\(reason); its clients are told \"no serve lease\""
+        return "\(reason); clients get the error \"no serve lease\""
     }
 
     // MARK: Queries

@@ -97,7 +97,8 @@ final class LoopHost: RouterHost {
         case .handOff(.stuck(let id)):
             let handOff = clustered.cluster.moves.withLock { $0.name(of: id) }
             shared.logger.warning(
-                "\(handOff) is called off: its target accepts no items; the keys stay here")
+                "\(handOff) is called off: the target is not accepting items, so the keys stay here"
+            )
         case .sentHandOffBytes(let count): shared.counters[loop].add(.handOffBytes, count)
         case .copyStored(let key, let hash):
             for region in awaited.take(hash) {

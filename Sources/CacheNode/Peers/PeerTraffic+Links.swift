@@ -98,7 +98,7 @@ extension PeerTraffic {
         carryOut(&clients)
         if wasOpen { shared.cluster?.post(.linkClosed(link.id)) }
         guard isNews, number == 0 else { return }
-        shared.logger.warning("peer \(link.name) at \(link.place.text) can't be asked: \(reason)")
+        shared.logger.warning("peer \(link.name) at \(link.place.text) is unavailable: \(reason)")
     }
 
     /// Marks a member as suspect or clears the mark.

@@ -105,7 +105,7 @@ struct PeerTraffic: ~Copyable {
         case .connect(let number): connect(number, clients)
         case .disconnect(let number):
             // The router has already dropped this link and may have reused its number.
-            _ = links[number].take()?.reset("it is no member any more", at: clients.now.instant)
+            _ = links[number].take()?.reset("it is no longer a member", at: clients.now.instant)
         case .suspect(let number):
             if let link = links[number] { shared.cluster?.post(.linkClosed(link.id)) }
         case .hangUp(let number):

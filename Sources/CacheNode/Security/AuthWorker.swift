@@ -209,7 +209,7 @@ extension NodeShared {
         var problems: [String] = []
         func failed(_ part: String, _ error: NodeError) {
             problems.append("\(error)")
-            logger.error("reload of the \(part) failed, the former ones stay in use: \(error)")
+            logger.error("reloading the \(part) failed; keeping the previous ones: \(error)")
         }
         do throws(NodeError) {
             if let wanted = configuration?.tls {
@@ -219,7 +219,7 @@ extension NodeShared {
                 try ProtectedMode.check(next, listeners, nil)
             }
             try tls?.reload(configuration?.tls, at: clock.now)
-        } catch { failed("certificates for clients", error) }
+        } catch { failed("client-port certificates", error) }
         do throws(NodeError) {
             try accounts?.reload()
         } catch { failed("accounts", error) }
@@ -232,7 +232,7 @@ extension NodeShared {
             let wanted = configuration?.cluster
             let isKept = wanted?.linkProof == cluster?.configuration.linkProof
             try cluster?.tls?.reload(isKept ? wanted?.peerTLS : nil)
-        } catch { failed("certificates for links", error) }
+        } catch { failed("peer certificates", error) }
         warnOfOpenKeys()
         return problems.isEmpty ? nil : problems.joined(separator: "; ")
     }
@@ -247,7 +247,7 @@ extension NodeShared {
             cluster?.tls?.identity.settings.certificates.map { $0.key ?? $0.certificate },
         ]
         for path in files.compactMap({ $0 }) where TextFile.isOpenToOthers(path) {
-            logger.warning("others may read the key of a certificate: chmod 600 \(path)")
+            logger.warning("other users can read a TLS private key; run chmod 600 \(path)")
         }
     }
 }

@@ -185,7 +185,7 @@ extension DataLoop {
             } else if connection.pointee.isChallenged {
                 PlainLogin(message: message)
             } else {
-                .refused(reason: "a SASL step came without a challenge")
+                .refused(reason: "received a SASL step without a challenge")
             }
         windows[window].parsed += needed
         connection.pointee.isChallenged = login == .needsChallenge

@@ -40,12 +40,12 @@ enum ProtectedMode {
         let isPlain = open.filter { configuration.authFile != nil && !$0.usesTLS }
         if !asksNobody.isEmpty {
             logger.warning(
-                "\(names(asksNobody)) asks for no login: any client may read and change all items"
+                "\(names(asksNobody)) requires no login: any client can read and change all items"
             )
         }
         if !isPlain.isEmpty {
             let places = names(isPlain)
-            logger.warning("passwords and values travel readable to \(places): see --tls-cert")
+            logger.warning("passwords and values are sent unencrypted to \(places): see --tls-cert")
         }
     }
 }
