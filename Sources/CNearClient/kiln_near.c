@@ -1,4 +1,4 @@
-// Attaches to the memory that a node shares, and keeps attached. near.h does the reading.
+// Attaches to the memory that a node shares, and reattaches when necessary. near.h does the reading.
 #ifndef _GNU_SOURCE
 #define _GNU_SOURCE
 #endif
@@ -17,58 +17,63 @@
 
 #include "near.h"
 
-// The hash is inlined: a short key costs no call, and programs need no further library.
+// The hash is inlined, so a short key costs no call and programs need no other library.
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
 _Static_assert(
     (int)NEAR_HIT == KILN_NEAR_HIT && (int)NEAR_KNOWN_MISS == KILN_NEAR_KNOWN_MISS && (int)NEAR_ASK == KILN_NEAR_ASK
         && (int)NEAR_SMALL == KILN_NEAR_SMALL,
-    "the reader's answers are handed on as they are");
+    "the results of near_read are returned unchanged");
 
 enum {
-    /// Between two looks after the connection, and between two attempts to attach.
-    LOOK_NS = 100 * 1000 * 1000,
-    /// Until somebody who refused is asked again.
+    /// The interval between connection checks, and between attempts to attach.
+    CHECK_NS = 100 * 1000 * 1000,
+    /// The delay before a node that refused is asked again.
     REFUSED_NS = 1000 * 1000 * 1000,
-    /// Between two looks for an answer that is under way.
+    /// The interval between polls for a pending reply.
     ANSWER_NS = 1000 * 1000,
-    /// Regions of different measures that a program can see in its life: each keeps its addresses.
+    /// The most region geometries that one handle supports. Each keeps its address range.
     PLACE_LIMIT = 16,
     LINE_BYTES = 256,
-    /// As the node has it, and what stands around it.
+    /// The node's limit for a login, plus the command around it.
     LOGIN_BYTES = 1024 + 32,
 };
 
-/// No state that users see: the node has not answered yet.
+/// An internal state: the node has not replied yet.
 enum { ASKED = 1 };
 
-/// The addresses of a region. They stay mapped, as a thread may still be reading there when the region has gone.
+/// The fixed inode of the kernel's initial time namespace (PROC_TIME_INIT_INO).
+static const uint32_t INITIAL_TIME_NAMESPACE = 0xEFFFFFFAu;
+
+/// The address ranges of a region. They stay mapped after a detach, because a thread may still be reading.
 struct place {
     struct near_view view;
     uint64_t region_bytes, counts_bytes;
 };
 
-/// What a child of fork() must not take over, as it may be in another time namespace and has no connection of its own:
-/// the kernel clears this page in it.
+/// State that a forked child must not inherit, because the child needs its own connection and may be in another time
+/// namespace. The kernel zeroes this page in the child.
 struct own {
-    /// Rises with each region that comes or goes, and is odd while one is there.
+    /// Incremented by every attach and detach, so it is odd while a region is attached.
     uint64_t turn;
-    /// The time from which somebody may look after the connection.
-    uint64_t look_at;
-    /// Set while a thread does.
+    /// The earliest time of the next connection check.
+    uint64_t check_at;
+    /// Set while a thread checks the connection.
     uint32_t is_busy;
     uint32_t knows_connection;
 };
 
 struct kiln_near {
     struct own *own;
-    /// Where to read while `turn` is odd.
+    /// The region to read while `turn` is odd.
     struct place *place;
     struct place places[PLACE_LIMIT];
     int place_count;
+    /// The boot ID of the node that was attached last, or 0.
+    uint64_t boot_id;
     int state;
-    /// -1, or the connection, by which the node's end shows; and what tells it from another file of that number.
+    /// The connection, or -1. It closes when the node exits. The inode detects reuse of the descriptor.
     int socket;
     ino_t socket_inode;
     uint64_t give_up_at;
@@ -80,7 +85,7 @@ struct kiln_near {
 
 // MARK: Memory
 
-/// Maps a file at an address, or empty pages in its place: at no moment is nothing there.
+/// Atomically replaces the mapping at an address with a file, or with zero pages if `file` is negative.
 static int replace(const void *at, uint64_t bytes, int protection, int file) {
     int const kind = file < 0 ? MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE : MAP_SHARED;
     return mmap((void *)at, bytes, protection, MAP_FIXED | kind, file, 0) != MAP_FAILED;
@@ -91,8 +96,8 @@ static void empty(const struct place *place) {
     replace(place->view.counts, place->counts_bytes, PROT_READ | PROT_WRITE, -1);
 }
 
-/// Returns the place for a region of these measures. A thread that is late reads other bytes there, but within bounds, and
-/// then sees that its turn is over.
+/// Returns the address ranges for a region of this geometry. A thread that is still reading the previous region there
+/// stays in bounds, and then discards its result because `turn` has changed.
 static struct place *place_for(struct kiln_near *near, const struct place *wanted) {
     for (int number = 0; number < near->place_count; number++) {
         struct place *const place = &near->places[number];
@@ -123,32 +128,62 @@ static int is_attached(const struct kiln_near *near) { return near_load_relaxed(
 
 static void detach(struct kiln_near *near) {
     near_add_relaxed(&near->own->turn, 1);
-    // Whoever reads one of the pages that come now also sees that its turn is over.
+    // A thread that reads one of the zero pages must also see the new `turn`.
     near_fence_full();
     empty(near->place);
 }
 
-/// Returns true for a file of this size that nobody can make shorter: reading would end the program.
-static int is_whole(int file, uint64_t bytes) {
+/// Returns true if the file has this size and is sealed against shrinking, which would crash a reader.
+static int is_sealed(int file, uint64_t bytes) {
     struct stat about;
     int const seals = fcntl(file, F_GET_SEALS);
     return seals >= 0 && seals & F_SEAL_SHRINK && fstat(file, &about) == 0 && (uint64_t)about.st_size == bytes;
 }
 
-/// The inode of this process's time namespace; 0 where the kernel has none.
-static uint32_t time_namespace(void) {
+/// Returns the inode of a namespace file, or 0 if it does not exist.
+static uint32_t namespace_inode(const char *path) {
     struct stat about;
-    return stat("/proc/self/ns/time", &about) == 0 ? (uint32_t)about.st_ino : 0;
+    return stat(path, &about) == 0 ? (uint32_t)about.st_ino : 0;
 }
 
-/// Maps what the node has handed over; returns the state that follows.
-static int take(struct kiln_near *near, const int files[2], uint64_t region_bytes, uint64_t counts_bytes) {
+/// Reads the offset of CLOCK_BOOTTIME in this process's time namespace. Returns 0 if it is unknown.
+static int read_clock_offset(uint32_t own_namespace, uint64_t *offset) {
+    // The file describes the namespace of future children, which is another one after unshare().
+    if (own_namespace == 0 || namespace_inode("/proc/self/ns/time_for_children") != own_namespace) return 0;
+    int const file = open("/proc/self/timens_offsets", O_RDONLY | O_CLOEXEC);
+    if (file < 0) return 0;
+    char text[LINE_BYTES] = {0};
+    ssize_t const bytes = read(file, text, sizeof text - 1);
+    close(file);
+    const char *const line = bytes > 0 ? strstr(text, "boottime") : NULL;
+    long long seconds, nanoseconds;
+    if (line == NULL || sscanf(line, "boottime %lld %lld", &seconds, &nanoseconds) != 2) return 0;
+    *offset = (uint64_t)seconds * 1000000000u + (uint64_t)nanoseconds;
+    return 1;
+}
+
+/// Returns true if this process is known to have the same clock as the node that wrote `header`.
+static int has_same_clock(const char *header) {
+    uint32_t const ours = namespace_inode("/proc/self/ns/time");
+    uint32_t const theirs = (uint32_t)near_load_relaxed(header + NEAR_AT_TIME_NAMESPACE);
+    if (ours == theirs) return 1;
+    uint64_t offset;
+    if (!read_clock_offset(ours, &offset)) return 0;
+    if (near_load_relaxed(header + NEAR_AT_HAS_OFFSET) == 1) {
+        return offset == near_load_relaxed(header + NEAR_AT_CLOCK_OFFSET);
+    }
+    // An older node does not publish its offset, but that of the initial namespace is always 0.
+    return theirs == INITIAL_TIME_NAMESPACE && offset == 0;
+}
+
+/// Maps the files that the node has sent, and returns the new state.
+static int attach(struct kiln_near *near, const int files[2], uint64_t region_bytes, uint64_t counts_bytes) {
     _Alignas(8) char header[NEAR_AT_STATE];
     struct place wanted = {.region_bytes = region_bytes, .counts_bytes = counts_bytes};
-    if (!is_whole(files[0], region_bytes) || !is_whole(files[1], counts_bytes)) return KILN_NEAR_REFUSED;
+    if (!is_sealed(files[0], region_bytes) || !is_sealed(files[1], counts_bytes)) return KILN_NEAR_REFUSED;
     if (pread(files[0], header, sizeof header, 0) != sizeof header) return KILN_NEAR_REFUSED;
     if (!near_view(&wanted.view, header, region_bytes, counts_bytes)) return KILN_NEAR_REFUSED;
-    if ((uint32_t)near_load_relaxed(header + NEAR_AT_TIME_NAMESPACE) != time_namespace()) return KILN_NEAR_OTHER_CLOCK;
+    if (!has_same_clock(header)) return KILN_NEAR_OTHER_CLOCK;
     struct place *const place = place_for(near, &wanted);
     if (place == NULL) return KILN_NEAR_REFUSED;
     if (!replace(place->view.region, region_bytes, PROT_READ, files[0])
@@ -157,6 +192,7 @@ static int take(struct kiln_near *near, const int files[2], uint64_t region_byte
         return KILN_NEAR_REFUSED;
     }
     near_store_relaxed(&place->view.secret, wanted.view.secret);
+    near_store_relaxed(&near->boot_id, near_load_relaxed(header + NEAR_AT_LIFE));
     __atomic_store_n(&near->place, place, __ATOMIC_RELAXED);
     near_store_release(&near->own->turn, near_load_relaxed(&near->own->turn) + 1);
     return KILN_NEAR_ATTACHED;
@@ -164,23 +200,23 @@ static int take(struct kiln_near *near, const int files[2], uint64_t region_byte
 
 // MARK: Connection
 
-/// Returns true unless the program has closed the connection itself, and the number is another file's now.
+/// Returns true if the descriptor is still this library's socket. The program may have closed or reused it.
 static int is_own(const struct kiln_near *near) {
     struct stat about;
     return near->socket >= 0 && fstat(near->socket, &about) == 0 && S_ISSOCK(about.st_mode)
         && about.st_ino == near->socket_inode;
 }
 
-static void hang_up(struct kiln_near *near) {
+static void disconnect(struct kiln_near *near) {
     if (is_own(near)) close(near->socket);
     near->socket = -1;
 }
 
-static int say(const struct kiln_near *near, const char *text, size_t bytes) {
+static int send_text(const struct kiln_near *near, const char *text, size_t bytes) {
     return send(near->socket, text, bytes, MSG_NOSIGNAL | MSG_DONTWAIT) == (ssize_t)bytes;
 }
 
-static int ask(const struct kiln_near *near) { return say(near, "kiln region\r\n", 13); }
+static int ask(const struct kiln_near *near) { return send_text(near, "kiln region\r\n", 13); }
 
 static int connect_and_ask(struct kiln_near *near) {
     struct stat about;
@@ -192,7 +228,7 @@ static int connect_and_ask(struct kiln_near *near) {
     return connect(near->socket, (struct sockaddr *)&near->address, sizeof near->address) == 0 && ask(near);
 }
 
-/// Reads the lines that have come; returns the state that follows.
+/// Processes the complete lines received so far, and returns the new state.
 static int read_lines(struct kiln_near *near, const int files[2]) {
     char *line = near->line, *end;
     while ((end = memchr(line, '\n', near->line_bytes)) != NULL) {
@@ -200,12 +236,12 @@ static int read_lines(struct kiln_near *near, const int files[2]) {
         *end = 0;
         if (sscanf(line, "REGION %llu %llu %llu", &layout, &region_bytes, &counts_bytes) == 3) {
             if (layout != NEAR_LAYOUT || files[1] < 0) return KILN_NEAR_REFUSED;
-            return take(near, files, region_bytes, counts_bytes);
+            return attach(near, files, region_bytes, counts_bytes);
         }
-        // A node that wants no login would store one as an item: it is told only who asks for it.
+        // Log in only on request: a node without accounts would store the login as an item.
         if (strncmp(line, "CLIENT_ERROR unauthenticated", 28) == 0 && near->login_bytes > 0 && !near->has_logged_in) {
             near->has_logged_in = 1;
-            if (!say(near, near->login, near->login_bytes) || !ask(near)) return KILN_NEAR_NO_NODE;
+            if (!send_text(near, near->login, near->login_bytes) || !ask(near)) return KILN_NEAR_NO_NODE;
         } else if (strncmp(line, "STORED", 6) != 0) {
             return KILN_NEAR_REFUSED;
         }
@@ -216,8 +252,8 @@ static int read_lines(struct kiln_near *near, const int files[2]) {
     return near->line_bytes == LINE_BYTES ? KILN_NEAR_REFUSED : ASKED;
 }
 
-/// Reads what the node has answered, if it has; returns the state that follows.
-static int hear(struct kiln_near *near) {
+/// Receives the node's reply if there is one, and returns the new state.
+static int receive_reply(struct kiln_near *near) {
     union {
         struct cmsghdr head;
         char bytes[CMSG_SPACE(2 * sizeof(int))];
@@ -235,33 +271,33 @@ static int hear(struct kiln_near *near) {
     }
     near->line_bytes += (size_t)got;
     int const state = read_lines(near, files);
-    // What is mapped stays mapped.
+    // The mappings outlive the descriptors.
     for (int number = 0; number < 2; number++) {
         if (files[number] >= 0) close(files[number]);
     }
     return state;
 }
 
-/// Returns true where the node has closed the connection or the region.
-static int is_over(const struct kiln_near *near) {
+/// Returns true if the node has closed the connection or the region.
+static int has_closed(const struct kiln_near *near) {
     char byte;
     ssize_t const got = recv(near->socket, &byte, 1, MSG_PEEK | MSG_DONTWAIT);
     if (got >= 0 || (errno != EAGAIN && errno != EINTR)) return 1;
     return near_load_relaxed(near->place->view.region + NEAR_AT_STATE) == NEAR_CLOSED;
 }
 
-/// Looks after the connection: a step that never waits, by one thread at a time.
-static void tend(struct kiln_near *near) {
+/// Checks the connection and attaches if necessary. It never blocks, and only one thread runs it at a time.
+static void maintain(struct kiln_near *near) {
     struct own *const own = near->own;
     uint64_t const now = near_now();
-    if (now < near_load_relaxed(&own->look_at)) return;
+    if (now < near_load_relaxed(&own->check_at)) return;
     if (__atomic_exchange_n(&own->is_busy, 1, __ATOMIC_ACQUIRE)) return;
     int const error = errno;
-    uint64_t pause = LOOK_NS;
+    uint64_t pause = CHECK_NS;
     int const is_lost = near->socket >= 0 && !is_own(near);
-    if (!own->knows_connection || is_lost || (is_attached(near) && is_over(near))) {
+    if (!own->knows_connection || is_lost || (is_attached(near) && has_closed(near))) {
         if (is_attached(near)) detach(near);
-        hang_up(near);
+        disconnect(near);
         own->knows_connection = 1;
     }
     if (!is_attached(near)) {
@@ -270,21 +306,21 @@ static void tend(struct kiln_near *near) {
             near->give_up_at = now + REFUSED_NS;
             if (!connect_and_ask(near)) state = KILN_NEAR_NO_NODE;
         }
-        if (state == ASKED) state = hear(near);
+        if (state == ASKED) state = receive_reply(near);
         if (state == ASKED && now >= near->give_up_at) state = KILN_NEAR_NO_NODE;
         if (state == ASKED) pause = ANSWER_NS;
-        if (state < 0) hang_up(near);
+        if (state < 0) disconnect(near);
         if (state < KILN_NEAR_NO_NODE) pause = REFUSED_NS;
         if (state != ASKED) __atomic_store_n(&near->state, state, __ATOMIC_RELAXED);
     }
-    near_store_relaxed(&own->look_at, now + pause);
+    near_store_relaxed(&own->check_at, now + pause);
     errno = error;
     __atomic_store_n(&own->is_busy, 0, __ATOMIC_RELEASE);
 }
 
-// MARK: What programs call
+// MARK: Public functions
 
-/// Copies the path and the login; returns 0 where one is too long.
+/// Copies the path and the login. Returns 0 if either is too long.
 static int prepare(struct kiln_near *near, const char *path, const char *user, const char *password) {
     if (path == NULL) path = getenv("KILN_NEAR");
     if (path == NULL || *path == 0) path = "/run/kiln/near.sock";
@@ -316,10 +352,10 @@ kiln_near *kiln_near_open(const char *path, const char *user, const char *passwo
         return NULL;
     }
     near->own = own;
-    uint64_t const end = near_now() + LOOK_NS;
-    for (uint64_t now = end - LOOK_NS; now < end; now = near_now()) {
-        near->own->look_at = 0;
-        tend(near);
+    uint64_t const end = near_now() + CHECK_NS;
+    for (uint64_t now = end - CHECK_NS; now < end; now = near_now()) {
+        near->own->check_at = 0;
+        maintain(near);
         if (near->socket < 0 || is_attached(near)) break;
         struct pollfd waiting = {.fd = near->socket, .events = POLLIN};
         poll(&waiting, 1, (int)((end - now) / 1000000));
@@ -328,27 +364,27 @@ kiln_near *kiln_near_open(const char *path, const char *user, const char *passwo
 }
 
 int kiln_near_get(
-    kiln_near *near, const void *key, size_t length, void *value, size_t room, kiln_near_item *item) {
+    kiln_near *near, const void *key, size_t length, void *value, size_t capacity, kiln_near_item *item) {
     if (length == 0 || length > NEAR_KEY_LIMIT) return KILN_NEAR_ASK;
     int answer = KILN_NEAR_ASK;
     uint64_t const turn = near_load_acquire(&near->own->turn);
     if (turn & 1) {
         const struct place *const place = __atomic_load_n(&near->place, __ATOMIC_RELAXED);
         struct near_item found = {0};
-        answer = near_read(&place->view, XXH3_64bits(key, length), key, length, value, room, &found);
+        answer = near_read(&place->view, XXH3_64bits(key, length), key, length, value, capacity, &found);
         *item = (kiln_near_item){.cas = found.cas, .flags = found.flags, .size = found.bytes};
         near_fence_acquire();
         if (near_load_relaxed(&near->own->turn) != turn) answer = KILN_NEAR_ASK;
     }
-    if (answer == KILN_NEAR_ASK) tend(near);
+    if (answer == KILN_NEAR_ASK) maintain(near);
     return answer;
 }
 
 int kiln_near_state(kiln_near *near) {
-    tend(near);
+    maintain(near);
     if (is_attached(near)) return KILN_NEAR_ATTACHED;
     int const state = __atomic_load_n(&near->state, __ATOMIC_RELAXED);
-    // That was the region that has gone, or the parent's.
+    // That state belongs to a detached region, or to the parent process.
     return state == KILN_NEAR_ATTACHED ? KILN_NEAR_NO_NODE : state;
 }
 
@@ -356,7 +392,7 @@ const char *kiln_near_path(const kiln_near *near) { return near->address.sun_pat
 
 void kiln_near_close(kiln_near *near) {
     if (near == NULL) return;
-    hang_up(near);
+    disconnect(near);
     for (int number = 0; number < near->place_count; number++) {
         munmap((void *)near->places[number].view.region, near->places[number].region_bytes);
         munmap(near->places[number].view.counts, near->places[number].counts_bytes);

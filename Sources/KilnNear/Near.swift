@@ -1,21 +1,21 @@
-// Keys read from the memory that a node of this machine shares.
+// The Swift interface for reading a local node's shared memory.
 internal import CNearClient
 
-/// Reads keys from the memory of a Kiln node that runs beside this program (`kiln near`).
+/// Reads keys from the memory of a Kiln node on the same machine (`kiln near`).
 ///
-/// A read takes some 100 ns and is never older than the last acknowledged write. Writes, and keys
-/// that are not in that memory, go through any memcached client to the same socket. Tasks and
-/// threads may share one instance.
+/// A read takes about 100 ns and never returns a value older than the last acknowledged write. For
+/// writes, and for keys that are not in that memory, use any memcached client on the same socket.
+/// Tasks and threads may share one instance.
 public final class Near: Sendable {
-    /// The library's handle, or 0; a pointer can't be shared by tasks, though this one may be.
+    /// The library's thread-safe handle or 0, as an integer because pointers are not `Sendable`.
     private let handle: UInt
 
-    /// Attaches to a node, now or as soon as one is there.
+    /// Attaches to a node now, or as soon as one is running.
     ///
     /// - Parameters:
-    ///   - path: The node's unix socket; nil for that of the variable `KILN_NEAR`, or else
-    ///     `/run/kiln/near.sock`.
-    ///   - user: The account, where the node wants a login.
+    ///   - path: The node's unix socket; nil means `$KILN_NEAR`, or `/run/kiln/near.sock` if that
+    ///     is not set.
+    ///   - user: The account, if the node requires a login.
     ///   - password: Its password.
     public init(path: String? = nil, user: String? = nil, password: String? = nil) {
         handle = UInt(bitPattern: kiln_near_open(path, user, password))
@@ -23,23 +23,23 @@ public final class Near: Sendable {
 
     deinit { kiln_near_close(OpaquePointer(bitPattern: handle)) }
 
-    /// True while keys are read here; false where there is no node, or it refuses.
+    /// True if shared memory is in use; false if there is no node or it refuses.
     public var isAttached: Bool {
         guard let near = OpaquePointer(bitPattern: handle) else { return false }
         return Int(kiln_near_state(near)) == KILN_NEAR_ATTACHED
     }
 
-    /// Returns the key's value, or nil where the node has to be asked for it.
+    /// Returns the key's value, or nil if the node must be asked for it.
     public func value(_ key: String) -> [UInt8]? {
         guard let near = OpaquePointer(bitPattern: handle) else { return nil }
         var key = key
         return key.withUTF8 { key in
-            withUnsafeTemporaryAllocation(byteCount: Self.usualBytes, alignment: 8) { room in
+            withUnsafeTemporaryAllocation(byteCount: Self.usualBytes, alignment: 8) { buffer in
                 var item = kiln_near_item()
                 let answer = kiln_near_get(
-                    near, key.baseAddress, key.count, room.baseAddress, room.count, &item)
+                    near, key.baseAddress, key.count, buffer.baseAddress, buffer.count, &item)
                 switch Int(answer) {
-                case KILN_NEAR_HIT: return [UInt8](room.prefix(Int(item.size)))
+                case KILN_NEAR_HIT: return [UInt8](buffer.prefix(Int(item.size)))
                 case KILN_NEAR_SMALL: return Self.longValue(near, key, bytes: Int(item.size))
                 default: return nil
                 }
@@ -47,9 +47,9 @@ public final class Near: Sendable {
         }
     }
 
-    /// Values up to this size are read at once, without an allocation before.
+    /// Values up to this size are read into a temporary buffer.
     private static let usualBytes = 4_096
-    /// Attempts at a value that becomes longer while it is read.
+    /// The number of attempts to read a value that keeps growing.
     private static let attempts = 4
 
     private static func longValue(
@@ -58,10 +58,11 @@ public final class Near: Sendable {
         var bytes = bytes
         for _ in 0..<attempts {
             var answer = KILN_NEAR_ASK
-            let value = [UInt8](unsafeUninitializedCapacity: bytes) { room, count in
+            let value = [UInt8](unsafeUninitializedCapacity: bytes) { buffer, count in
                 var item = kiln_near_item()
                 answer = Int(
-                    kiln_near_get(near, key.baseAddress, key.count, room.baseAddress, bytes, &item))
+                    kiln_near_get(
+                        near, key.baseAddress, key.count, buffer.baseAddress, bytes, &item))
                 count = answer == KILN_NEAR_HIT ? Int(item.size) : 0
                 bytes = Int(item.size)
             }

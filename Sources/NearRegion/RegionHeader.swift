@@ -16,9 +16,10 @@ public struct RegionHeader {
     ///   - life: The node's boot ID.
     ///   - secret: Mixed into all hashes, so that an attacker cannot make keys collide in a bucket.
     ///   - timeNamespace: The Linux time namespace of the node's clock, or 0 if there is none.
+    ///   - clockOffset: That namespace's clock offset in nanoseconds, or nil if it is unknown.
     public init(
         writing address: UInt, _ shape: RegionShape, life: UInt64,
-        secret: UInt64, timeNamespace: UInt32
+        secret: UInt64, timeNamespace: UInt32, clockOffset: Int? = nil
     ) {
         let region = UnsafeMutableRawPointer.at(address)
         self.region = region
@@ -36,8 +37,11 @@ public struct RegionHeader {
             (Int(NEAR_AT_FIRST_PART), RegionShape.firstPart),
             (Int(NEAR_AT_PART_BYTES), shape.partBytes), (Int(NEAR_AT_BUCKETS), shape.buckets),
             (Int(NEAR_AT_LOG), shape.logOffset), (Int(NEAR_AT_LOG_BYTES), shape.logBytes),
+            (Int(NEAR_AT_HAS_OFFSET), clockOffset == nil ? 0 : 1),
         ]
         for (place, value) in words { near_store_relaxed(region + place, UInt64(value)) }
+        near_store_relaxed(
+            region + Int(NEAR_AT_CLOCK_OFFSET), UInt64(truncatingIfNeeded: clockOffset ?? 0))
         near_store_relaxed(region + Int(NEAR_AT_LIFE), life)
         near_store_relaxed(region + Int(NEAR_AT_SECRET), secret)
         near_store_release(region + Int(NEAR_AT_STATE), UInt64(NEAR_OPEN))

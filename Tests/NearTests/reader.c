@@ -1,5 +1,5 @@
-// Tests near.h from inside: `reader race SECONDS [FAULT]` reads while a writer goes on, and judges each answer; `reader
-// rubbish READS` reads regions whose numbers make no sense. Exit code 1: a wrong answer; a signal: a crash.
+// Tests near.h directly. `reader race SECONDS [FAULT]` reads during concurrent writes and checks each result. `reader
+// rubbish READS` reads corrupt regions. Exit code 1 means a wrong result, and a signal means a crash.
 #ifndef _GNU_SOURCE
 #define _GNU_SOURCE
 #endif
@@ -25,10 +25,10 @@ static void store(uint64_t *at, uint64_t value) { __atomic_store_n(at, value, __
 // MARK: Race
 
 enum { KEYS = 512, READERS = 2, CELL = 1, WORDS = 60 };
-/// Mistakes that the writer can make on purpose, to show that a wrong answer is seen.
+/// Deliberate writer bugs, which show that the test detects wrong results.
 enum { NO_FAULT, ANSWERS_BEFORE_VOIDING };
 
-/// The version that each key's writers were answered for.
+/// The last acknowledged version of each key.
 static uint64_t answered[KEYS], stop, hits, old, torn;
 static struct near_view view;
 
@@ -51,7 +51,7 @@ static void *read_all(void *seed) {
     return NULL;
 }
 
-/// All keys change without a word to this machine, once the session has run out.
+/// Once the lease has expired, all keys change without an invalidation.
 static void end_session(toy_region *toy, uint64_t *session, uint64_t version, uint64_t far) {
     char *const cell = toy_region_memory(toy) + NEAR_HEADER_BYTES + CELL * NEAR_CELL_BYTES;
     near_store_relaxed(cell + NEAR_CELL_END, 0);
@@ -62,7 +62,7 @@ static void end_session(toy_region *toy, uint64_t *session, uint64_t version, ui
 }
 
 static int race(double seconds, int fault) {
-    // Two dozen items fit into a segment: memory is written again all the time.
+    // A segment holds about 24 items, so memory is reused constantly.
     toy_region *const toy = toy_open(2, 64, 32768);
     if (toy == NULL) return 2;
     view = (struct near_view){.region = toy_region_memory(toy), .counts = toy_counts_memory(toy)};
@@ -98,7 +98,7 @@ static int race(double seconds, int fault) {
 
 // MARK: Rubbish
 
-/// Memory that ends where nothing is mapped, and begins so as well.
+/// Returns memory with an inaccessible page on each side.
 static char *fenced(uint64_t bytes) {
     uint64_t const page = 4096, size = (bytes + page - 1) / page * page;
     char *const all = mmap(NULL, size + 2 * page, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
@@ -106,7 +106,7 @@ static char *fenced(uint64_t bytes) {
     return all + page + size - bytes;
 }
 
-/// A number that may be right, nearly right or far off.
+/// Returns a number that is correct, almost correct or far off.
 static uint64_t wild(uint64_t *state, uint64_t right) {
     switch (draw(state) % 8) {
     case 0: return right + 8 * (draw(state) % 16);
@@ -131,7 +131,7 @@ static int rubbish(long reads) {
         size_t const length = name(key, draw(&state) % 8);
         toy_put(toy, key, length, "0123456789", 10, 0, 0, 1, CELL, 1, far);
         memcpy(region, toy_region_memory(toy), bytes);
-        // One number of the header in eight reads, then the bucket's words and what they lead to.
+        // Corrupt a header field in one of eight reads, then the bucket's words and their items.
         if (draw(&state) % 8 == 0) {
             uint64_t const at = NEAR_AT_BYTES + 8 * (draw(&state) % 8);
             near_store_relaxed(region + at, wild(&state, near_load_relaxed(region + at)));
@@ -159,7 +159,7 @@ static int rubbish(long reads) {
     }
     printf("%ld regions read: %ld hits, %ld known misses, %ld to ask, %ld too large\n", accepted, answers[NEAR_HIT],
         answers[NEAR_KNOWN_MISS], answers[NEAR_ASK], answers[NEAR_SMALL]);
-    // Each way out was taken.
+    // Every kind of result must have occurred.
     return !(answers[NEAR_HIT] && answers[NEAR_KNOWN_MISS] && answers[NEAR_ASK] && answers[NEAR_SMALL]);
 }
 

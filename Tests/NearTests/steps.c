@@ -1,4 +1,4 @@
-// Lets the writer act between each two loads of a read, one place after the other, and judges every outcome.
+// Runs the writer between each pair of a read's loads in turn, and checks every result.
 #ifndef _GNU_SOURCE
 #define _GNU_SOURCE
 #endif
@@ -22,7 +22,7 @@ enum { WORDS = 8, FAR = 1000 };
 static toy_region *toy;
 static struct near_view view;
 static void (*act)(void);
-/// Loads until the writer acts; below 0 it has, or never does.
+/// The number of loads before the writer runs; negative if it has run or never will.
 static int left;
 
 static void step(void) {
@@ -35,7 +35,7 @@ static void put(const char *key, uint64_t version, uint64_t session) {
     toy_put(toy, key, strlen(key), value, sizeof value, 0, 0, version, 0, session, FAR);
 }
 
-/// Returns the version that a read finds, 0 where it has to ask, -1 for a torn value.
+/// Returns the version read, 0 if the node must be asked, or -1 for a torn value.
 static int64_t read_key(void) {
     uint64_t value[WORDS];
     struct near_item item;
@@ -51,7 +51,7 @@ static void replace(void) {
     put("key", 2, 1);
 }
 
-/// Writes over all memory there is.
+/// Overwrites the whole log.
 static void reuse(void) {
     for (int number = 0; number < 100; number++) {
         char key[16];
@@ -63,11 +63,11 @@ static void reuse(void) {
 static void begin_session(void) { toy_lease(toy, 0, 2, FAR); }
 static void let_time_pass(void) { now_is = FAR; }
 
-/// What the writer does before the read and in the middle of it, and the versions that are right then.
+/// The writer's actions before and during the read, and the versions that the read may return.
 static const struct {
     const char *name;
     void (*act)(void);
-    /// The key has changed before, without a word to this machine: its lease had run out.
+    /// The key changed earlier without an invalidation, because the lease had expired.
     int is_old;
     int64_t may[2];
 } CASES[] = {

@@ -24,7 +24,7 @@
 #define F_SEAL_FUTURE_WRITE 0x0010
 #endif
 
-/// A log is taken back in so many pieces.
+/// A log is reclaimed in this many segments.
 enum { SEGMENTS = 4 };
 
 struct toy_region {
@@ -32,7 +32,7 @@ struct toy_region {
     char *memory[2];
     uint64_t bytes[2];
     struct near_view view;
-    /// The next item's place in each part's log.
+    /// The offset of the next item in each part's log.
     uint64_t *heads;
     int listener;
 };
@@ -101,7 +101,7 @@ void toy_lease(toy_region *toy, uint32_t cell, uint64_t session, uint64_t end) {
     near_store_release(at + NEAR_CELL_END, end);
 }
 
-/// Where a key belongs.
+/// The location of a key in the region.
 struct home {
     uint64_t hash, tag, part;
     char *bucket, *log;
@@ -118,7 +118,7 @@ static struct home home_of(toy_region *toy, const void *key, uint64_t key_bytes)
     return home;
 }
 
-/// Changes a word, then the count: the other way round, a reader could take both for whole.
+/// Changes a word, then the counter. In the opposite order a reader could miss the change.
 static void change(char *bucket, int word, uint64_t value) {
     near_store_release(bucket + 8 + 8 * word, value);
     near_store_release(bucket, near_load_relaxed(bucket) + 1);
@@ -142,7 +142,7 @@ int toy_void(toy_region *toy, const void *key, uint64_t key_bytes) {
     return voided;
 }
 
-/// Voids all that leads into a part's segment, which is written again.
+/// Clears all words that point into a segment that is about to be reused.
 static void reclaim(toy_region *toy, struct home home, uint64_t start, uint64_t end) {
     char *const part = home.log - toy->view.log;
     for (uint64_t number = 0; number < toy->view.buckets; number++) {
@@ -155,7 +155,7 @@ static void reclaim(toy_region *toy, struct home home, uint64_t start, uint64_t 
     near_fence_release();
 }
 
-/// Writes bytes by words, as readers of the same process may be looking.
+/// Writes with atomic stores, because readers in the same process may be reading.
 static void write_bytes(char *to, const void *from, uint64_t count) {
     for (uint64_t done = 0; done < count; done += 8) {
         uint64_t word = 0;
@@ -215,7 +215,7 @@ static void hand_over(const toy_region *toy, int connection) {
     sendmsg(connection, &message, MSG_NOSIGNAL);
 }
 
-/// Its connections stay open, as a node's do.
+/// Keeps its connections open, as a node does.
 static void *serve(void *argument) {
     const toy_region *const toy = argument;
     for (;;) {

@@ -1,11 +1,11 @@
-// Reads items from the memory that near_layout.h describes, while the node goes on writing there. C11, no allocation, and
-// no system call where the clock needs none. It trusts nothing that it finds: a region full of rubbish gives wrong
-// answers, and no crash.
+// Reads items from the memory that near_layout.h describes while the node writes to it. The code is C11, does not
+// allocate, and makes no system call unless the clock requires one. It checks every offset that it reads, so a corrupt
+// region gives wrong answers but no crash.
 //
-// What an includer may define first:
-//   NEAR_LOAD(order, at)   each load from the region, `order` being relaxed or acquire: a simulator lets the world go on here
+// A file may define these macros before it includes this header:
+//   NEAR_LOAD(order, at)   loads from the region; `order` is relaxed or acquire. A simulator runs the writer here
 //   NEAR_NOW()             the time on the region's clock in nanoseconds
-//   WORD_COPY              values are copied by such loads, too, which the thread sanitizer understands; slower from 4 KB on
+//   WORD_COPY              copies values with atomic loads, for the thread sanitizer; slower from 4 KB up
 #ifndef KILN_NEAR_READER_H
 #define KILN_NEAR_READER_H
 
@@ -28,30 +28,29 @@ static inline uint64_t near_now(void) {
 }
 #endif
 
-/// How a read can end.
+/// The results of a read.
 enum {
     NEAR_HIT = 0,
     NEAR_KNOWN_MISS = 1,  // the key is known to be absent
-    NEAR_ASK = 2,         // nothing is here that may be served: ask the node
-    NEAR_SMALL = 3,       // the value is longer than the room for it
+    NEAR_ASK = 2,         // there is no valid copy: ask the node
+    NEAR_SMALL = 3,       // the value is larger than the buffer
 };
 
-/// A region and its counts as they are mapped, with numbers that `near_view` has checked: what is read later leads to
-/// no place outside.
+/// A mapped region and its counts. `near_view` has validated the sizes, so later reads stay in bounds.
 struct near_view {
     const char *region;
     char *counts;
     uint64_t secret, parts, first_part, part_bytes, buckets, log, log_bytes;
 };
 
-/// What belongs to a value.
+/// An item's metadata.
 struct near_item {
     uint64_t cas;
     uint32_t flags, bytes;
 };
 
-/// Reads the geometry out of `header`, which is a region's header or a copy of it, for a file of `bytes` with a file of
-/// `counts_bytes` beside it. Returns 0 where they don't fit each other, or the layout is another one.
+/// Reads the geometry from `header`, which is a region's header or a copy of it. `bytes` and `counts_bytes` are the
+/// sizes of the two files. Returns 0 if the geometry does not fit them or the layout is unknown.
 static inline int near_view(struct near_view *view, const void *header, uint64_t bytes, uint64_t counts_bytes) {
     const char *at = header;
     uint64_t const kind = NEAR_LOAD(relaxed, at + NEAR_AT_LAYOUT), cells = NEAR_CELLS * NEAR_CELL_BYTES;
@@ -76,7 +75,7 @@ static inline int near_view(struct near_view *view, const void *header, uint64_t
     return counts_bytes >= NEAR_COUNTS_SEEN + 8 * view->parts * view->buckets;
 }
 
-/// Copies `count` bytes that the node may be writing over: what has come is judged afterwards.
+/// Copies `count` bytes that the node may be overwriting. The caller validates the copy afterwards.
 static inline void near_copy(void *to, const char *from, uint64_t count) {
 #ifdef WORD_COPY
     for (; count > 0; from += 8) {
@@ -86,7 +85,7 @@ static inline void near_copy(void *to, const char *from, uint64_t count) {
         count -= next;
     }
 #else
-    // The compiler may move nothing across these.
+    // These barriers keep the compiler from reordering the copy.
     __asm__ volatile("" ::: "memory");
     memcpy(to, from, count);
     __asm__ volatile("" ::: "memory");
@@ -106,13 +105,13 @@ static inline int near_same(const char *at, const char *key, uint64_t count) {
     return (word ^ NEAR_LOAD(relaxed, at)) << (64 - 8 * count) == 0;
 }
 
-/// Tells the node that a copy was read: the one that `word` leads to, counted over all buckets.
+/// Reports a read of a copy to the node. `word` is the index of the copy's word among all buckets.
 static inline void near_count(const struct near_view *view, uint64_t word, uint64_t hash, uint64_t now) {
     char *seen = view->counts + NEAR_COUNTS_SEEN + word;
-    // From then on it is only looked at, so that all processors can keep the line.
+    // A saturated counter is no longer written, so every CPU can keep its cache line.
     uint8_t const times = near_load_byte(seen);
     if (times < NEAR_SEEN_MOST) near_store_byte(seen, times + 1);
-    // The clock's last digits are as good as a drawn number, and nobody has to keep a state.
+    // The low bits of the clock serve as a random number, so sampling needs no state.
     uint64_t const period = near_load_relaxed(view->counts + NEAR_COUNTS_PERIOD);
     if (near_mixed(now, hash) & (period - 1)) return;
     uint64_t const entry = near_add_relaxed(view->counts + NEAR_COUNTS_TAIL, 1) % NEAR_RING_ENTRIES;
@@ -120,19 +119,19 @@ static inline void near_count(const struct near_view *view, uint64_t word, uint6
     near_add_relaxed(view->counts + NEAR_COUNTS_READS, period);
 }
 
-/// Attempts at a bucket that changes each time, until the node is asked instead.
+/// The number of attempts to read a bucket that keeps changing. After that the caller must ask the node.
 enum { NEAR_TRIES = 16 };
 
-/// Reads the key with this XXH3-64 hash (seed 0) into `value`, which has `room` bytes. What stands there after another end
-/// than `NEAR_HIT` means nothing. `item` is set for `NEAR_HIT` and `NEAR_SMALL`.
+/// Reads the key with this XXH3-64 hash (seed 0) into `value`, which holds `capacity` bytes. The content of `value` is
+/// valid only for `NEAR_HIT`. `item` is set for `NEAR_HIT` and `NEAR_SMALL`.
 static inline int near_read(
-    const struct near_view *view, uint64_t hash, const void *key, uint64_t key_bytes, void *value, uint64_t room,
+    const struct near_view *view, uint64_t hash, const void *key, uint64_t key_bytes, void *value, uint64_t capacity,
     struct near_item *item) {
     uint64_t const mixed = near_mixed(hash, near_load_relaxed(&view->secret)), tag = near_tag_of(mixed);
     uint64_t const part = near_part_of(mixed, view->parts), number = near_bucket_of(mixed, view->buckets);
     const char *const bucket = view->region + view->first_part + part * view->part_bytes + number * NEAR_BUCKET_BYTES;
     const char *const log = bucket - number * NEAR_BUCKET_BYTES + view->log;
-    uint64_t const key_room = near_padded(key_bytes);
+    uint64_t const key_span = near_padded(key_bytes);
     for (int tries = 0; tries < NEAR_TRIES; tries++) {
         uint64_t const count = NEAR_LOAD(acquire, bucket);
         uint64_t session = 0, expiry = 0, cas = 0, about = 0, bytes = 0;
@@ -145,26 +144,26 @@ static inline int near_read(
             about = NEAR_LOAD(relaxed, at + NEAR_ITEM_ABOUT);
             bytes = NEAR_LOAD(relaxed, at + NEAR_ITEM_VALUE_BYTES);
             uint64_t const rest = view->log_bytes - NEAR_ITEM_BYTES - place;
-            if (near_about_key_bytes(about) != key_bytes || key_room > rest || bytes > rest - key_room) continue;
+            if (near_about_key_bytes(about) != key_bytes || key_span > rest || bytes > rest - key_span) continue;
             if (bytes > NEAR_VALUE_LIMIT || !near_same(at + NEAR_ITEM_BYTES, key, key_bytes)) continue;
             session = NEAR_LOAD(relaxed, at + NEAR_ITEM_SESSION);
             expiry = NEAR_LOAD(relaxed, at + NEAR_ITEM_EXPIRY);
             cas = NEAR_LOAD(relaxed, at + NEAR_ITEM_CAS);
-            if (bytes <= room) near_copy(value, at + NEAR_ITEM_BYTES + key_room, bytes);
+            if (bytes <= capacity) near_copy(value, at + NEAR_ITEM_BYTES + key_span, bytes);
             break;
         }
-        // All above was whole and not void if the bucket hasn't changed until now.
+        // The data read above is consistent and valid if the bucket has not changed in the meantime.
         near_fence_acquire();
         if (NEAR_LOAD(relaxed, bucket) != count) continue;
         if (word == NEAR_BUCKET_WORDS || near_about_cell(about) >= NEAR_CELLS) return NEAR_ASK;
-        // The clock comes last: a program that stood still before it must notice. The end comes before the session, as
-        // the node ends a session, names the next one, and only then extends it.
+        // Read the clock last, so that a program that was paused notices it. Read the lease's end before its session,
+        // because the node expires a session, then stores the next one, and only then extends the lease.
         const char *const cell = view->region + NEAR_HEADER_BYTES + near_about_cell(about) * NEAR_CELL_BYTES;
         uint64_t const now = NEAR_NOW(), end = NEAR_LOAD(acquire, cell + NEAR_CELL_END);
         if (now >= end || now >= expiry || NEAR_LOAD(relaxed, cell + NEAR_CELL_SESSION) != session) return NEAR_ASK;
         *item = (struct near_item){.cas = cas, .flags = near_about_flags(about), .bytes = (uint32_t)bytes};
         if (near_about_kind(about) & NEAR_KIND_MISS) return NEAR_KNOWN_MISS;
-        if (bytes > room) return NEAR_SMALL;
+        if (bytes > capacity) return NEAR_SMALL;
         near_count(view, 8 * (part * view->buckets + number) + (uint64_t)word, hash, now);
         return NEAR_HIT;
     }

@@ -1,8 +1,8 @@
 internal import Primitives
 
-/// Regions that a copy is to be shown in as soon as it comes.
+/// The regions in which a requested copy must be published when it arrives.
 struct AwaitedCopies {
-    /// Beyond it the oldest go: their readers find the copy with their second question.
+    /// Above this limit the oldest entry is dropped, and the next read publishes its copy.
     static let limit = 256
 
     private var waiting: [(hash: KeyHash, region: SharedRegion)] = []

@@ -2,10 +2,10 @@ internal import NearRegion
 internal import NodeMemory
 internal import Primitives
 
-/// Waits for a region's memory; the line that tells of it brings the descriptors.
+/// The reply to `kiln region`, which waits for the memory and carries its file descriptors.
 struct RegionStream: ReplyStream {
     let account: Account?
-    /// The region, as soon as it is there.
+    /// The region, once it exists.
     private(set) var region: SharedRegion?
 
     init(for account: Account?) { self.account = account }
@@ -15,7 +15,8 @@ struct RegionStream: ReplyStream {
     ) -> StreamStep {
         switch shared.regions?.region(for: account) {
         case .region(let region):
-            // Another loop may know the user's next password already, and have made it for that.
+            // Another loop may have loaded a new password for this user and created the region for
+            // that login.
             if let account, shared.accounts?.successor(of: account) == nil { return .failed }
             self.region = region
             let shape = region.files.shape

@@ -1,4 +1,4 @@
-// Copies of other nodes' keys in memory that programs of this machine read without asking.
+// Copies of other nodes' keys, in memory that local programs read directly.
 internal import DataPlane
 internal import Glibc
 internal import NearRegion
@@ -9,8 +9,8 @@ internal import Synchronization
 
 /// The region of one account, which all loops write.
 ///
-/// `@unchecked Sendable`: the header is written by single words, in the order in which
-/// ``ReadLeases`` calls; all else has locks.
+/// `@unchecked Sendable`: the header is written one word at a time, in the order of the calls from
+/// ``ReadLeases``. Locks protect the parts.
 final class SharedRegion: @unchecked Sendable {
     /// One part and its lock, which is taken under a shard's.
     private final class Part {
@@ -22,20 +22,20 @@ final class SharedRegion: @unchecked Sendable {
         func withWriter(_ body: (inout RegionPart) -> Void) { lock.withLock { _ in body(&writer) } }
     }
 
-    /// Its readers' account; nil where nobody logs in.
+    /// The readers' account, or nil if the node requires no login.
     let account: Account?
-    /// Stands for its readers where clients are counted.
+    /// Identifies the region's readers in per-client statistics.
     let number: Int
     let files: RegionFiles
     private let clock: NodeClock
     private let secret: UInt64
     private let header: RegionHeader
     private let parts: [Part]
-    /// Samples of what was read; loop 0 alone uses them.
+    /// Samples of the reads, used only by loop 0.
     var counts: RegionCounts
     private let closed = Atomic<Bool>(false)
 
-    /// Makes an empty region of new memory.
+    /// Creates an empty region in newly allocated memory.
     init(_ files: RegionFiles, for account: Account?, number: Int, life: UInt64, _ clock: NodeClock)
     {
         let secret = UInt64.random(in: 0 ... .max)
@@ -46,7 +46,7 @@ final class SharedRegion: @unchecked Sendable {
         self.secret = secret
         header = RegionHeader(
             writing: UInt(bitPattern: files.region), files.shape, life: life, secret: secret,
-            timeNamespace: RegionFiles.timeNamespace)
+            timeNamespace: RegionFiles.timeNamespace, clockOffset: TimeNamespace.bootClockOffset)
         parts = (0..<files.shape.parts).map { number in
             Part(
                 RegionPart(
@@ -65,15 +65,15 @@ final class SharedRegion: @unchecked Sendable {
 
     // MARK: Copies
 
-    /// Lets readers find the copy of a key that the shard has, unless they do already.
+    /// Publishes the shard's copy of a key, unless it is already published.
     ///
-    /// - Precondition: The shard's lock is held, and the copy's session is not known to be over.
+    /// - Precondition: The shard's lock is held, and the copy's session is not known to be closed.
     func show(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, session: UInt64, owner: Int32,
         of shard: inout ShardInstance, at now: Instant
     ) {
         part(of: hash).withWriter { writer in
-            // Asked under the lock: nothing more is written once it is closed.
+            // Checked under the lock, so that nothing is written after the region is closed.
             guard !isClosed else { return }
             shard.show(
                 key.bytes, hash, session: session, cell: Int(owner), in: &writer, at: now,
@@ -81,29 +81,29 @@ final class SharedRegion: @unchecked Sendable {
         }
     }
 
-    /// Ends the copy of a key; for readers on all processors only after `RegionHeader.settle()`.
+    /// Invalidates the copy of a key; `RegionHeader.settle()` makes that visible on all CPUs.
     func forget(_ hash: KeyHash) {
         part(of: hash).withWriter { $0.forget(hash) }
     }
 
-    /// Calls `body` with the key of a copy that is there, and the length of its value.
+    /// Calls `body` with the key and the value's length if the region has a copy.
     func read(_ hash: KeyHash, _ body: (RawSpan, Int) -> Void) {
         part(of: hash).withWriter { $0.read(hash, body) }
     }
 
     // MARK: Leases
 
-    /// Repeats a lease of this node's; calls are ordered by ``ReadLeases``.
+    /// Mirrors one of this node's leases; ``ReadLeases`` serializes the calls.
     func setLease(_ slot: Int, session: UInt64, end: Instant) {
         header.setLease(slot, session: session, end: clock.systemNanoseconds(at: end))
     }
 
     func beat(at now: Instant) { header.beat(at: clock.systemNanoseconds(at: now)) }
 
-    /// Ends all copies for good; ``ReadLeases`` must not know of it any more.
+    /// Invalidates all copies permanently, after ``ReadLeases`` has stopped mirroring here.
     func close() {
         closed.store(true, ordering: .releasing)
-        // Whoever is writing a copy has found it open.
+        // Wait for writers that saw the region open.
         for part in parts { part.withWriter { _ in } }
         header.close()
     }

@@ -12,25 +12,25 @@ internal import Synchronization
 final class SharedRegions: Sendable {
     private struct State {
         var regions: [SharedRegion] = []
-        /// Memory for the next one: taking it would hold up a loop.
+        /// Memory for the next region, allocated ahead so that no loop stalls.
         var spare: RegionFiles?
-        /// True if somebody waits for that.
+        /// True if a client is waiting for that memory.
         var isAwaited = false
-        /// Returns the reason why there is none.
+        /// The reason why the last allocation failed.
         var failure: String?
-        /// Regions there have been.
+        /// The number of regions created so far.
         var count = 0
     }
 
-    /// The answer to who asks for a region.
+    /// The result of a request for a region.
     enum Answer {
         case region(SharedRegion)
-        /// The main thread takes the memory; ask again when the loop is rung.
+        /// The main thread is allocating the memory. Ask again when the loop is woken.
         case awaited
         case refused(String)
     }
 
-    /// Rises with each change of the list: connections then look anew which one is theirs.
+    /// Incremented whenever the list changes, so that connections look up their region again.
     let generation = Atomic<Int>(0)
     private let state: Mutex<State>
     private let shape: RegionShape
@@ -38,7 +38,7 @@ final class SharedRegions: Sendable {
     private let clock: NodeClock
     private let leases: ReadLeases
 
-    /// Takes memory for the first region, so that a node that can't have it does not start.
+    /// Allocates the first region's memory, so that a node without enough memory fails to start.
     init(
         _ configuration: NodeConfiguration, _ cluster: ClusterShared,
         _ coherence: CoherenceShared, _ clock: NodeClock
@@ -61,7 +61,7 @@ final class SharedRegions: Sendable {
         state.withLock { state in state.regions.first { $0.isOf(account) } }
     }
 
-    /// The region of an account, made now if it has none.
+    /// Returns an account's region, and creates it if necessary.
     func region(for account: Account?) -> Answer {
         state.withLock { state in
             if let known = state.regions.first(where: { $0.isOf(account) }) {
@@ -84,7 +84,7 @@ final class SharedRegions: Sendable {
         }
     }
 
-    /// Takes memory where somebody waits for it; on the main thread.
+    /// Allocates memory, on the main thread, if a client is waiting for it.
     func prepare(_ inboxes: [LoopInbox]) {
         guard state.withLock({ $0.isAwaited }) else { return }
         var (files, failure): (RegionFiles?, String?)
@@ -96,7 +96,7 @@ final class SharedRegions: Sendable {
         for box in inboxes { box.ring() }
     }
 
-    /// Closes the regions of accounts that are gone, or may read less than before.
+    /// Closes the regions of accounts that were removed or lost read access.
     func review(_ accounts: Accounts) {
         state.withLock { state in
             let closed = state.regions.filter { region in
@@ -111,13 +111,13 @@ final class SharedRegions: Sendable {
                 leases.endMirroring(in: region)
                 region.close()
             }
-            // Not before: orders are obeyed for the regions in the list.
+            // Remove them only after closing: invalidations reach only the regions in the list.
             state.regions.removeAll { $0.isClosed }
             generation.wrappingAdd(1, ordering: .releasing)
         }
     }
 
-    /// Ends a copy in all regions, for all readers: an order to forget it may be answered then.
+    /// Invalidates a copy for all readers, so that the invalidation may be acknowledged.
     func forget(_ hash: KeyHash) {
         for region in all { region.forget(hash) }
         RegionHeader.settle()
@@ -125,7 +125,7 @@ final class SharedRegions: Sendable {
 }
 
 extension SharedRegion {
-    /// Returns true if an account reads it: the same user with the same keys.
+    /// Returns true if the account has this region's user name and key prefix.
     fileprivate func isOf(_ other: Account?) -> Bool {
         account?.name == other?.name && account?.prefix == other?.prefix
     }

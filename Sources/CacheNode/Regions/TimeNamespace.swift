@@ -1,0 +1,25 @@
+internal import Glibc
+
+/// This process's time namespace, whose clock offset readers compare with their own.
+enum TimeNamespace {
+    /// The offset of `CLOCK_BOOTTIME` in nanoseconds, or nil if it is unknown.
+    static var bootClockOffset: Int? {
+        // The file describes the namespace of future children, which `unshare` may have changed.
+        guard let own = inode(of: "time"), own == inode(of: "time_for_children") else { return nil }
+        let file = open("/proc/self/timens_offsets", O_RDONLY | O_CLOEXEC)
+        guard file >= 0 else { return nil }
+        defer { close(file) }
+        var bytes = [UInt8](repeating: 0, count: 256)
+        let count = bytes.withUnsafeMutableBytes { read(file, $0.baseAddress, $0.count) }
+        let text = String(decoding: bytes.prefix(max(count, 0)), as: UTF8.self)
+        let words = text.split(whereSeparator: \.isWhitespace).drop { $0 != "boottime" }
+        let numbers = words.dropFirst().prefix(2).compactMap { Int($0) }
+        guard numbers.count == 2 else { return nil }
+        return numbers[0] &* 1_000_000_000 &+ numbers[1]
+    }
+
+    private static func inode(of name: String) -> ino_t? {
+        var status = stat()
+        return stat("/proc/self/ns/\(name)", &status) == 0 ? status.st_ino : nil
+    }
+}
