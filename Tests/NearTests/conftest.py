@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from blackbox.cluster import Cluster, Node
 from blackbox.servers import REPOSITORY
-from near_tools import TOY, Near, Region, compile_c, load_near, load_toys
+from near_tools import TOY, Near, Region, ServingNearNode, compile_c, load_near, load_toys
 
 
 @pytest.fixture(scope="session")
@@ -55,3 +56,25 @@ def package(tmp_path_factory: pytest.TempPathFactory) -> None:
     (wheel,) = folder.glob("kiln_near-*.whl")
     zipfile.ZipFile(wheel).extractall(folder / "site")
     sys.path.insert(0, str(folder / "site"))
+
+
+@pytest.fixture(scope="session")
+def site_packages(package: None) -> Path:
+    """The directory from which other processes can import the Python package."""
+    import kiln_near
+
+    return Path(kiln_near.__file__).parents[1]
+
+
+@pytest.fixture(scope="module")
+def owner() -> Iterator[Node]:
+    """The only node of a cluster that owns keys."""
+    with Cluster([1]) as cluster:
+        yield cluster.nodes[0]
+
+
+@pytest.fixture(scope="module")
+def near(owner: Node, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServingNearNode]:
+    """A near node in the cluster of `owner`."""
+    with ServingNearNode(owner, tmp_path_factory.mktemp("near") / "near.sock") as node:
+        yield node

@@ -9,7 +9,12 @@ from collections.abc import Callable
 from ctypes import POINTER, Structure, c_char_p, c_int, c_size_t, c_uint32, c_uint64, c_void_p
 from pathlib import Path
 
+import pytest
+
+from blackbox.cluster import Node
+from blackbox.near import NearNode
 from blackbox.servers import REPOSITORY
+from blackbox.waiting import wait_until
 
 INCLUDES = [f"-I{REPOSITORY / folder}" for folder in ("Sources/CNear/include", "Tests/ToyRegion/include")]
 TOY = REPOSITORY / "Tests/ToyRegion/toy_region.c"
@@ -171,10 +176,12 @@ class ToyNode:
             self.connections.append(server.dup())
 
             def send_back() -> None:
-                while data := server.recv(1 << 20):
-                    if self._copies:
-                        self._keep(data, session)
-                    connection.sendall(data)
+                # The other thread closes the socket when the client disconnects.
+                with contextlib.suppress(OSError):
+                    while data := server.recv(1 << 20):
+                        if self._copies:
+                            self._keep(data, session)
+                        connection.sendall(data)
 
             session = self._session
             threading.Thread(target=send_back, daemon=True).start()
@@ -194,6 +201,44 @@ class ToyNode:
             if len(value) == int(size):
                 expiry = self.region.now() + 300_000_000
                 self.region.put(key, value, flags=int(flags), expiry=expiry, session=session)
+
+
+def in_time_namespace(offset: int) -> list[str]:
+    """Returns the words that run a command in a new time namespace, or skips the test if they cannot."""
+    words = ["unshare", "--time", "--boottime", str(offset), "--kill-child"]
+    if subprocess.run([*words, "true"], capture_output=True, check=False).returncode != 0:
+        pytest.skip("no time namespaces here")
+    return words
+
+
+def is_serving(path: Path, login: bytes = b"") -> bool:
+    """Returns true if the node at a unix socket accepts a write and has a serve lease."""
+    with socket.socket(socket.AF_UNIX) as connection, connection.makefile("rb") as replies:
+        connection.settimeout(20)
+        if connection.connect_ex(str(path)) != 0:
+            return False
+        if login:
+            connection.sendall(b"set login 0 0 %d\r\n%b\r\n" % (len(login), login))
+            replies.readline()
+        connection.sendall(b"set :serving 0 0 0\r\n\r\n")
+        if replies.readline() != b"STORED\r\n":
+            return False
+        # It forwards writes a little before it has a serve lease of its own.
+        connection.sendall(b"stats cluster\r\nquit\r\n")
+        return b"cluster_serve_lease_ms 0\r" not in replies.read()
+
+
+class ServingNearNode(NearNode):
+    """A near node that has joined its cluster."""
+
+    def __init__(self, member: Node, path: Path):
+        super().__init__(member.peer, path, "--near-memory", "8", "--node-name", f"near-{path.parent.name[-20:]}")
+        self.path = path
+        try:
+            wait_until(lambda: is_serving(path), self.log, 30)
+        except BaseException:
+            self.stop()
+            raise
 
 
 class _Item(Structure):

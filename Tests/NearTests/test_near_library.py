@@ -26,6 +26,7 @@ from near_tools import (
     Near,
     Region,
     ToyNode,
+    in_time_namespace,
     load_near,
 )
 
@@ -264,10 +265,11 @@ def test_a_header_that_makes_no_sense_is_refused(region: Region, attach: Attach,
         assert attach(path).state() in (REFUSED, OTHER_CLOCK)
 
 
-def read_by_another(library: Path, path: Path, *words: str) -> tuple[int, int]:
+def read_by_another(library: Path, path: Path, *words: str, prelude: str = "") -> tuple[int, int]:
     """The state and the answer of a program of its own, which `words` start; it has no library that needs rights."""
     program = f"""
 import ctypes, time
+{prelude}
 near = ctypes.CDLL({str(library)!r})
 near.kiln_near_open.restype = ctypes.c_void_p
 handle = ctypes.c_void_p(near.kiln_near_open({str(path).encode()!r}, None, None))
@@ -291,6 +293,36 @@ def test_another_time_namespace_is_noticed(region: Region, built: Path, path: Pa
     with ToyNode(path, region):
         assert read_by_another(built / "libkilnnear.so.0", path) == (ATTACHED, HIT)
         assert read_by_another(built / "libkilnnear.so.0", path, *apart) == (OTHER_CLOCK, ASK)
+
+
+@pytest.mark.parametrize(
+    ("node_offset", "offset", "expected"),
+    [(0, 0, ATTACHED), (1000, 1000, ATTACHED), (0, 1, OTHER_CLOCK), (1000, 0, OTHER_CLOCK), (None, 0, OTHER_CLOCK)],
+)
+def test_time_namespaces_are_compared_by_their_offsets(
+    region: Region, built: Path, path: Path, node_offset: int | None, offset: int, expected: int
+) -> None:
+    # The header names a namespace that is neither the reader's nor the initial one.
+    region.write(40, 2 << 32 | 1)
+    region.write(88, node_offset is not None)
+    region.write(96, (node_offset or 0) * 10**9)
+    with ToyNode(path, region):
+        assert read_by_another(built / "libkilnnear.so.0", path, *in_time_namespace(offset))[0] == expected
+
+
+def test_an_older_node_in_the_initial_time_namespace_has_no_offset(region: Region, built: Path, path: Path) -> None:
+    region.write(40, 2 << 32 | 0xEFFFFFFA)
+    region.put(b"k", b"1")
+    with ToyNode(path, region):
+        assert read_by_another(built / "libkilnnear.so.0", path, *in_time_namespace(0)) == (ATTACHED, HIT)
+
+
+def test_the_offset_of_a_readers_future_children_is_not_its_own(region: Region, built: Path, path: Path) -> None:
+    region.write(40, 2 << 32 | 0xEFFFFFFA)
+    prelude = "ctypes.CDLL(None).unshare(0x80); open('/proc/self/timens_offsets', 'wb', 0).write(b'boottime 0 0')"
+    with ToyNode(path, region):
+        state, _ = read_by_another(built / "libkilnnear.so.0", path, *in_time_namespace(1000), prelude=prelude)
+        assert state == OTHER_CLOCK
 
 
 def test_who_may_not_open_the_socket_has_nothing(region: Region, built: Path) -> None:

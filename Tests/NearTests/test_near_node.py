@@ -5,6 +5,7 @@ import re
 import resource
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,6 +17,7 @@ from blackbox.cluster import Cluster
 from blackbox.near import NearNode
 from blackbox.servers import kiln_binary
 from blackbox.waiting import wait_until
+from near_tools import NO_NODE, in_time_namespace
 
 
 @pytest.fixture(scope="module")
@@ -108,6 +110,35 @@ def test_a_killed_node_is_missed_for_a_moment(package: None, cluster: Cluster, p
             # Its lease has run out by then.
             assert client.get("k") == b"after " + value
             assert time.monotonic() - start < 10
+
+
+def test_a_node_in_a_time_namespace_shares_memory_with_the_same_clock_only(
+    site_packages: Path, cluster: Cluster, path: Path
+) -> None:
+    program = f"""
+import kiln_near, time
+client = kiln_near.Client({str(path)!r})
+while client._region.state() == {NO_NODE}:
+    time.sleep(0.01)
+print(client.is_near, client.get("absent"))
+"""
+    words = [kiln_binary(), "near", "--join", cluster.nodes[0].peer, "-s", path, "--node-name", "contained"]
+    node = subprocess.Popen([*in_time_namespace(500), *words], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    try:
+        wait_until(path.is_socket, "the node listens")
+        for offset in (500, 0):
+            done = subprocess.run(
+                [*in_time_namespace(offset), sys.executable, "-c", program],
+                env={**os.environ, "PYTHONPATH": str(site_packages)},
+                capture_output=True,
+                text=True,
+                timeout=30,
+            )
+            assert done.stdout == f"{offset == 500} None\n", done
+            assert done.stderr.count("different clock") == (offset != 500)
+    finally:
+        node.kill()
+        node.wait()
 
 
 def has_little_room() -> None:

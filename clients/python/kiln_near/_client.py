@@ -1,178 +1,104 @@
-"""pymemcache's methods: reads by the node's memory where that has the key, all else by its socket."""
+"""pymemcache's methods. Reads use the near node's shared memory, all else uses a socket."""
 
 import functools
 import os
-import select
-import time
-import weakref
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import Any
 
 from pymemcache import serde
-from pymemcache.client import base
-from pymemcache.exceptions import MemcacheClientError
+from pymemcache.client.base import Key, ServerSpec, normalize_server_spec
 
 from . import _near
+from ._batches import BATCH_KEYS, write_many
+from ._health import warn_once
+from ._server import Server, run_on_any
 
 USUAL_PATH = "/run/kiln/near.sock"
-#: For how long others are asked first instead of a server that could not be reached.
-PAUSE_SECONDS = 1.0
 
-#: Programs read from few nodes, and those who read from the same share its region: Django has a client for each thread.
-_region = functools.lru_cache(maxsize=8)(_near.Region)
-
-
-class _UnreachableError(Exception):
-    """Nobody answers, so nothing was sent; its cause is what pymemcache says."""
+#: Explanations of `Region.state()`. A missing node is reported when its socket is used.
+_MEMORY_PROBLEMS = {
+    -2: "it is not a near node, refuses this account, or is of an incompatible version",
+    -3: "its time namespace has a different clock, or /proc does not show the clock's offset",
+}
+_MISSING = object()
 
 
-class _Link(base.Client):
-    """One connection. It always waits for the answer: only what was answered is seen by all later reads."""
-
-    login: tuple[str, str] | None = None
-
-    def _connect(self) -> None:
-        try:
-            super()._connect()
-            # A server that wants no login would store one as an item.
-            if self.login and self._say(b"version") == b"CLIENT_ERROR unauthenticated":
-                text = " ".join(self.login).encode()
-                if self._say(b"set login 0 0 %d\r\n%b" % (len(text), text)) != b"STORED":
-                    self.close()
-                    raise MemcacheClientError("the login was refused")
-        except OSError as error:
-            self.close()
-            raise _UnreachableError from error
-
-    def _say(self, line: bytes) -> bytes:
-        self.sock.sendall(line + b"\r\n")
-        answer = b""
-        while not answer.endswith(b"\r\n"):
-            more = self.sock.recv(1024)
-            if not more:
-                raise ConnectionResetError("closed while it was greeted")
-            answer += more
-        return answer[:-2]
-
-    def _close_if_over(self) -> None:
-        """Notices that the server has closed the connection, as one does that is started again, before something is lost."""
-        # What TLS has to read may be none of the server's.
-        if self.sock is not None and self.tls_context is None:
-            poll = select.poll()
-            poll.register(self.sock, select.POLLIN)
-            if poll.poll(0):
-                self.close()
-
-
-def _looks_first(name: str) -> Callable:
-    send = getattr(base.Client, name)
-
-    @functools.wraps(send)
-    def method(self: _Link, *arguments: Any, **named: Any) -> Any:
-        self._close_if_over()
-        return send(self, *arguments, **named)
-
-    return method
-
-
-def _answered(name: str) -> Callable:
-    send = getattr(base.Client, name)
-
-    @functools.wraps(send)
-    def method(self: _Link, *arguments: Any, noreply: Any = None, **named: Any) -> Any:
-        return send(self, *arguments, noreply=False, **named)
-
-    return method
-
-
-for _name in ("_fetch_cmd", "_store_cmd", "_misc_cmd"):
-    setattr(_Link, _name, _looks_first(_name))
-for _name in (
-    "set", "set_many", "add", "replace", "append", "prepend", "cas", "delete", "delete_many", "incr", "decr", "touch",
-    "flush_all",
-):  # fmt: skip
-    setattr(_Link, _name, _answered(_name))
-
-
-class _Server(base.PooledClient):
-    """The connections to one server."""
-
-    client_class = _Link
-
-    def __init__(self, server: Any, login: tuple[str, str] | None, **options: Any):
-        super().__init__(server, **options)
-        self.login = login
-        #: Until then, others are asked first.
-        self.is_left_until = 0.0
-
-    def _create_client(self) -> _Link:
-        link = super()._create_client()
-        link.login = self.login
-        return link
+@functools.lru_cache(maxsize=8)
+def _region(address: ServerSpec, user: str | None, password: str | None) -> _near.Region | None:
+    """Returns the mapping that all clients of this node and account share."""
+    if not isinstance(address, str):
+        return None
+    try:
+        return _near.Region(address, user, password)
+    except OSError as error:
+        warn_once(f"cannot use the shared memory of {address}: {error.strerror}")
+        return None
 
 
 class Client(_near.Reader):
-    """A client that threads may share.
+    """A client that threads, greenlets and forked processes may share.
 
     Args:
-      path: the node's unix socket; by default that of the variable ``KILN_NEAR``, or else ``/run/kiln/near.sock``.
-      servers: who is asked while nobody answers there, as pymemcache names them: any nodes of the cluster.
-      user, password: the account, where the nodes want a login.
-      ignore_exc: errors are misses, or things not done.
+      path: the near node's unix socket; by default ``$KILN_NEAR`` or ``/run/kiln/near.sock``.
+      servers: nodes of the same cluster, in pymemcache's notation. They are used while the near
+        node is missing, starting or not responding.
+      user, password: the account, if the nodes require a login.
+      ignore_exc: report errors as misses or failed writes instead of raising them.
 
-    Further options are those of pymemcache's ``PooledClient``; ``tls_context`` is for ``servers``. ``noreply`` is accepted
-    everywhere and has no effect.
+    The other options are those of pymemcache's ``PooledClient``. ``noreply`` is accepted and has
+    no effect, because only an acknowledged write is certain to be seen by later reads.
     """
 
     def __init__(
         self,
-        path: str | None = None,
-        servers: Iterable[base.ServerSpec] = (),
+        path: str | os.PathLike[str] | None = None,
+        servers: Iterable[ServerSpec] = (),
         *,
         user: str | None = None,
         password: str | None = None,
         ignore_exc: bool = False,
         tls_context: Any = None,
         **options: Any,
-    ):
-        path = path or os.environ.get("KILN_NEAR") or USUAL_PATH
-        options["default_noreply"] = False
+    ) -> None:
+        address = _near_address(path or os.environ.get("KILN_NEAR") or USUAL_PATH)
         login = None if user is None else (user, password or "")
-
-        def connect() -> None:
-            near = _Server(path, login, **options)
-            others = [_Server(server, login, tls_context=tls_context, **options) for server in servers]
-            self._servers = [near, *others]
-
-        servers = list(servers)
-        self._connect = connect
+        options.update(default_noreply=False, tls_context=tls_context)
+        others = [servers] if isinstance(servers, str) else servers
+        self._servers = [
+            Server(address, login, is_near=True, **options),
+            *(Server(normalize_server_spec(other), login, **options) for other in others),
+        ]
         self._ignore_exc = ignore_exc
-        connect()
-        _clients.add(self)
-
-        near = self._servers[0]
-        self._region = _region(path, user, password)
-        # Without a serde of its own, pymemcache returns the bytes as they are.
-        is_plain = isinstance(near.serde, serde.LegacyWrappingSerde) and options.get("deserializer") is None
+        self._region = _region(address, user, password)
+        codec = self._codec = self._servers[0].codec
+        if self._region is None:
+            return
+        is_raw = not options.get("serde") and not options.get("deserializer")
         self._read_from(
             self._region,
-            near.key_prefix,
-            bool(near.allow_unicode_keys),
-            None if is_plain else near.serde.deserialize,
-            type(near.serde) is serde.PickleSerde,
+            codec.key_prefix,
+            bool(codec.allow_unicode_keys),
+            None if is_raw else codec.serde.deserialize,
+            type(codec.serde) is serde.PickleSerde,
             ignore_exc,
         )
 
     @property
     def is_near(self) -> bool:
-        """True while keys are read from a node's memory."""
-        return self._region.state() == 0
+        """True while the near node's shared memory is in use."""
+        return self._region is not None and self._region.state() == 0
 
-    def _get_from_node(self, key: base.Key, default: Any) -> Any:
-        """What ``get`` returns for a key that is not in memory."""
-        return self._ask("get", default, key, default)
+    # Reads. `get` and `read_near` are inherited from the C extension.
 
-    def get_many(self, keys: Iterable[base.Key]) -> dict[base.Key, Any]:
+    def _get_from_node(self, key: Key, default: Any) -> Any:
+        """Returns the result of `get` for a key that is not in shared memory."""
+        return self._call("get", (key, default), default, key, is_repeatable=True)
+
+    def gets(self, key: Key, default: Any = None, cas_default: Any = None) -> tuple[Any, Any]:
+        defaults = (default, cas_default)
+        return self._call("gets", (key, *defaults), defaults, key, is_repeatable=True)
+
+    def get_many(self, keys: Iterable[Key]) -> dict[Key, Any]:
         try:
             found = {key: self.read_near(key, _MISSING) for key in keys}
         except Exception:
@@ -182,68 +108,201 @@ class Client(_near.Reader):
         rest = [key for key, value in found.items() if value is _near.ASK]
         if rest:
             found.update(dict.fromkeys(rest, _MISSING))
-            found.update(self._ask("get_many", {}, rest))
+            found.update(self._read_many("get_many", rest))
         return {key: value for key, value in found.items() if value is not _MISSING}
 
-    get_multi = get_many
+    def gets_many(self, keys: Iterable[Key]) -> dict[Key, tuple[Any, Any]]:
+        return self._read_many("gets_many", list(keys))
 
-    def set_many(self, values: dict[base.Key, Any], *arguments: Any, **named: Any) -> list[base.Key]:
-        return self._ask("set_many", list(values), values, *arguments, **named)
+    # Writes.
 
-    set_multi = set_many
+    def set(
+        self, key: Key, value: Any, expire: int = 0, noreply: Any = None, flags: int | None = None
+    ) -> bool:
+        return self._call("set", (key, value, expire, False, flags), False, key)
+
+    def add(
+        self, key: Key, value: Any, expire: int = 0, noreply: Any = None, flags: int | None = None
+    ) -> bool:
+        return self._call("add", (key, value, expire, False, flags), False, key)
+
+    def replace(
+        self, key: Key, value: Any, expire: int = 0, noreply: Any = None, flags: int | None = None
+    ) -> bool:
+        return self._call("replace", (key, value, expire, False, flags), False, key)
+
+    def append(
+        self, key: Key, value: Any, expire: int = 0, noreply: Any = None, flags: int | None = None
+    ) -> bool:
+        return self._call("append", (key, value, expire, False, flags), False, key)
+
+    def prepend(
+        self, key: Key, value: Any, expire: int = 0, noreply: Any = None, flags: int | None = None
+    ) -> bool:
+        return self._call("prepend", (key, value, expire, False, flags), False, key)
+
+    def cas(
+        self,
+        key: Key,
+        value: Any,
+        cas: int | str | bytes,
+        expire: int = 0,
+        noreply: Any = False,
+        flags: int | None = None,
+    ) -> bool | None:
+        return self._call("cas", (key, value, cas, expire, False, flags), False, key)
+
+    def incr(self, key: Key, value: int, noreply: Any = False) -> int | None:
+        return self._call("incr", (key, value, False), False, key)
+
+    def decr(self, key: Key, value: int, noreply: Any = False) -> int | None:
+        return self._call("decr", (key, value, False), False, key)
+
+    def touch(self, key: Key, expire: int = 0, noreply: Any = None) -> bool:
+        return self._call("touch", (key, expire, False), False, key)
+
+    def delete(self, key: Key, noreply: Any = None) -> bool:
+        # A delete that is executed twice can only cause a miss.
+        return self._call("delete", (key, False), False, key, is_repeatable=True)
+
+    def set_many(
+        self, values: dict[Key, Any], expire: int = 0, noreply: Any = None, flags: int | None = None
+    ) -> list[Key]:
+        """Returns the keys that were not stored."""
+        replies: dict[Key, bytes] = {}
+        try:
+            encode = self._codec.encode_set
+            commands = {key: encode(key, value, expire, flags) for key, value in values.items()}
+            self._write_many(b"set", commands, replies)
+        except Exception:
+            if not self._ignore_exc:
+                raise
+        return [key for key in values if replies.get(key) != b"STORED"]
+
+    def delete_many(self, keys: Iterable[Key], noreply: Any = None) -> bool:
+        try:
+            self._write_many(b"delete", {key: self._codec.encode_delete(key) for key in keys}, {})
+        except Exception:
+            if not self._ignore_exc:
+                raise
+            return False
+        return True
+
+    def flush_all(self, delay: int = 0, noreply: Any = None) -> bool:
+        return self._call("flush_all", (delay, False), False)
+
+    # Other commands.
+
+    def stats(self, *args: Any) -> dict[bytes, Any]:
+        return self._call("stats", args, {}, is_repeatable=True)
+
+    def version(self) -> bytes:
+        return self._call("version", (), False, is_repeatable=True)
+
+    def cache_memlimit(self, memlimit: int) -> bool:
+        return self._call("cache_memlimit", (memlimit,), False, servers=self._first_server())
+
+    def shutdown(self, graceful: bool = False) -> None:
+        return self._call("shutdown", (graceful,), False, servers=self._first_server())
+
+    def raw_command(self, command: str | bytes, end_tokens: str | bytes = b"\r\n") -> bytes:
+        return self._call("raw_command", (command, end_tokens), False)
+
+    def check_key(self, key: Key) -> bytes:
+        return self._codec.check_key(key, self._codec.key_prefix)
 
     def close(self) -> None:
-        """Closes the connections; the next command opens one."""
+        """Closes the connections. Commands in flight finish first, and later ones reconnect."""
         for server in self._servers:
             server.close()
 
+    get_multi = get_many
+    gets_multi = gets_many
+    set_multi = set_many
+    delete_multi = delete_many
     disconnect_all = quit = close
 
-    def __getitem__(self, key: base.Key) -> Any:
+    def __getitem__(self, key: Key) -> Any:
         value = self.get(key, _MISSING)
         if value is _MISSING:
             raise KeyError(key)
         return value
 
-    def __setitem__(self, key: base.Key, value: Any) -> None:
+    def __setitem__(self, key: Key, value: Any) -> None:
         self.set(key, value)
 
-    def __delitem__(self, key: base.Key) -> None:
+    def __delitem__(self, key: Key) -> None:
         self.delete(key)
 
-    def _ask(self, name: str, otherwise: Any, *arguments: Any, **named: Any) -> Any:
-        """Has the first server that can be reached run a command."""
-        now = time.monotonic()
-        reason = None
+    # Routing.
+
+    def _route(self, keys: list[Key]) -> list[tuple[list[Server], list[Key]]]:
+        """Groups keys by the servers that may serve them, in order of preference."""
+        problem = None if self._region is None else _MEMORY_PROBLEMS.get(self._region.state())
+        if problem is not None:
+            warn_once(f"cannot use the shared memory of {self._servers[0].address}: {problem}")
+        return [(self._servers, keys)]
+
+    def _first_server(self) -> list[Server]:
+        """Returns the target of a command that changes one node, and so must not fail over."""
+        servers = self._route([])[0][0]
+        address = servers[0].address
+        is_missing = isinstance(address, str) and not os.path.exists(address)
+        return servers[1:2] if is_missing and len(servers) > 1 else servers[:1]
+
+    def _call(
+        self,
+        name: str,
+        arguments: tuple[Any, ...],
+        on_error: Any,
+        key: Any = _MISSING,
+        *,
+        is_repeatable: bool = False,
+        servers: list[Server] | None = None,
+    ) -> Any:
+        """Calls one of pymemcache's methods on the first available server."""
         try:
-            for server in sorted(self._servers, key=lambda server: server.is_left_until > now):
-                try:
-                    return getattr(server, name)(*arguments, **named)
-                except _UnreachableError as unreachable:
-                    server.is_left_until = time.monotonic() + PAUSE_SECONDS
-                    reason = reason or unreachable.__cause__
-            raise reason
+            if key is not _MISSING:
+                self.check_key(key)
+            return run_on_any(
+                servers or self._route([] if key is _MISSING else [key])[0][0],
+                lambda _, connection: getattr(connection, name)(*arguments),
+                is_repeatable,
+            )
         except Exception:
             if self._ignore_exc:
-                return otherwise
+                return on_error
             raise
 
+    def _read_many(self, name: str, keys: list[Key]) -> dict[Key, Any]:
+        found: dict[Key, Any] = {}
+        for servers, group in self._route(keys):
+            for start in range(0, len(group), BATCH_KEYS):
+                batch = group[start : start + BATCH_KEYS]
+                values = self._call(name, (batch,), None, is_repeatable=True, servers=servers)
+                if values is None:
+                    break  # The error was ignored. Later batches must not each wait for it again.
+                found.update(values)
+        return found
 
-_MISSING = object()
+    def _write_many(
+        self, name: bytes, commands: dict[Key, bytes], replies: dict[Key, bytes]
+    ) -> None:
+        errors = []
+        for servers, group in self._route(list(commands)):
+            try:
+                write_many(servers, name, {key: commands[key] for key in group}, replies)
+            except Exception as error:
+                errors.append(error)
+        if errors:
+            raise errors[0]
 
 
-def _forwarded(name: str, otherwise: Any) -> Callable:
-    @functools.wraps(getattr(base.PooledClient, name))
-    def method(self: Client, *arguments: Any, **named: Any) -> Any:
-        return self._ask(name, otherwise, *arguments, **named)
-
-    return method
-
-
-for _name in vars(base.PooledClient):
-    if not _name.startswith("_") and not hasattr(Client, _name) and _name not in ("client_class", "check_key"):
-        setattr(Client, _name, _forwarded(_name, (None, None) if _name == "gets" else {} if _name == "gets_many" else False))
-
-#: A child of fork() must not talk on its parent's connections.
-_clients: "weakref.WeakSet[Client]" = weakref.WeakSet()
-os.register_at_fork(after_in_child=lambda: [client._connect() for client in list(_clients)])
+def _near_address(path: Any) -> ServerSpec:
+    """Returns the socket's absolute path. As in pymemcache, `host:port` is a TCP address."""
+    if isinstance(path, tuple):
+        return path
+    text = os.fspath(path)
+    if "/" in text or text.endswith(".sock") or os.path.exists(text):
+        return os.path.abspath(text.removeprefix("unix:"))
+    return normalize_server_spec(text)

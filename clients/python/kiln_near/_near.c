@@ -1,22 +1,25 @@
-// Reads keys for Python: each is checked, found and turned into an object without a line of Python.
-#define PY_SSIZE_T_CLEAN
+// The fast path of the Python client: validates a key, looks it up and builds the value without running Python code.
+//
+// One wheel serves Python 3.10 and later, whichever version builds it. Two things in newer headers ignore
+// Py_LIMITED_API and must not be used: the macros that return None, True or False (since 3.12 they take no reference),
+// and argument formats with a length (since 3.13 they call functions that older versions reject).
 #define Py_LIMITED_API 0x030A0000
 #include <Python.h>
 
-// As a part of this file it is inlined.
+// The library is included as source so that its calls are inlined.
 #include "kiln_near.c"
 
 enum {
-    /// Values up to this size are read at once, without an object before.
+    /// Values up to this size are read into a stack buffer.
     USUAL_BYTES = 4096,
-    /// How often a value may become longer while it is read.
+    /// The number of attempts to read a value whose size keeps changing.
     ATTEMPTS = 4,
 };
 
-/// What pymemcache's pickle_serde writes to an item's flags.
+/// The item flags of pymemcache's pickle_serde.
 enum { INTEGER = 1 << 1, LONG = 1 << 2, TEXT = 1 << 4 };
 
-/// Returned where the node has to be asked.
+/// The result of a read that must go to the node.
 static PyObject *ask_node;
 
 // MARK: Region
@@ -33,7 +36,7 @@ static PyObject *region_new(PyTypeObject *type, PyObject *arguments, PyObject *n
     }
     if (!PyArg_ParseTuple(arguments, "s|zz", &path, &user, &password)) return NULL;
     kiln_near *near;
-    // It may wait for a tenth of a second.
+    // Opening may block for 0.1 s.
     PyThreadState *const state = PyEval_SaveThread();
     near = kiln_near_open(path, user, password);
     PyEval_RestoreThread(state);
@@ -60,8 +63,14 @@ static PyObject *region_state(PyObject *self, PyObject *none) {
     return PyLong_FromLong(kiln_near_state(((Region *)self)->near));
 }
 
+static PyObject *region_boot_id(PyObject *self, PyObject *none) {
+    (void)none;
+    return PyLong_FromUnsignedLongLong(near_load_relaxed(&((Region *)self)->near->boot_id));
+}
+
 static PyMethodDef region_methods[] = {
-    {"state", region_state, METH_NOARGS, "Returns 0 while keys are read here, or why not."},
+    {"boot_id", region_boot_id, METH_NOARGS, "Returns the boot ID of the node that was attached last, or 0."},
+    {"state", region_state, METH_NOARGS, "Returns 0 if shared memory is in use, or the reason why it is not."},
     {NULL, NULL, 0, NULL},
 };
 static PyType_Slot region_slots[] = {
@@ -76,31 +85,35 @@ static PyObject *region_type;
 
 // MARK: Reader
 
-/// What a client inherits, so that a read that is answered here runs no line of Python.
+/// The client's base class. A read that shared memory answers runs no Python code.
 typedef struct {
-    /// Region and deserializer are missing until the client has said how it reads.
+    /// Both are NULL until `_read_from` is called.
     PyObject_HEAD PyObject *region, *deserialize;
     /// The values are written by pymemcache's pickle_serde.
     int is_pickled, allows_unicode;
     /// Errors are misses.
     int ignores_errors;
+    /// If `is_restricted` is set, only the memory of the node with this boot ID is used.
+    int is_restricted;
+    uint64_t boot_id;
     Py_ssize_t prefix_bytes;
     char prefix[NEAR_KEY_LIMIT];
 } Reader;
 
 static PyObject *reader_read_from(PyObject *self, PyObject *arguments) {
     Reader *const reader = (Reader *)self;
-    PyObject *region, *deserialize, *const former[] = {reader->region, reader->deserialize};
-    const char *prefix;
+    PyObject *region, *prefix_object, *deserialize, *const previous[] = {reader->region, reader->deserialize};
+    char *prefix;
     Py_ssize_t prefix_bytes;
     int allows_unicode, is_pickled, ignores_errors;
     if (!PyArg_ParseTuple(
-            arguments, "O!y#pOpp", region_type, &region, &prefix, &prefix_bytes, &allows_unicode, &deserialize,
-            &is_pickled, &ignores_errors)) {
+            arguments, "O!SpOpp", region_type, &region, &prefix_object, &allows_unicode, &deserialize, &is_pickled,
+            &ignores_errors)
+        || PyBytes_AsStringAndSize(prefix_object, &prefix, &prefix_bytes) < 0) {
         return NULL;
     }
     if (prefix_bytes > NEAR_KEY_LIMIT) {
-        PyErr_SetString(PyExc_ValueError, "a prefix has 250 bytes at most");
+        PyErr_SetString(PyExc_ValueError, "key_prefix is longer than 250 bytes");
         return NULL;
     }
     Py_INCREF(region);
@@ -112,9 +125,26 @@ static PyObject *reader_read_from(PyObject *self, PyObject *arguments) {
     reader->ignores_errors = ignores_errors;
     reader->prefix_bytes = prefix_bytes;
     memcpy(reader->prefix, prefix, (size_t)prefix_bytes);
-    Py_XDECREF(former[0]);
-    Py_XDECREF(former[1]);
-    Py_RETURN_NONE;
+    Py_XDECREF(previous[0]);
+    Py_XDECREF(previous[1]);
+    return Py_NewRef(Py_None);
+}
+
+static PyObject *reader_restrict_to(PyObject *self, PyObject *number) {
+    uint64_t const boot_id = PyLong_AsUnsignedLongLong(number);
+    if (PyErr_Occurred()) return NULL;
+    ((Reader *)self)->is_restricted = 1;
+    ((Reader *)self)->boot_id = boot_id;
+    return Py_NewRef(Py_None);
+}
+
+/// Calls `kiln_near_get`, and discards the result if it comes from a node that this reader must not use.
+static inline int look_up(
+    const Reader *reader, const char *name, Py_ssize_t count, char *value, size_t capacity, kiln_near_item *item) {
+    kiln_near *const near = ((Region *)reader->region)->near;
+    int const answer = kiln_near_get(near, name, (size_t)count, value, capacity, item);
+    if (!reader->is_restricted) return answer;
+    return reader->boot_id != 0 && reader->boot_id == near_load_relaxed(&near->boot_id) ? answer : KILN_NEAR_ASK;
 }
 
 static int reader_traverse(PyObject *self, visitproc visit, void *arg) {
@@ -138,7 +168,7 @@ static void reader_free(PyObject *self) {
     Py_DECREF(type);
 }
 
-/// Copies the whole name of a key, and returns its length; 0 for one that memcached doesn't take, or pymemcache.
+/// Copies the prefix and the key to `name` and returns the length, or 0 if the key may be invalid.
 static Py_ssize_t name_of(const Reader *reader, PyObject *key, char name[NEAR_KEY_LIMIT]) {
     const char *text;
     char *bytes;
@@ -173,13 +203,12 @@ static PyObject *deserialized(const Reader *reader, PyObject *key, PyObject *val
 
 static PyObject *long_value(
     const Reader *reader, PyObject *key, const char *name, Py_ssize_t count, kiln_near_item item) {
-    kiln_near *const near = ((Region *)reader->region)->near;
     for (int attempt = 0; attempt < ATTEMPTS; attempt++) {
-        Py_ssize_t const room = (Py_ssize_t)item.size;
-        PyObject *const value = PyBytes_FromStringAndSize(NULL, room);
+        Py_ssize_t const capacity = (Py_ssize_t)item.size;
+        PyObject *const value = PyBytes_FromStringAndSize(NULL, capacity);
         if (value == NULL) return NULL;
-        int const answer = kiln_near_get(near, name, (size_t)count, PyBytes_AsString(value), (size_t)room, &item);
-        if (answer == KILN_NEAR_HIT && (Py_ssize_t)item.size == room) {
+        int const answer = look_up(reader, name, count, PyBytes_AsString(value), (size_t)capacity, &item);
+        if (answer == KILN_NEAR_HIT && (Py_ssize_t)item.size == capacity) {
             return deserialized(reader, key, value, item.flags);
         }
         Py_DECREF(value);
@@ -189,14 +218,12 @@ static PyObject *long_value(
     return ask_node;
 }
 
-/// The value; `ask_node` where the node has to be asked, and `otherwise` for a key that is known to be absent.
+/// Returns the value, `ask_node` if the node must be asked, or `otherwise` if the key is known to be absent.
 static PyObject *read_here(const Reader *reader, PyObject *key, PyObject *otherwise) {
     char name[NEAR_KEY_LIMIT], value[USUAL_BYTES + 1];
     kiln_near_item item;
     Py_ssize_t const bytes = reader->region == NULL ? 0 : name_of(reader, key, name);
-    int const answer = bytes == 0
-        ? KILN_NEAR_ASK
-        : kiln_near_get(((Region *)reader->region)->near, name, (size_t)bytes, value, USUAL_BYTES, &item);
+    int const answer = bytes == 0 ? KILN_NEAR_ASK : look_up(reader, name, bytes, value, USUAL_BYTES, &item);
     if (answer == KILN_NEAR_HIT) {
         if (reader->is_pickled && item.flags == TEXT) return PyUnicode_DecodeUTF8(value, item.size, NULL);
         if (reader->is_pickled && (item.flags == INTEGER || item.flags == LONG)) {
@@ -219,7 +246,7 @@ static PyObject *reader_read_near(PyObject *self, PyObject *const *words, Py_ssi
     return read_here((const Reader *)self, words[0], count == 2 ? words[1] : Py_None);
 }
 
-/// Finds key and default among what `get` was called with; returns 0 where they are not.
+/// Extracts the key and the default from the arguments of `get`. Returns 0 if the arguments are invalid.
 static int get_arguments(PyObject *const *words, Py_ssize_t count, PyObject *names, PyObject *found[2]) {
     Py_ssize_t const named = names == NULL ? 0 : PyTuple_Size(names);
     if (count > 2) return 0;
@@ -254,16 +281,18 @@ static PyObject *reader_get(PyObject *self, PyObject *const *words, Py_ssize_t c
 
 static PyMethodDef reader_methods[] = {
     {"_read_from", reader_read_from, METH_VARARGS,
-     "_read_from(region, prefix, allows_unicode, deserialize, is_pickled, ignores_errors): says how keys are read."},
+     "_read_from(region, prefix, allows_unicode, deserialize, is_pickled, ignores_errors): configures reads."},
+    {"_restrict_to", reader_restrict_to, METH_O,
+     "_restrict_to(boot_id): reads only the memory of the node with this boot ID, or no memory for 0."},
     {"read_near", (PyCFunction)(void (*)(void))reader_read_near, METH_FASTCALL,
      "read_near($self, key, default=None, /)\n--\n\n"
-     "The value, ASK where the node has to be asked, the default for a key known to be absent."},
+     "Returns the value, ASK if the node must be asked, or the default if the key is known to be absent."},
     {"get", (PyCFunction)(void (*)(void))reader_get, METH_FASTCALL | METH_KEYWORDS,
-     "get($self, key, default=None)\n--\n\nThe value, or the default where there is none."},
+     "get($self, key, default=None)\n--\n\nReturns the value, or the default if the key is absent."},
     {NULL, NULL, 0, NULL},
 };
 static PyType_Slot reader_slots[] = {
-    {Py_tp_doc, "Reads keys as one client writes them; what is not here, `_get_from_node(key, default)` fetches."},
+    {Py_tp_doc, "Reads keys from shared memory, and calls `_get_from_node(key, default)` for the others."},
     {Py_tp_dealloc, reader_free},
     {Py_tp_traverse, reader_traverse},
     {Py_tp_clear, reader_clear},
@@ -276,8 +305,24 @@ static PyType_Spec reader_spec = {
 
 // MARK: Module
 
+/// This is in C because eventlet removes `select.poll`, and `select.select` fails for descriptors from 1024 up.
+static PyObject *module_has_input(PyObject *module, PyObject *arguments) {
+    (void)module;
+    int descriptor, is_tls;
+    if (!PyArg_ParseTuple(arguments, "ip", &descriptor, &is_tls)) return NULL;
+    // TLS sends records of its own, so only the end of the connection counts there.
+    struct pollfd watched = {.fd = descriptor, .events = is_tls ? POLLRDHUP : POLLRDHUP | POLLIN};
+    return PyBool_FromLong(poll(&watched, 1, 0) != 0);
+}
+
+static PyMethodDef module_methods[] = {
+    {"has_input", module_has_input, METH_VARARGS,
+     "has_input(descriptor, is_tls): returns true if a socket has unread data or its peer has closed it."},
+    {NULL, NULL, 0, NULL},
+};
 static struct PyModuleDef definition = {
-    PyModuleDef_HEAD_INIT, "_near", "Reads the memory that a Kiln node shares.", -1, NULL, NULL, NULL, NULL, NULL};
+    PyModuleDef_HEAD_INIT, .m_name = "_near", .m_doc = "Reads the memory that a Kiln node shares.", .m_size = -1,
+    .m_methods = module_methods};
 
 PyMODINIT_FUNC PyInit__near(void) {
     PyObject *const module = PyModule_Create(&definition);

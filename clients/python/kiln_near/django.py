@@ -1,55 +1,139 @@
-"""Django's cache, read from the memory of a Kiln node on the same machine.
+"""A Django cache backend that reads from the memory of a Kiln node on the same machine.
 
     CACHES = {"default": {"BACKEND": "kiln_near.django.NearCache", "LOCATION": "cache1:11211"}}
 
-Values are stored as by Django's PyMemcacheCache, so that processes with either share them.
+Keys and values are stored as Django's PyMemcacheCache stores them, so both backends share them.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
-from django.core.cache.backends.base import BaseCache, default_key_func
-from django.core.cache.backends.memcached import PyMemcacheCache
+from django.core.cache.backends.base import default_key_func
+from django.core.cache.backends.memcached import BaseMemcachedCache, PyMemcacheCache
+from pymemcache.client.base import Key, ServerSpec, normalize_server_spec
+from pymemcache.client.rendezvous import RendezvousHash
 
 from ._client import Client
+from ._location import location_of, server_name
 from ._near import ASK
+from ._server import Server
 
-#: Options of pymemcache's HashClient that are about keys which belong to one server each.
-_WITHOUT_MEANING = ("hasher", "retry_attempts", "retry_timeout", "dead_timeout", "use_pooling")
+#: HashClient's options for dead servers. This client has its own failover.
+_IGNORED_OPTIONS = ("retry_attempts", "retry_timeout", "dead_timeout")
+#: HashClient ignores these options unless `use_pooling` is set.
+_POOL_OPTIONS = ("max_pool_size", "pool_idle_timeout", "lock_generator")
+#: The fast path skips these methods, so it is off in a subclass that overrides one.
+_KEY_METHODS = ("make_key", "make_and_validate_key", "validate_key")
 
 
 class _Client(Client):
-    """A client that is made as Django makes those of other libraries."""
+    """A client with HashClient's arguments that never leaves the cache that LOCATION names."""
 
-    def __init__(self, servers: Iterable[str], **options: Any):
-        for name in _WITHOUT_MEANING:
+    def __init__(
+        self,
+        servers: Iterable[ServerSpec],
+        path: str | None = None,
+        hasher: Callable[[], Any] = RendezvousHash,
+        use_pooling: bool = False,
+        **options: Any,
+    ) -> None:
+        for name in _IGNORED_OPTIONS if use_pooling else _IGNORED_OPTIONS + _POOL_OPTIONS:
             options.pop(name, None)
-        servers = [server for server in servers if server]
-        sockets = [server.removeprefix("unix:") for server in servers if server.startswith(("/", "unix:"))]
-        others = [server for server in servers if not server.startswith(("/", "unix:"))]
-        super().__init__(options.pop("path", None) or (sockets[0] if sockets else None), others, **options)
+        names = [server.strip() if isinstance(server, str) else server for server in servers]
+        addresses = [normalize_server_spec(name) for name in names if name]
+        sockets = [address for address in addresses if isinstance(address, str)]
+        path = path or (sockets[0] if sockets else None)
+        others = [address for address in addresses if address != path]
+        super().__init__(path, [_as_spec(address) for address in others], **options)
+        self._hasher = hasher
+        is_listed = len(others) < len(addresses) or not addresses
+        #: The servers that LOCATION names, which may include the near node.
+        self._listed = self._servers if is_listed else self._servers[1:]
+        all_addresses = tuple(server.address for server in self._servers)
+        self._location = location_of(all_addresses, options.get("user"), path is not None)
+        self._boot_id = None
+        if not is_listed:
+            self._apply_decision()
+
+    @property
+    def is_near(self) -> bool:
+        return self._uses_near() and super().is_near
+
+    def _apply_decision(self) -> None:
+        """Restricts reads of shared memory to the node that is known to belong to this cache."""
+        decision = self._location.decision
+        self._boot_id = decision.boot_id if decision.uses_near else 0
+        self._restrict_to(self._boot_id)
+
+    def _uses_near(self) -> bool:
+        if self._listed is self._servers:
+            return True
+        decision = self._location.decide(self._servers[0], self._listed, self._region)
+        self._apply_decision()
+        return decision.uses_near
+
+    def _get_from_node(self, key: Key, default: Any) -> Any:
+        # The first read of a process finds shared memory locked until the node has been checked.
+        if self._boot_id == 0 and self._uses_near() and self._boot_id != 0:
+            return self.get(key, default)
+        return super()._get_from_node(key, default)
+
+    def _is_sharded(self, uses_near: bool) -> bool:
+        """Returns true if LOCATION names several servers that are not known to form a cluster."""
+        if len(self._listed) == 1:
+            return False
+        is_cluster = self._location.is_cluster(self._listed)
+        return not uses_near if is_cluster is None else not is_cluster
+
+    def _route(self, keys: list[Key]) -> list[tuple[list[Server], list[Key]]]:
+        uses_near = self._uses_near()
+        if not self._is_sharded(uses_near):
+            return super()._route(keys) if uses_near else [(self._listed, keys)]
+        # Independent servers each hold a share of the keys, assigned as HashClient assigns them.
+        # There is no failover, because a server that came back would have stale values.
+        by_name = {server_name(server.address): server for server in self._listed}
+        hasher = self._hasher()
+        for name in by_name:
+            hasher.add_node(name)
+        groups: dict[str, list[Key]] = {}
+        for key in keys:
+            groups.setdefault(hasher.get_node(key), []).append(key)
+        routes = [([by_name[name]], group) for name, group in groups.items()]
+        return routes or [([server], []) for server in self._listed]
+
+    def flush_all(self, delay: int = 0, noreply: Any = None) -> bool:
+        routes = self._route([])
+        results = [self._call("flush_all", (delay, False), False, servers=to) for to, _ in routes]
+        return all(results)
+
+
+def _as_spec(address: ServerSpec) -> ServerSpec:
+    return f"unix:{address}" if isinstance(address, str) else address
 
 
 class NearCache(PyMemcacheCache):
-    """A cache whose ``LOCATION`` names nodes of the cluster, or the unix socket of the node on this machine.
+    """A cache whose ``LOCATION`` names nodes of the cluster, or the near node's unix socket.
 
-    ``OPTIONS`` are those of ``kiln_near.Client``.
+    ``OPTIONS`` are those of ``PyMemcacheCache`` and ``kiln_near.Client``.
     """
 
-    def __init__(self, server: Any, params: dict[str, Any]):
+    def __init__(self, server: Any, params: dict[str, Any]) -> None:
         super().__init__(server, params)
         self._class = _Client
-        self._has_usual_names = self.key_func is default_key_func and type(self).make_key is BaseCache.make_key
+        self._has_usual_names = self.key_func is default_key_func and all(
+            getattr(type(self), name, None) is getattr(BaseMemcachedCache, name, None)
+            for name in _KEY_METHODS
+        )
 
     def _near(self, key: Any, default: Any, version: int | None) -> Any:
         if not self._has_usual_names:
             return ASK
-        # What default_key_func returns; keys that memcached doesn't take are refused by the usual way.
+        # This is what default_key_func returns. An invalid key gives ASK, and Django rejects it.
         name = f"{self.key_prefix!s}:{self.version if version is None else version!s}:{key!s}"
         try:
             return self._cache.read_near(name, default)
         except Exception:
-            # The usual way raises it again, unless the options say that errors are misses.
+            # Django's own path raises the error again, unless `ignore_exc` is set.
             return ASK
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
@@ -57,6 +141,6 @@ class NearCache(PyMemcacheCache):
         return super().get(key, default, version) if value is ASK else value
 
     async def aget(self, key: Any, default: Any = None, version: int | None = None) -> Any:
-        """Only what is not here costs a thread."""
+        """Uses a thread only if the key is not in shared memory."""
         value = self._near(key, default, version)
         return await super().aget(key, default, version) if value is ASK else value
