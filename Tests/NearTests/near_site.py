@@ -24,6 +24,11 @@ django.setup()
 cache.set("loaded", True)
 
 
+def count(request: HttpRequest, start: int) -> JsonResponse:
+    cache.set(f"count:{start}", start)
+    return JsonResponse({"counts": [cache.incr(f"count:{start}") for _ in range(200)]})
+
+
 def visit(request: HttpRequest, user: str, turn: int) -> JsonResponse:
     previous = cache.get(f"name:{user}")
     cache.set(f"name:{user}", [user, turn])
@@ -43,6 +48,11 @@ async def async_banner(request: HttpRequest) -> JsonResponse:
     return JsonResponse({"text": await cache.aget("banner")})
 
 
-urlpatterns = [path("visit/<user>/<int:turn>", visit), path("banner", banner), path("async-banner", async_banner)]
+urlpatterns = [
+    path("count/<int:start>", count),
+    path("visit/<user>/<int:turn>", visit),
+    path("banner", banner),
+    path("async-banner", async_banner),
+]
 wsgi = get_wsgi_application()
 asgi = get_asgi_application()

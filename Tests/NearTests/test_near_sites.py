@@ -46,7 +46,7 @@ def running_site(command, environment, log):
         )
 
     def fetch(page):
-        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=30)) as connection:
             connection.request("GET", page)
             response = connection.getresponse()
             assert response.status == 200
@@ -83,6 +83,10 @@ def test_a_site_has_no_errors_and_no_wrong_values(site_packages, owner, near, tm
             }
 
     with running_site(SERVERS[name], environment, tmp_path / "log") as fetch, ThreadPoolExecutor(USERS) as threads:
+        # Only a worker's first request could use an inherited connection, so these are long and overlap.
+        starts = range(0, 1000 * USERS, 1000)
+        for start, page in zip(starts, threads.map(fetch, [f"/count/{start}" for start in starts]), strict=True):
+            assert page["counts"] == list(range(start + 1, start + 201))
         list(threads.map(browse, [f"{name}-{number}" for number in range(USERS)]))
         wait_until(lambda: fetch("/banner") == {"text": "first", "is_shared": True}, "a read of shared memory", 60)
         editor.set("banner", "second")
