@@ -63,11 +63,12 @@ def warnings_about(caplog, path):
     return [record.getMessage() for record in caplog.records if f"near node at {path}" in record.getMessage()]
 
 
-@pytest.mark.parametrize(("first", "timeout"), [("read", TIMEOUT), ("write", None)])
+@pytest.mark.parametrize(("first", "timeout"), [("read", 20), ("write", None)])
 def test_a_hung_node_costs_one_timeout_and_no_error(client_class, owner, tmp_path, caplog, first, timeout):
     with ServingNearNode(owner, tmp_path / "near.sock") as near:
         client = client_class(near.path, [owner.address], timeout=timeout)
         assert client.set("count", b"0")
+        wait_until(lambda: client.stats()[b"pid"] == near.process.pid, "the near node is used")
         with paused(near):
             start = time.monotonic()
             assert client.get("count") == b"0" if first == "read" else client.incr("count", 0) == 0
