@@ -286,7 +286,7 @@ let package = Package(
             name: "CacheNodeTests",
             dependencies: [
                 "CacheNode", "NodeControl", "NodeTransport", "Coherence", "Placement", "Primitives",
-                "Routing",
+                "Routing", "NodeMemory",
             ],
             swiftSettings: tests),
         .testTarget(name: "KilnNodeTests", dependencies: ["KilnNode"], swiftSettings: tests),

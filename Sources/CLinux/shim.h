@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <malloc.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <pthread.h>
@@ -13,6 +14,7 @@
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
+#include <sys/statfs.h>
 #include <sys/syscall.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -144,6 +146,22 @@ static inline int kiln_remove(int descriptor, long offset, long count) {
 /// fall back to writing zeros on file systems without fallocate.
 static inline int kiln_allocate(int descriptor, long offset, long count) {
     return syscall(SYS_fallocate, descriptor, 0, offset, count) == 0 ? 0 : errno;
+}
+
+/// Allocates `count` bytes at `offset` without changing the file's length (FALLOC_FL_KEEP_SIZE).
+///
+/// Returns 0 or the error number.
+static inline int kiln_allocate_past_end(int descriptor, long offset, long count) {
+    return syscall(SYS_fallocate, descriptor, 1, offset, count) == 0 ? 0 : errno;
+}
+
+/// Limits the number of arenas that malloc creates.
+static inline void kiln_limit_arenas(int count) { mallopt(M_ARENA_MAX, count); }
+
+/// Returns 1 if a file is stored in RAM (tmpfs, which includes memfd), and 0 otherwise.
+static inline int kiln_is_in_memory(int descriptor) {
+    struct statfs system;
+    return fstatfs(descriptor, &system) == 0 && system.f_type == 0x01021994;
 }
 
 /// Creates and maps an anonymous memory file of `count` bytes. All pages are allocated up front, so that no later

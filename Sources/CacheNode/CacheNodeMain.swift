@@ -30,6 +30,7 @@ public enum CacheNodeMain {
         holdStandardStreams()
         endCrashesAtOnce()
         blockSignals()
+        limitMallocArenas()
         let limit = try raiseDescriptorLimit(for: configuration)
         let opening = Opening.listen(backlog: configuration.backlog)
         let listeners = try Listener.openAll(configuration, opening)
@@ -85,8 +86,7 @@ public enum CacheNodeMain {
         try announce(shared, peers: sockets, pages: pages)
         manager?.tell("READY=1")
         waitForSignal(shared, manager, &preparedMemory, reload)
-        manager?.tell("STOPPING=1")
-        shared.isLeaving.store(true, ordering: .relaxed)
+        shared.announceStop(manager)
         let second = watchForSecondSignal(isFirst: shared.stopIsAsked.load(ordering: .relaxed))
         if let control {
             // Others take over first: clients of this node are served until then.
@@ -97,8 +97,7 @@ public enum CacheNodeMain {
         for thread in threads { pthread_join(thread, nil) }
         if let merger { pthread_join(merger, nil) }
         pthread_join(authWorker, nil)
-        if let reader { pthread_join(reader, nil) }
-        shared.saveItems(manager)
+        shared.preserveItems(reader: reader, manager)
         _ = second
         logger.notice("node stopped")
         return 0
@@ -239,7 +238,7 @@ public enum CacheNodeMain {
         if let connections { warn(ofConnections: connections, configuration, shared.logger) }
         shared.verbosity.value = configuration.verbosity
         let (limit, shards) = (configuration.memoryLimitBytes, shared.shards)
-        if shards.setLimit(limit) { return }
+        if shards.setLimit(limit, shared.logger) { return }
         // More than the machine has is a typing error, not a wish for as much as there is.
         shared.logger.warning(
             """
@@ -279,6 +278,13 @@ public enum CacheNodeMain {
             // The lowest free number is given out.
             _ = open("/dev/null", O_RDWR)
         }
+    }
+
+    /// Keeps malloc from using up a limited address space (`ulimit -v`).
+    ///
+    /// By default it reserves an arena of 64 MiB for every thread.
+    private static func limitMallocArenas() {
+        if MemoryShape.addressLimitBytes != nil { kiln_limit_arenas(4) }
     }
 
     /// Descriptors a node needs besides its clients', and each loop of a clustered node for its

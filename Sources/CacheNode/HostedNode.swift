@@ -15,6 +15,8 @@ public final class HostedNode: Sendable {
     private struct Running {
         let shared: NodeShared
         let threads: [pthread_t]
+        /// The thread that loads saved items, which outlives the others during a stop.
+        let reader: pthread_t?
     }
 
     /// The port that clients connect to.
@@ -61,7 +63,7 @@ public final class HostedNode: Sendable {
             throw error
         }
         do throws(NodeError) {
-            let node = HostedNode(Running(shared: shared, threads: try startThreads(shared)))
+            let node = HostedNode(try startThreads(shared))
             shared.announce("serving on")
             return node
         } catch {
@@ -76,16 +78,16 @@ public final class HostedNode: Sendable {
     public func stop() {
         running.withLock { running in
             guard let node = running else { return }
-            node.shared.isLeaving.store(true, ordering: .relaxed)
+            node.shared.announceStop(nil)
             Self.end(node.shared, node.threads)
-            node.shared.saveItems(nil)
+            node.shared.preserveItems(reader: node.reader, nil)
             Self.giveBack(node.shared)
             node.shared.logger.notice("node stopped")
             running = nil
         }
     }
 
-    private static func startThreads(_ shared: NodeShared) throws(NodeError) -> [pthread_t] {
+    private static func startThreads(_ shared: NodeShared) throws(NodeError) -> Running {
         // Threads inherit the mask: signals are for those of the process.
         var (all, before) = (sigset_t(), sigset_t())
         sigfillset(&all)
@@ -95,13 +97,12 @@ public final class HostedNode: Sendable {
         do throws(NodeError) {
             if let merger = try HotKeyMerger.start(shared) { threads.append(merger) }
             threads.append(try AuthWorker.start(shared))
-            if let reader = try shared.startReadingBack() { threads.append(reader) }
             threads.append(try NodeThread.start("kiln-memory") { prepareMemory(shared) })
+            return Running(shared: shared, threads: threads, reader: try shared.startReadingBack())
         } catch {
             end(shared, threads)
             throw error
         }
-        return threads
     }
 
     private static func end(_ shared: NodeShared, _ threads: [pthread_t]) {

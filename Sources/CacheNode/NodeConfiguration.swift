@@ -151,7 +151,8 @@ public struct NodeConfiguration: Equatable, Sendable {
     var memory: MemorySettings {
         MemorySettings(
             limitBytes: memoryLimitBytes, threads: threads, itemSizeLimitBytes: itemSizeLimitBytes,
-            memoryFile: memoryFile, saveFile: saveFile, isAlone: cluster == nil)
+            memoryFile: memoryFile, saveFile: saveFile, isAlone: cluster == nil,
+            stopSeconds: stopSeconds)
     }
 
     /// True for a near node, which serves only programs on its own machine.

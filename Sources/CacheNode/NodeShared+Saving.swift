@@ -16,18 +16,63 @@ extension NodeShared {
     func startReadingBack() throws(NodeError) -> pthread_t? {
         guard let items = shards.file?.saved else { return nil }
         return try NodeThread.start("kiln-restore") {
-            items.read(into: self.shards.pool, infos: self.shards.infos, self.clock, self.logger) {
-                self.isStopping.load(ordering: .relaxed)
-            }
+            items.read(
+                into: self.shards.pool, infos: self.shards.infos,
+                shard: { self.shards.access.shard(of: $0) }, self.clock, self.logger)
         }
     }
 
-    /// Writes the items to the file that the configuration names, the most read first, as long as
-    /// it may take.
+    /// Tells the service manager and a waiting successor that the node has begun to stop.
+    func announceStop(_ manager: ServiceManager?) {
+        manager?.tell("STOPPING=1")
+        manager?.extendTimeout(seconds: configuration.stopSeconds)
+        shards.file?.saveLock?.announceStop()
+        isLeaving.store(true, ordering: .relaxed)
+    }
+
+    /// Leaves the items to the next process, in the memory file and in the `--save-to` file.
     ///
-    /// No thread may use a shard any more.
-    func saveItems(_ manager: ServiceManager?) {
-        guard let path = configuration.saveFile, let memory = shards.file else { return }
+    /// All threads that use shards must have ended. This joins `reader`, the thread from
+    /// ``startReadingBack()``.
+    func preserveItems(reader: pthread_t?, _ manager: ServiceManager?) {
+        guard let memory = shards.file else { return }
+        // The earlier steps of the stop may have taken longer than planned.
+        manager?.extendTimeout(seconds: configuration.preservingSeconds)
+        finishLoading()
+        memory.saved?.stopReading()
+        if let reader { pthread_join(reader, nil) }
+        saveItems(memory)
+        memory.markStopped()
+    }
+
+    /// Preserves the previous process's items that are not loaded yet, for up to `--save-timeout`.
+    private func finishLoading() {
+        let end = clock.now.advanced(by: .seconds(configuration.saveSeconds))
+        var loading = Array(0..<shards.count)
+        while true {
+            let now = clock.now
+            let steps = loading.count { shard in
+                shards.withShard(shard) { $0.store.stepReopening(at: now, isStopping: true) }
+            }
+            loading.removeAll { shard in shards.withShard(shard) { !$0.store.isReopening } }
+            if loading.isEmpty { return }
+            guard now < end else {
+                return logger.warning(
+                    "the least read items are lost: they were still loading after --save-timeout")
+            }
+            // The shards are waiting for the reader.
+            if steps == 0 { usleep(1_000) }
+        }
+    }
+
+    /// Writes the items to the `--save-to` file, most read first, for up to `--save-timeout`.
+    private func saveItems(_ memory: MemoryFile) {
+        guard let path = configuration.saveFile else { return }
+        guard memory.saveLock != nil else {
+            return logger.warning("no items are saved: \(path) could not be locked at startup")
+        }
+        // A file that has appeared since the start lacks this process's changes.
+        SavedItems.discard(path, logger)
         if let cluster, !cluster.knows(memory.header.owner.life) {
             return logger.notice("no items are saved: other nodes own this one's keys now")
         }
@@ -35,7 +80,6 @@ extension NodeShared {
             return logger.notice(
                 "no items are saved: a node of a cluster needs --data-dir to restore them")
         }
-        manager?.tell("EXTEND_TIMEOUT_USEC=\((configuration.saveSeconds + 5) * 1_000_000)")
         // Finding out what was read most is part of the time.
         let end = clock.now.advanced(by: .seconds(configuration.saveSeconds))
         memory.save(
@@ -69,6 +113,22 @@ extension NodeShared {
 }
 
 extension MemoryFile: FormerItems {}
+
+extension NodeConfiguration {
+    /// Time for the steps of a stop that have no timeout, such as the last disk sync and the exit.
+    private static let stopMarginSeconds = 10
+
+    /// The longest time that a stop takes after the event loops have ended.
+    fileprivate var preservingSeconds: Int {
+        let loading = memoryFile != nil || saveFile != nil ? saveSeconds : 0
+        return loading + (saveFile != nil ? saveSeconds : 0) + Self.stopMarginSeconds
+    }
+
+    /// The longest time that a stop takes: hand-offs, clients' last replies and preserving items.
+    var stopSeconds: Int {
+        (cluster?.drainSeconds ?? 0) + Int(DataLoop.drainSeconds) + preservingSeconds
+    }
+}
 
 extension ClusterShared {
     /// Returns true if the cluster's table has the process whose items there are.

@@ -4,6 +4,7 @@ internal import CLinux
 internal import Coherence
 internal import DataPlane
 internal import Glibc
+internal import Logging
 internal import NodeMemory
 internal import NodeTransport
 internal import Primitives
@@ -121,7 +122,8 @@ struct ShardTable: Sendable {
             for free in slots.takeDropped() {
                 file.giveBack(free.lowerBound * segmentBytes, free.count * segmentBytes)
             }
-            for segment in file.saved?.segments ?? [] { remains[segment.shard].expect(segment) }
+            file.saved?.announce(to: &remains)
+            file.reportDiscarded(remains)
         }
         ranges = [segments, infos]
         pool = SharedPool(slots, segments: segments, infos: infos, file: file)
@@ -208,8 +210,12 @@ struct ShardTable: Sendable {
 
     /// Sets the memory limit while the node serves; false where it is too high, and stays as it
     /// was.
-    func setLimit(_ bytes: Int) -> Bool {
+    func setLimit(_ bytes: Int, _ logger: Logger) -> Bool {
         guard bytes <= highestLimitBytes else { return false }
+        let before = pool.limitBytes
+        if bytes < before {
+            logger.notice("the memory limit is lowered from \(before >> 20) to \(bytes >> 20) MiB")
+        }
         indexes.setLimit(shape.indexBytes(for: bytes))
         pool.setLimit(bytes, slotCount: shape.slots(for: bytes))
         return true

@@ -2,6 +2,7 @@
 // see sd_pid_notify_with_fds(3) and sd_listen_fds(3).
 internal import CLinux
 internal import Glibc
+internal import Logging
 
 extension ServiceManager {
     /// The word that stands for the manager where a path could stand.
@@ -26,9 +27,10 @@ extension ServiceManager {
     }
 
     /// Has the manager forget the memory of a former process.
-    func forgetMemory() {
+    func forgetMemory(_ logger: Logger) {
         let kept = Self.takeDescriptors()
         guard !kept.isEmpty else { return }
+        logger.notice("the items that systemd kept are discarded: memory-file is no longer systemd")
         for descriptor in kept {
             // The manager may have another descriptor of it for some moments.
             _ = ftruncate(descriptor, 0)

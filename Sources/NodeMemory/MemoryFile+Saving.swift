@@ -9,7 +9,9 @@ extension MemoryFile {
     /// A disk is asked to be done so often, so that the end of the time is met.
     private static let syncBytes = 32 << 20
     /// A file system keeps so much for others: the cluster's log may lie there, too.
-    private static let spareBytes: UInt = 64 << 20
+    private static let spareBytes = 64 << 20
+    /// An allowance for the file system's own blocks and for rounding up to whole blocks.
+    private static let overheadBytes = 256 << 10
 
     /// Writes items to a file, as far as there is time and room; what becomes of it is logged.
     ///
@@ -60,9 +62,11 @@ extension MemoryFile {
         _ logger: Logger
     ) throws(SavedFile.Problem) {
         let began = clock.now
-        guard Self.hasRoom(descriptor) else { throw .system("can't be written", code: ENOSPC) }
-        noteClocks()
         let file = SavedFile(headBytes: head.count, listLimit: segments.count)
+        guard Self.hasRoom(descriptor, for: file.segments) else {
+            throw .system("can't be written with 64 MiB left free", code: ENOSPC)
+        }
+        noteClocks()
         // The next process knows by it that it may remove half a file.
         var magic = SavedFile.magic
         try SavedFile.check(
@@ -73,13 +77,18 @@ extension MemoryFile {
             list.withUnsafeBytes { SavedFile.write(descriptor, $0, at: file.list) })
         try SavedFile.check(SavedFile.write(descriptor, head, at: SavedFile.pageBytes))
         var (place, synced, count) = (file.segments, file.segments, 0)
+        var shortage = "--save-timeout has passed"
         for (segment, slot) in segments where clock.now < end {
             let bytes = UnsafeRawBufferPointer(
                 start: UnsafeRawPointer(bitPattern: pool.address(of: slot)),
                 count: segment.usedBytes)
-            let code = SavedFile.write(descriptor, bytes, at: place)
+            let hasRoom = Self.hasRoom(descriptor, for: bytes.count)
+            let code = hasRoom ? SavedFile.write(descriptor, bytes, at: place) : ENOSPC
             // Those that were read most are worth having without the others.
-            if [ENOSPC, EDQUOT].contains(code) && count > 0 { break }
+            if [ENOSPC, EDQUOT].contains(code) && count > 0 {
+                shortage = "the disk is full, except for the 64 MiB that are left free"
+                break
+            }
             try SavedFile.check(code)
             let info = infos + UInt(slot * SavedSegment.infoBytes)
             list.withUnsafeMutableBytes { list in
@@ -95,7 +104,7 @@ extension MemoryFile {
             (place, count) = (place + segment.usedBytes, count + 1)
             guard place - synced >= Self.syncBytes else { continue }
             synced = place
-            guard fdatasync(descriptor) == 0, Self.hasRoom(descriptor) else { break }
+            try SavedFile.check(fdatasync(descriptor) == 0 ? 0 : errno)
         }
         try finish(file, list.prefix(count * SavedFile.entryBytes), count, descriptor)
         let all = segments.reduce(0) { $0 + $1.segment.usedBytes }
@@ -105,12 +114,15 @@ extension MemoryFile {
             saved \((place - file.segments) >> 20) of \(all >> 20) MiB of items in \
             \(milliseconds) ms
             """)
+        if count < segments.count {
+            logger.warning("the least read items were not saved: \(shortage)")
+        }
     }
 
-    private static func hasRoom(_ descriptor: Int32) -> Bool {
-        var system = statvfs()
-        guard fstatvfs(descriptor, &system) == 0 else { return true }
-        return system.f_bavail * system.f_frsize > spareBytes
+    /// Returns true if writing `bytes` more leaves ``spareBytes`` free.
+    private static func hasRoom(_ descriptor: Int32, for bytes: Int) -> Bool {
+        guard let free = SavedFile.freeBytes(descriptor) else { return true }
+        return free >= bytes + spareBytes + overheadBytes
     }
 
     /// Writes the list, and the first page, without which there is nothing.

@@ -43,6 +43,10 @@ package final class MemoryFile: Sendable {
     private let descriptor: Int32?
     private let range: AddressRange
     private let savedItems: SavedItems?
+    /// The lock of the `--save-to` file; nil if items are not saved.
+    package let saveLock: SaveLock?
+    /// The node's log.
+    let logger: Logger
 
     /// Items that a former process has saved to a disk, and that are yet to be read back.
     package var saved: SavedItems? { isWarm ? savedItems : nil }
@@ -86,22 +90,27 @@ package final class MemoryFile: Sendable {
     package static func open(
         _ settings: MemorySettings, _ manager: ServiceManager?, _ logger: Logger
     ) throws(NodeError) -> MemoryFile? {
-        // What it keeps for former settings is old from now on.
-        if settings.memoryFile != ServiceManager.name { manager?.forgetMemory() }
+        // The lock comes first: a previous process that is still stopping has yet to save.
+        var lock: SaveLock?
+        if let path = settings.saveFile {
+            lock = try SaveLock.acquire(for: path, stopSeconds: settings.stopSeconds, logger)
+        }
+        // Memory kept under earlier settings is stale from now on.
+        if settings.memoryFile != ServiceManager.name { manager?.forgetMemory(logger) }
         if let path = settings.memoryFile,
-            let file = try open(path, settings, manager, logger)
+            let file = try open(path, settings, manager, lock, logger)
         {
             return file
         }
         guard let path = settings.saveFile else { return nil }
-        do throws(Problem) { return try MemoryFile(path, nil, settings, logger) } catch {
+        do throws(Problem) { return try MemoryFile(path, nil, settings, lock, logger) } catch {
             throw .cannotReserveMemory(bytes: settings.limitBytes)
         }
     }
 
     private static func open(
         _ path: String, _ settings: MemorySettings, _ manager: ServiceManager?,
-        _ logger: Logger
+        _ lock: SaveLock?, _ logger: Logger
     ) throws(NodeError) -> MemoryFile? {
         let isKept = path == ServiceManager.name
         let descriptor =
@@ -116,7 +125,7 @@ package final class MemoryFile: Sendable {
         do throws(Problem) {
             if isKept && manager == nil { throw .noManager }
             guard descriptor >= 0 else { throw .system("it can't be opened", code: code) }
-            return try MemoryFile(path, descriptor, settings, logger)
+            return try MemoryFile(path, descriptor, settings, lock, logger)
         } catch {
             logger.warning("items end with the process: \(path) can't hold them, \(error.reason)")
             guard descriptor >= 0 else { return nil }
@@ -138,14 +147,16 @@ package final class MemoryFile: Sendable {
     }
 
     private init(
-        _ path: String, _ descriptor: Int32?, _ settings: MemorySettings, _ logger: Logger
+        _ path: String, _ descriptor: Int32?, _ settings: MemorySettings, _ lock: SaveLock?,
+        _ logger: Logger
     ) throws(Problem) {
         let (shape, isAlone) = (
             MemoryShape(settings).lasting, settings.isAlone
         )
         (self.path, self.descriptor, self.shape) = (path, descriptor, shape)
+        (saveLock, self.logger) = (lock, logger)
         var length = 0
-        if let descriptor { length = try Self.prepare(path, descriptor, shape, logger) }
+        if let descriptor { length = try Self.prepare(descriptor, shape) }
         do throws(NodeError) {
             if let descriptor {
                 range = try AddressRange(shape.byteCount, usable: shape.infos, of: descriptor)
@@ -157,7 +168,14 @@ package final class MemoryFile: Sendable {
         var refusal = length != 0 && length != shape.byteCount ? LastingRefusal.otherShape : nil
         if length == shape.byteCount, !header.isNew {
             do throws(LastingRefusal) {
-                let origin = try header.judge(shape, isAlone: isAlone, machine)
+                let isVolatile = descriptor.map { kiln_is_in_memory($0) != 0 } ?? false
+                let origin = try header.judge(
+                    shape, isAlone: isAlone, isVolatile: isVolatile, machine)
+                if header.isMarked, let descriptor,
+                    CopyMark.place(on: descriptor, after: shape.byteCount) == .added
+                {
+                    throw .copiedWhileInUse
+                }
                 if let saved = settings.saveFile.flatMap(SavedFile.lastUse),
                     saved > header.lastUse
                 {
@@ -172,11 +190,11 @@ package final class MemoryFile: Sendable {
                     SavedItems.discard(path, logger)
                     SavedItems.discard(path + SavedFile.temporarySuffix, logger)
                 }
+                markInUse()
                 return
             } catch { refusal = error }
             try Self.empty(descriptor, range, shape)
         }
-        if let refusal { logger.notice("the cache begins empty: \(path) \(refusal.reason)") }
         if let file = settings.saveFile,
             let (items, origin) = SavedItems.take(
                 file, shape, isAlone: isAlone, machine, into: range.start, logger)
@@ -185,19 +203,34 @@ package final class MemoryFile: Sendable {
             clock = NodeClock(origin: origin)
             savedItems = items
             warmth.store(true, ordering: .relaxed)
+            if let refusal { logger.notice("loading the saved items: \(path) \(refusal.reason)") }
+            markInUse()
             return
+        }
+        if let refusal {
+            logger.notice("the cache begins empty: \(path) \(refusal.reason)")
+        } else if lock?.followsCrash == true {
+            logger.notice("the cache begins empty: the previous process ended without saving")
         }
         (clock, savedItems) = (NodeClock(), nil)
         header.begin(
             shape, secret: UInt64.random(in: 1...UInt64.max), origin: clock.origin, machine)
+        markInUse()
+    }
+
+    /// Marks the file so that a copy made from now on can be told from the original.
+    private func markInUse() {
+        guard let descriptor, path != ServiceManager.name else {
+            header.isMarked = false
+            return
+        }
+        header.isMarked = CopyMark.ensure(on: descriptor, after: shape.byteCount)
     }
 
     /// Has a file ready to be mapped.
     ///
     /// - Returns: The length that it had; 0 for a new one.
-    private static func prepare(
-        _ path: String, _ descriptor: Int32, _ shape: LastingShape, _ logger: Logger
-    ) throws(Problem) -> Int {
+    private static func prepare(_ descriptor: Int32, _ shape: LastingShape) throws(Problem) -> Int {
         var status = stat()
         guard fstat(descriptor, &status) == 0, status.st_mode & S_IFMT == S_IFREG else {
             throw .noFile
@@ -208,7 +241,6 @@ package final class MemoryFile: Sendable {
         guard fchmod(descriptor, 0o600) == 0 else {
             throw .system("its mode can't be changed", code: errno)
         }
-        warnOfLittleRoom(path, descriptor, shape, logger)
         guard length == shape.byteCount else {
             try begin(descriptor, shape)
             return length
@@ -221,23 +253,6 @@ package final class MemoryFile: Sendable {
     private static func isOwn(_ descriptor: Int32) -> Bool {
         var first: UInt64 = 0
         return pread(descriptor, &first, 8, 0) == 8 && first == LastingHeader.magic
-    }
-
-    /// Warns of a file system that is smaller than the cache may be: containers have 64 MiB in
-    /// /dev/shm.
-    private static func warnOfLittleRoom(
-        _ path: String, _ file: Int32, _ shape: LastingShape, _ logger: Logger
-    ) {
-        var system = statvfs()
-        // One without a limit has no size.
-        guard fstatvfs(file, &system) == 0, system.f_blocks > 0 else { return }
-        let bytes = system.f_blocks.multipliedReportingOverflow(by: system.f_frsize)
-        guard !bytes.overflow, bytes.partialValue < UInt(shape.limitBytes) else { return }
-        logger.warning(
-            """
-            the cache is smaller than its limit of \(shape.limitBytes >> 20) MiB: the file system \
-            of \(path) has \(bytes.partialValue >> 20) MiB in all
-            """)
     }
 
     /// Has all of it read as zero, but for the mark of a file.
@@ -279,6 +294,7 @@ package final class MemoryFile: Sendable {
             preconditionFailure("\(path) can't be emptied: \(error.reason)")
         }
         header.begin(shape, secret: secret, origin: clock.origin, machine)
+        markInUse()
         return 0
     }
 
@@ -288,12 +304,30 @@ package final class MemoryFile: Sendable {
     /// It is to be read before they are opened.
     package var knownFlush: UInt64 { isWarm ? shape.knownFlush(in: range.start) : 0 }
 
+    /// Logs the items that are lost because the previous process had not loaded them yet.
+    package func reportDiscarded(_ remains: [Remains]) {
+        let count = remains.reduce(0) { $0 + $1.discardedItems }
+        guard count > 0 else { return }
+        logger.warning("\(count) items are lost: the previous process ended before it loaded them")
+    }
+
     // MARK: Using it
 
     /// Has the file system keep room for some bytes of the segments; false where it has none.
     package func allocate(_ offset: Int, _ count: Int) -> Bool {
         guard let descriptor else { return true }
         return kiln_allocate(descriptor, shape.segments + offset, count) == 0
+    }
+
+    /// The space that segments and their infos can have: what they take now plus what is free.
+    ///
+    /// It is nil without a file, or if the file system has no size limit.
+    var capacityBytes: Int? {
+        var status = stat()
+        guard let descriptor, let free = SavedFile.freeBytes(descriptor),
+            fstat(descriptor, &status) == 0
+        else { return nil }
+        return Int(status.st_blocks) * 512 + free - shape.infos - CopyMark.byteCount
     }
 
     /// Gives memory of the segments back to the system.
@@ -309,9 +343,16 @@ package final class MemoryFile: Sendable {
     /// Notes that the file is in use, a few times a second.
     package func noteClocks() { header.note(NodeClock.machine) }
 
+    /// Records a graceful stop, after which the items don't change and the file may be copied.
+    package func markStopped() {
+        header.isMarked = false
+        saveLock?.release()
+    }
+
     /// Lets another node have the file; nobody may use its addresses any more.
     package func release() {
         range.release()
+        saveLock?.release()
         if let descriptor { close(descriptor) }
     }
 }
@@ -328,6 +369,9 @@ extension LastingRefusal {
         case .machineRestarted: "may lack changes: the machine was started since"
         case .dateWentBack: "is from the future, by this machine's clock"
         case .outdated: "is older than the saved items"
+        case .unknownBoot:
+            "may predate a reboot: /proc/sys/kernel/random/boot_id is or was unreadable"
+        case .copiedWhileInUse: "is a copy made while its node was running"
         }
     }
 }

@@ -16,11 +16,13 @@ package struct MemorySettings {
     package let saveFile: String?
     /// True if the node has no cluster.
     package let isAlone: Bool
+    /// The longest time that a graceful stop takes, in seconds.
+    package let stopSeconds: Int
 
     /// Puts the settings together.
     package init(
         limitBytes: Int, threads: Int, itemSizeLimitBytes: Int, memoryFile: String?,
-        saveFile: String?, isAlone: Bool
+        saveFile: String?, isAlone: Bool, stopSeconds: Int
     ) {
         self.limitBytes = limitBytes
         self.threads = threads
@@ -28,6 +30,7 @@ package struct MemorySettings {
         self.memoryFile = memoryFile
         self.saveFile = saveFile
         self.isAlone = isAlone
+        self.stopSeconds = stopSeconds
     }
 }
 
@@ -38,6 +41,8 @@ package struct MemoryShape {
     package private(set) var segmentBytes = largestSegmentBytes
     /// Slots that there are addresses for.
     package private(set) var mostSlots = 0
+    /// The address space reserved for each shard's index, and again for its overflow buckets.
+    private(set) var mostIndexBytes = 0
 
     /// Segments are at most this large: merging a few must not hold a shard's lock for long.
     private static let largestSegmentBytes = 256 << 10
@@ -48,6 +53,8 @@ package struct MemoryShape {
     private static let spareSlots = 64
     /// An index word names a slot by 24 bits.
     private static let slotNumbers = 1 << 24 - 1
+    /// Address space left for code, the heap and helper threads, and for each event loop's stack.
+    private static let (processBytes, stackBytes) = (768 << 20, 8 << 20)
 
     package init(_ settings: MemorySettings) {
         let limit = settings.limitBytes
@@ -58,8 +65,27 @@ package struct MemoryShape {
         while segmentBytes > Self.smallestSegmentBytes && segmentBytes > limit / (64 * shards) {
             segmentBytes /= 2
         }
-        let most = max(limit, Self.usefulLimitBytes) / segmentBytes * Self.slotFactor
-        mostSlots = min(most + Self.spareSlots, Self.slotNumbers)
+        guard let addressLimit = Self.addressLimitBytes else {
+            reserveSlots(bytes: max(limit, Self.usefulLimitBytes) * Self.slotFactor)
+            mostIndexBytes = indexBytes(for: highestLimitBytes)
+            return
+        }
+        // With limited address space, nothing is reserved for raising the memory limit later.
+        var slotBytes = limit / segmentBytes * segmentBytes * Self.slotFactor
+        mostIndexBytes = indexBytes(for: limit)
+        let available = addressLimit - Self.processBytes - settings.threads * Self.stackBytes
+        if slotBytes + 2 * shards * mostIndexBytes > available {
+            // Even with the smallest items, the index is less than a third of the memory.
+            mostIndexBytes = indexBytes(for: limit / 3)
+            let rest = available - 2 * shards * mostIndexBytes
+            slotBytes = min(slotBytes, max(rest, limit + limit / 4))
+        }
+        reserveSlots(bytes: slotBytes)
+    }
+
+    private mutating func reserveSlots(bytes: Int) {
+        let count = bytes / (segmentBytes * Self.slotFactor) * Self.slotFactor
+        mostSlots = min(count + Self.spareSlots, Self.slotNumbers)
     }
 
     /// The measures that a later process must share to go on with the memory.
@@ -83,17 +109,13 @@ package struct MemoryShape {
     /// The highest memory limit that can be set: beyond it there are no addresses.
     package var highestLimitBytes: Int { mostSlots * segmentBytes }
 
-    /// Bytes that there are addresses for in each index: where addresses are few, an index stays as
-    /// small as the first memory limit has it.
-    var mostIndexBytes: Int {
-        indexBytes(for: Self.hasFreeAddresses ? highestLimitBytes : limitBytes)
-    }
-
-    /// True if the process may take as many addresses as it likes (`ulimit -v`).
-    private static var hasFreeAddresses: Bool {
-        var addresses = rlimit()
-        let isKnown = getrlimit(__rlimit_resource_t(RLIMIT_AS.rawValue), &addresses) == 0
-        return isKnown && addresses.rlim_cur == rlim_t.max
+    /// The process's address space limit (`ulimit -v`), or nil if there is none.
+    package static var addressLimitBytes: Int? {
+        var limit = rlimit()
+        guard getrlimit(__rlimit_resource_t(RLIMIT_AS.rawValue), &limit) == 0,
+            limit.rlim_cur != rlim_t.max
+        else { return nil }
+        return Int(clamping: limit.rlim_cur)
     }
 
     /// The highest memory limit that makes sense: all of the machine's memory, rounded up to a
@@ -102,7 +124,6 @@ package struct MemoryShape {
     /// A memory file is as long as this has it, and virtual machines are given memory, and lose it,
     /// while they run.
     private static var usefulLimitBytes: Int {
-        guard hasFreeAddresses else { return 0 }
         let bytes = sysconf(Int32(_SC_PHYS_PAGES)) * sysconf(Int32(_SC_PAGESIZE))
         return 1 << (Int.bitWidth - (bytes - 1).leadingZeroBitCount)
     }

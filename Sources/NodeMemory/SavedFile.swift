@@ -38,6 +38,8 @@ package struct SavedFile {
     package static let entryBytes = SavedSegment.infoBytes + 8
     /// As many as an index can name.
     static let mostSegments = 1 << 24
+    /// An upper bound on the header and records, far above what the most threads need.
+    static let mostHeadBytes = 1 << 30
 
     package let headBytes: Int
     /// The number of segments that the list has room for.
@@ -104,6 +106,14 @@ package struct SavedFile {
             done += count
         }
         return 0
+    }
+
+    /// Returns the free space of a file's file system, or nil if it is unknown or unlimited.
+    static func freeBytes(_ descriptor: Int32) -> Int? {
+        var system = statvfs()
+        guard fstatvfs(descriptor, &system) == 0, system.f_blocks > 0 else { return nil }
+        let (bytes, overflow) = system.f_bavail.multipliedReportingOverflow(by: system.f_frsize)
+        return overflow || bytes > UInt(Int.max / 2) ? nil : Int(bytes)
     }
 
     /// Throws where a call that writes has returned an error.

@@ -2,7 +2,7 @@
 internal import Glibc
 package import Logging
 package import NodeTransport
-internal import Primitives
+package import Primitives
 package import Storage
 internal import Synchronization
 
@@ -21,15 +21,20 @@ package final class SavedItems: Sendable {
         var outcome = Arrival.later
     }
 
-    /// The segments in the order in which they come.
-    package let segments: [SavedSegment]
-    private let sums: [UInt64]
+    /// The reason why loading ended.
+    private enum Ending {
+        case complete, memoryFull, stopped, damaged
+    }
+
+    private let contents: SavedContents
+    /// The shape of the memory that receives the items.
+    private let shape: LastingShape
+    /// The old shards' records if the items need repacking; nil if the segments fit as they are.
+    private let records: SavedRecords?
     private let path: String
-    /// The open file; -1 once nothing of it is needed any more.
+    /// The open file; -1 once it is no longer needed.
     private let descriptor: Atomic<Int32>
-    /// The place of the first segment.
-    private let start: Int
-    private let headSum: UInt64
+    private let isStopped = Atomic(false)
     private let state: Mutex<State>
 
     // MARK: Opening
@@ -49,27 +54,20 @@ package final class SavedItems: Sendable {
         _ path: String, _ shape: LastingShape, isAlone: Bool, _ clocks: MachineClocks,
         into head: UInt, _ logger: Logger
     ) -> (SavedItems, origin: Int64)? {
-        if access(SavedFile.folder(of: path), W_OK | X_OK) != 0 {
-            let reason = NodeError.text(errno)
-            logger.warning("items will not be saved: \(path) can't be made (\(reason))")
-        }
         // A process that was ended meanwhile has left half of it.
         discard(path + SavedFile.temporarySuffix, logger)
         let descriptor = SavedFile.open(path)
         let code = errno
         if descriptor < 0 && code == ENOENT { return nil }
-        var items: SavedItems?
         do throws(SavedFile.Problem) {
             guard descriptor >= 0 else { throw .system("can't be opened", code: code) }
             guard !SavedFile.isForeign(descriptor) else { throw .refused(.foreign) }
             try remove(path)
-            let opened = try SavedItems(path, descriptor, shape)
-            items = opened
-            let origin = try opened.readHead(
-                descriptor, shape, isAlone: isAlone, clocks, into: head)
-            return (opened, origin)
+            let (contents, records) = try SavedContents.read(
+                descriptor, for: shape, isAlone: isAlone, clocks, into: head)
+            return (SavedItems(path, descriptor, contents, records, shape), contents.origin)
         } catch {
-            if items == nil && descriptor >= 0 { close(descriptor) }
+            if descriptor >= 0 { close(descriptor) }
             logger.notice("the cache begins empty: \(path) \(error.reason)")
             return nil
         }
@@ -95,46 +93,10 @@ package final class SavedItems: Sendable {
     }
 
     private init(
-        _ path: String, _ descriptor: Int32, _ shape: LastingShape
-    ) throws(SavedFile.Problem) {
-        var words = [UInt64](repeating: 0, count: 8)
-        let isRead = words.withUnsafeMutableBytes { SavedFile.read(descriptor, $0, at: 0) }
-        func word(_ word: SavedFile.Word) -> UInt64 { words[word.rawValue] }
-        let sum = words.withUnsafeBytes {
-            SavedFile.sum(UnsafeRawBufferPointer(rebasing: $0.dropLast(8)))
-        }
-        guard isRead else { throw .refused(.damaged) }
-        // Another layout may have its sum elsewhere.
-        guard word(.layout) == LastingHeader.layout else {
-            throw .refused(.otherLayout(word(.layout)))
-        }
-        guard word(.ownSum) == sum, word(.count) <= word(.listLimit),
-            word(.listLimit) <= UInt64(SavedFile.mostSegments)
-        else { throw .refused(.damaged) }
-        guard word(.headBytes) == UInt64(shape.infos) else { throw .refused(.otherShape) }
-        let file = SavedFile(headBytes: shape.infos, listLimit: Int(word(.listLimit)))
-        // The sum of the list is compared before anything of it is believed.
-        var list = [UInt8](repeating: 0, count: Int(word(.count)) * SavedFile.entryBytes)
-        var (segments, sums) = ([SavedSegment](), [UInt64]())
-        let isWhole = list.withUnsafeMutableBytes { list in
-            guard SavedFile.read(descriptor, list, at: file.list),
-                SavedFile.sum(UnsafeRawBufferPointer(list)) == word(.listSum)
-            else { return false }
-            for place in stride(from: 0, to: list.count, by: SavedFile.entryBytes) {
-                guard let entry = list.baseAddress.map({ $0 + place }),
-                    let segment = SavedSegment(
-                        at: entry, shardCount: shape.shardCount, segmentBytes: shape.segmentBytes,
-                        slotLimit: shape.slotCount)
-                else { return false }
-                segments.append(segment)
-                sums.append(
-                    entry.load(fromByteOffset: SavedSegment.infoBytes, as: UInt64.self))
-            }
-            return true
-        }
-        guard isWhole else { throw .refused(.damaged) }
-        (self.segments, self.sums) = (segments, sums)
-        (start, headSum) = (file.segments, word(.headSum))
+        _ path: String, _ descriptor: Int32, _ contents: SavedContents, _ records: SavedRecords?,
+        _ shape: LastingShape
+    ) {
+        (self.contents, self.records, self.shape) = (contents, records, shape)
         self.path = path
         self.descriptor = Atomic(descriptor)
         state = Mutex(State(waiting: Array(repeating: [], count: shape.shardCount)))
@@ -148,102 +110,118 @@ package final class SavedItems: Sendable {
         if open >= 0 { close(open) }
     }
 
-    /// Reads header and records, judges them, and puts them where they belong.
-    private func readHead(
-        _ descriptor: Int32, _ shape: LastingShape, isAlone: Bool, _ clocks: MachineClocks,
-        into target: UInt
-    ) throws(SavedFile.Problem) -> Int64 {
-        var words = [UInt64](repeating: 0, count: shape.infos / 8)
-        let isWhole = words.withUnsafeMutableBytes {
-            SavedFile.read(descriptor, $0, at: SavedFile.pageBytes)
-                && SavedFile.sum(UnsafeRawBufferPointer($0)) == headSum
-        }
-        guard isWhole else { throw .refused(.damaged) }
-        let judgement = words.withUnsafeMutableBytes { bytes -> Result<Int64, LastingRefusal> in
-            guard let start = bytes.baseAddress,
-                let target = UnsafeMutableRawPointer(bitPattern: target)
-            else { return .failure(.damaged) }
-            let header = LastingHeader(at: UInt(bitPattern: start))
-            do throws(LastingRefusal) {
-                let origin = try header.judge(shape, isAlone: isAlone, isCopy: true, clocks)
-                Self.copyWritten(UnsafeRawBufferPointer(bytes), to: target)
-                return .success(origin)
-            } catch { return .failure(error) }
-        }
-        switch judgement {
-        case .success(let origin): return origin
-        case .failure(let refusal): throw .refused(refusal)
-        }
-    }
-
-    /// Copies all pages but those of zeros, which stay memory that nobody has touched.
-    private static func copyWritten(
-        _ bytes: UnsafeRawBufferPointer, to target: UnsafeMutableRawPointer
-    ) {
-        for place in stride(from: 0, to: bytes.count, by: SavedFile.pageBytes) {
-            let page = UnsafeRawBufferPointer(
-                rebasing: bytes[place..<min(place + SavedFile.pageBytes, bytes.count)])
-            guard page.contains(where: { $0 != 0 }), let start = page.baseAddress else { continue }
-            (target + place).copyMemory(from: start, byteCount: page.count)
-        }
-    }
-
     // MARK: Reading
 
-    /// Reads the segments, on a thread of its own.
+    /// Tells each shard what it will receive; call this before the shards are opened.
+    package func announce(to remains: inout [Remains]) {
+        if records == nil {
+            for segment in contents.segments { remains[segment.shard].expect(segment) }
+        } else {
+            for shard in remains.indices { remains[shard].expectRepackedSegments() }
+        }
+    }
+
+    /// Makes ``read(into:infos:shard:_:_:)`` return after the current segment.
+    package func stopReading() { isStopped.store(true, ordering: .relaxed) }
+
+    /// Reads the segments and queues them for their shards; call this on a separate thread.
     ///
     /// - Parameters:
-    ///   - pool: Where they go.
-    ///   - infos: The address of the table of segments' infos.
-    ///   - clock: Tells how long it took.
-    ///   - logger: Hears of that, and of a damaged file.
-    ///   - isStopping: Returns true once nobody needs them any more.
+    ///   - pool: The pool that provides the memory.
+    ///   - infos: The address of the table of segment infos.
+    ///   - shard: Returns the shard of a key.
+    ///   - clock: The node's clock.
+    ///   - logger: The node's log.
     package func read(
-        into pool: SharedPool, infos: UInt, _ clock: NodeClock, _ logger: Logger,
-        until isStopping: () -> Bool
+        into pool: SharedPool, infos: UInt, shard: @escaping (KeyHash) -> Int, _ clock: NodeClock,
+        _ logger: Logger
     ) {
         let began = clock.now
-        let descriptor = descriptor.load(ordering: .relaxed)
         defer { release() }
-        var (place, outcome) = (start, Arrival.over)
-        for (segment, sum) in zip(segments, sums) {
-            if isStopping() { break }
-            // What comes now is read less than all that is there.
-            guard let slot = pool.acquire(segment.slotCount, shard: segment.shard) else { break }
-            let bytes = UnsafeMutableRawBufferPointer(
-                start: UnsafeMutableRawPointer(bitPattern: pool.address(of: Int(slot))),
-                count: segment.usedBytes)
-            let isWhole =
-                SavedFile.read(descriptor, bytes, at: place)
-                && SavedFile.sum(UnsafeRawBufferPointer(bytes)) == sum
-            if isWhole { segment.enter(at: slot, infos: infos) }
-            if !isWhole || !add(slot, segment) {
-                pool.release(slot, segment.slotCount, shard: segment.shard)
-            }
-            guard isWhole else {
-                outcome = .damaged
-                break
-            }
-            place += segment.usedBytes
-        }
-        end(outcome, pool)
-        guard outcome == .over else {
+        let (ending, loaded) =
+            if let records { repack(records, pool, infos, shard, clock) } else { copy(pool, infos) }
+        end(ending == .damaged ? .damaged : .over, pool)
+        if ending == .damaged {
             return logger.notice(
                 "the cache begins empty: \(path) \(LastingRefusal.damaged.reason)")
         }
-        let all = segments.reduce(0) { $0 + $1.usedBytes }
+        if ending == .memoryFull {
+            logger.warning("the least read items were not loaded: the memory is full")
+        }
+        let all = contents.segments.reduce(0) { $0 + $1.usedBytes }
         let milliseconds = (clock.now.nanoseconds - began.nanoseconds) / 1_000_000
-        let progress = "\((place - start) >> 20) of \(all >> 20) MiB"
+        let progress = "\(loaded >> 20) of \(all >> 20) MiB"
         logger.notice("\(progress) of items are back after \(milliseconds) ms")
     }
 
-    /// Leaves a segment for its shard; false where that wants no more.
-    private func add(_ slot: UInt32, _ segment: SavedSegment) -> Bool {
-        state.withLock { state in
+    /// Reads each segment straight into slots of the pool.
+    private func copy(_ pool: SharedPool, _ infos: UInt) -> (Ending, bytes: Int) {
+        forEachSegment { segment, read in
+            // The remaining segments were read less than those already loaded.
+            guard let (slot, start) = pool.acquireMemory(segment.slotCount, shard: segment.shard)
+            else { return .memoryFull }
+            guard read(start) else {
+                pool.release(slot, segment.slotCount, shard: segment.shard)
+                return .damaged
+            }
+            deliver(segment, at: slot, pool, infos)
+            return nil
+        }
+    }
+
+    /// Reads each segment into a buffer and distributes its items over new segments.
+    private func repack(
+        _ records: SavedRecords, _ pool: SharedPool, _ infos: UInt,
+        _ shard: @escaping (KeyHash) -> Int, _ clock: NodeClock
+    ) -> (Ending, bytes: Int) {
+        if records.lacksFlushes { pool.report(.tooManyFlushes) }
+        let buffer = UnsafeMutableRawPointer.allocate(
+            byteCount: contents.segments.map(\.usedBytes).max() ?? 0, alignment: 8)
+        defer { buffer.deallocate() }
+        let target = SegmentRepacker.Target(
+            shape: shape, shard: shard, acquire: { pool.acquireMemory($0, shard: $1) },
+            deliver: { self.deliver($0, at: $1, pool, infos) })
+        var repacker = SegmentRepacker(records, to: target)
+        defer { repacker.finish() }
+        return forEachSegment { segment, read in
+            guard read(buffer) else { return .damaged }
+            return repacker.add(segment, at: buffer, now: clock.now) ? nil : .memoryFull
+        }
+    }
+
+    /// Calls `body` with each segment until it returns a reason to end.
+    ///
+    /// Its second argument reads the segment to an address, and returns false if it is damaged.
+    private func forEachSegment(
+        _ body: (SavedSegment, (UnsafeMutableRawPointer) -> Bool) -> Ending?
+    ) -> (Ending, bytes: Int) {
+        let descriptor = descriptor.load(ordering: .relaxed)
+        var done = 0
+        for (segment, sum) in zip(contents.segments, contents.sums) {
+            if isStopped.load(ordering: .relaxed) { return (.stopped, done) }
+            let place = contents.start + done
+            let ending = body(segment) { start in
+                let bytes = UnsafeMutableRawBufferPointer(start: start, count: segment.usedBytes)
+                return SavedFile.read(descriptor, bytes, at: place)
+                    && SavedFile.sum(UnsafeRawBufferPointer(bytes)) == sum
+            }
+            if let ending { return (ending, done) }
+            done += segment.usedBytes
+        }
+        return (.complete, done)
+    }
+
+    /// Queues a segment for its shard, or frees it if the shard accepts no more.
+    private func deliver(
+        _ segment: SavedSegment, at slot: UInt32, _ pool: SharedPool, _ infos: UInt
+    ) {
+        segment.enter(at: slot, infos: infos)
+        let isQueued = state.withLock { state in
             if state.refusing.contains(segment.shard) { return false }
             state.waiting[segment.shard].append((slot, segment.slotCount))
             return true
         }
+        if !isQueued { pool.release(slot, segment.slotCount, shard: segment.shard) }
     }
 
     private func end(_ outcome: Arrival, _ pool: SharedPool) {

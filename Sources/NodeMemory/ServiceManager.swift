@@ -57,6 +57,11 @@ package struct ServiceManager {
         tell("RELOADING=1\nMONOTONIC_USEC=\(now.tv_sec * 1_000_000 + now.tv_nsec / 1000)")
     }
 
+    /// Asks the manager to wait at least `seconds` from now before it kills a stopping process.
+    package func extendTimeout(seconds: Int) {
+        tell("EXTEND_TIMEOUT_USEC=\(seconds * 1_000_000)")
+    }
+
     /// Gives a sign of life, unless a loop hangs: then the manager may end the process.
     ///
     /// - Parameters:

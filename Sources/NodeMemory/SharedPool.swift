@@ -1,6 +1,7 @@
 // The segments that all shards share, and the memory that they lie in.
 internal import CLinux
 internal import Glibc
+internal import Logging
 internal import NodeTransport
 package import Storage
 internal import Synchronization
@@ -18,6 +19,10 @@ package final class SharedPool: Sendable {
         var nextPage = 0
         /// Attempts in a row that the system has refused.
         var refusals = 0
+        /// Decides when a shortage of space in the file system is logged.
+        var shortage = SpaceShortage()
+        /// The reasons for discarding items that have been logged; every shard may report each.
+        var losses: Set<LoadingLoss> = []
 
         /// Has the slots before `end` ready for use; false where the system has no memory for them.
         mutating func makeUsable(_ end: Int) -> Bool {
@@ -44,6 +49,7 @@ package final class SharedPool: Sendable {
         self.file = file
         segmentBytes = pool.segmentBytes
         state = Mutex(State(pool: pool, segments: segments, infos: infos))
+        updateCapacity()
     }
 
     /// A shard's way to the pool, and to more room for its index.
@@ -56,6 +62,7 @@ package final class SharedPool: Sendable {
                 indexes.makeRoom(for: shard)
             },
             isOvercommitted: { self.state.withLock { $0.pool.mustGiveBack(shard) } })
+        source.reportLoss = { self.report($0) }
         if let saved = file?.saved {
             source.nextArrival = { saved.next(for: shard) }
             source.refuseArrivals = {
@@ -67,13 +74,70 @@ package final class SharedPool: Sendable {
         return source
     }
 
-    /// Takes neighbouring slots for a shard, and gives the first; nil where there is no room.
+    /// Logs that items of the previous process are discarded, once for each reason.
+    func report(_ loss: LoadingLoss) {
+        guard state.withLock({ $0.losses.insert(loss).inserted }) else { return }
+        let reason =
+            switch loss {
+            case .tooManyChanges: "too many keys were changed while they were loading"
+            case .tooManyFlushes: "it had more prefix flushes pending than it could record"
+            }
+        file?.logger.warning("items of the previous process are discarded: \(reason)")
+    }
+
+    /// Acquires adjacent slots for a shard and returns the first, or nil if there is no room.
     package func acquire(_ count: Int, shard: Int) -> UInt32? {
         change { state in
-            guard let first = state.pool.acquire(count, shard: shard) else { return nil }
-            if state.makeUsable(Int(first) + count), hasRoom(first, count) { return first }
-            state.pool.release(first, count: count, shard: shard)
+            // After a failure the pool knows its capacity, and trades free slots for the new ones.
+            for _ in 0..<2 {
+                guard let first = state.pool.acquire(count, shard: shard) else { return nil }
+                giveBackDropped(&state)
+                if state.makeUsable(Int(first) + count), hasRoom(first, count) { return first }
+                guard file?.hasSmallPages == true else {
+                    state.pool.release(first, count: count, shard: shard)
+                    return nil
+                }
+                state.pool.releaseUnbacked(first, count: count, shard: shard)
+                giveBackDropped(&state)
+            }
             return nil
+        }
+    }
+
+    /// Acquires slots like ``acquire(_:shard:)``, and also returns their address.
+    func acquireMemory(
+        _ count: Int, shard: Int
+    ) -> (slot: UInt32, start: UnsafeMutableRawPointer)? {
+        guard let slot = acquire(count, shard: shard),
+            let start = UnsafeMutableRawPointer(bitPattern: address(of: Int(slot)))
+        else { return nil }
+        return (slot, start)
+    }
+
+    /// Adjusts the pool to the space in the memory file's file system, which other programs share.
+    private func updateCapacity() {
+        guard let file, file.hasSmallPages else { return }
+        let capacity = file.capacityBytes
+        let (change, limit) = state.withLock { state in
+            // A failed allocation may have lowered the capacity since the last update.
+            let before = state.pool.usableSlots
+            // Slot 0 is never used, but it may have pages.
+            state.pool.capacitySlots =
+                capacity.map { max(0, ($0 - state.infos.usableBytes) / segmentBytes - 1) } ?? .max
+            let slots = min(before, state.pool.usableSlots, Int.max / segmentBytes)
+            let limit = state.pool.limitBytes
+            return (state.shortage.update(usableBytes: slots * segmentBytes, limit: limit), limit)
+        }
+        switch change {
+        case .shrunk(let bytes):
+            file.logger.warning(
+                """
+                the cache is smaller than its limit of \(limit >> 20) MiB: the file system of \
+                \(file.path) has space for \(bytes >> 20) MiB of items
+                """)
+        case .recovered:
+            file.logger.notice("the file system of \(file.path) has enough space again")
+        case nil: break
         }
     }
 
@@ -132,6 +196,7 @@ package final class SharedPool: Sendable {
     /// - Parameter done: The end of what was made ready before, as an address.
     package func prepareMemory(_ done: inout UInt) {
         file?.noteClocks()
+        updateCapacity()
         defer { for _ in 0..<Self.pagesAtOnce { collapseNext() } }
         let size = UInt(AddressRange.hugePageBytes)
         let (least, most) = (Self.leastPreparedBytes, Self.mostPreparedBytes)
@@ -198,15 +263,19 @@ package final class SharedPool: Sendable {
     private func change<R: Sendable>(_ body: (inout State) -> R) -> R {
         state.withLock { state in
             let result = body(&state)
-            guard state.pool.hasDropped else { return result }
-            for slots in state.pool.takeDropped() {
-                let count = max(1, AddressRange.hugePageBytes / segmentBytes)
-                for page in slots.lowerBound / count...(slots.upperBound - 1) / count {
-                    state.collapsed.remove(page)
-                }
-                giveBack(address(of: slots.lowerBound), slots.count * segmentBytes)
-            }
+            giveBackDropped(&state)
             return result
+        }
+    }
+
+    private func giveBackDropped(_ state: inout State) {
+        guard state.pool.hasDropped else { return }
+        for slots in state.pool.takeDropped() {
+            let count = max(1, AddressRange.hugePageBytes / segmentBytes)
+            for page in slots.lowerBound / count...(slots.upperBound - 1) / count {
+                state.collapsed.remove(page)
+            }
+            giveBack(address(of: slots.lowerBound), slots.count * segmentBytes)
         }
     }
 }

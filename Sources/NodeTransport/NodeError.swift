@@ -63,7 +63,13 @@ public enum NodeError: Error, Equatable, Sendable {
     case dataDirectoryInUse(path: String)
     /// Another process uses the memory file.
     case memoryFileInUse(path: String)
+<<<<<<< HEAD
     /// The data directory belongs to a node with a different name.
+=======
+    /// Another process holds the lock of the `--save-to` file.
+    case saveFileInUse(path: String)
+    /// The data directory belongs to a node of another name.
+>>>>>>> 8d59da38 (restarts: keep items through overlapping stops, new settings and full disks)
     case foreignDataDirectory(path: String, name: String, wanted: String)
     /// The node's identity file is corrupt.
     case damagedIdentity(path: String)
@@ -96,6 +102,7 @@ public enum NodeError: Error, Equatable, Sendable {
         switch self {
         case .system, .cannotReserveMemory, .logFileFailed, .dataDirectoryInUse, .memoryFileInUse:
             75
+        case .saveFileInUse: 75
         case .cannotListen(_, EADDRINUSE), .cannotListen(_, EADDRNOTAVAIL): 75
         case .unknownAddress(_, EAI_AGAIN): 75
         case .cannotListenForHTTP(_, let cause): cause.exitCode
@@ -194,8 +201,15 @@ extension NodeError: CustomStringConvertible {
             "a cluster node needs a TCP address so that clients on other machines can reach it: set"
                 + " one with -l"
         case .memoryFileInUse(let path):
+<<<<<<< HEAD
             "another node keeps its items in \(path): stop it, or give each node its own"
                 + " --memory-file"
+=======
+            "another node keeps its items in \(path): stop it, or give each node a --memory-file of"
+                + " its own"
+        case .saveFileInUse(let path):
+            "another node saves its items to \(path): stop it, or give each node its own --save-to"
+>>>>>>> 8d59da38 (restarts: keep items through overlapping stops, new settings and full disks)
         case .dataDirectoryInUse(let path):
             "--data-dir \(path) is in use by another process: stop it, or choose another directory"
         case .foreignDataDirectory(let path, let name, let wanted):

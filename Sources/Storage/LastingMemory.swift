@@ -51,7 +51,7 @@ public struct LastingShape: Equatable, Sendable {
 
 /// The readings of a machine's clocks.
 public struct MachineClocks: Equatable, Sendable {
-    /// Tells one start of the machine from another.
+    /// Identifies this boot of the machine; 0 if the kernel's boot ID can't be read.
     public var boot: UInt64
     /// Nanoseconds since then.
     public var sinceBoot: Int64
@@ -85,6 +85,10 @@ public enum LastingRefusal: Error, Equatable, Sendable {
     case dateWentBack
     /// The node has served without it since, and has saved its items elsewhere.
     case outdated
+    /// The memory is a file on a disk, and without a boot ID a reboot can't be ruled out.
+    case unknownBoot
+    /// The memory is a copy made while its node was running, so it lacks the later changes.
+    case copiedWhileInUse
 }
 
 /// The first page of memory that outlives its process.
@@ -105,7 +109,7 @@ public struct LastingHeader {
         case checksum
         // From here on they change.
         case limitBytes = 16
-        case sinceBoot, date, slotEnd, cluster, life, flushDue
+        case sinceBoot, date, slotEnd, cluster, life, flushDue, isMarked
     }
 
     private let words: UnsafeMutablePointer<UInt64>
@@ -154,6 +158,12 @@ public struct LastingHeader {
     public var flushDue: Int64 {
         get { Int64(bitPattern: self[.flushDue]) }
         nonmutating set { self[.flushDue] = UInt64(bitPattern: newValue) }
+    }
+
+    /// True while a running process has put a mark on the file that a copy would not have.
+    public var isMarked: Bool {
+        get { self[.isMarked] != 0 }
+        nonmutating set { self[.isMarked] = newValue ? 1 : 0 }
     }
 
     /// The cluster whose keys were stored, and the life of the node by which its table knows the
@@ -216,28 +226,37 @@ public struct LastingHeader {
     /// - Parameters:
     ///   - shape: What it has to be like.
     ///   - isAlone: Whether the node is.
-    ///   - isCopy: True if it was written as a whole, and the segments come one by one, so that
-    ///     there may be room for more of them, or for fewer.
+    ///   - isCopy: True if it was saved as a whole and is loaded segment by segment, which works
+    ///     with any shape.
+    ///   - isVolatile: True if it is stored in RAM, where it can't have survived a reboot.
     ///   - clocks: The time.
     /// - Returns: The reading of the machine's clock at which the node's was 0: items go on ending
     ///   by it.
     /// - Throws: ``LastingRefusal`` where it can't be used.
     public func judge(
-        _ shape: LastingShape, isAlone: Bool = true, isCopy: Bool = false, _ clocks: MachineClocks
+        _ shape: LastingShape, isAlone: Bool = true, isCopy: Bool = false,
+        isVolatile: Bool = false, _ clocks: MachineClocks
     ) throws(LastingRefusal) -> Int64 {
-        var shape = shape
         guard self[.magic] == Self.magic else { throw .foreign }
         guard self[.layout] == Self.layout else { throw .otherLayout(self[.layout]) }
         guard self[.checksum] == checksum else { throw .damaged }
-        if isCopy { (shape.limitBytes, shape.slotCount) = (known.limitBytes, known.slotCount) }
-        guard known == shape else { throw .otherShape }
+        guard isCopy || self.shape == shape else { throw .otherShape }
         guard !isAlone || owner.cluster == 0 else { throw .otherNode }
-        guard (1...shape.slotCount + 1).contains(slotEnd) else { throw .damaged }
-        guard isCopy || clocks.boot == self[.boot] else { throw .machineRestarted }
+        guard slotEnd >= 1, slotEnd - 1 <= self.shape.slotCount else { throw .damaged }
+        if !isCopy && !isSameBoot(clocks) {
+            guard clocks.boot == 0 || self[.boot] == 0 else { throw .machineRestarted }
+            guard isVolatile else { throw .unknownBoot }
+        }
         return try origin(by: clocks)
     }
 
-    private var known: LastingShape {
+    /// Returns true if the machine has certainly not rebooted; an unknown boot ID matches none.
+    private func isSameBoot(_ clocks: MachineClocks) -> Bool {
+        clocks.boot != 0 && clocks.boot == self[.boot]
+    }
+
+    /// The shape of the memory that this header was written for.
+    public var shape: LastingShape {
         LastingShape(
             limitBytes: limitBytes, segmentBytes: Int(truncatingIfNeeded: self[.segmentBytes]),
             slotCount: Int(truncatingIfNeeded: self[.slotCount]),
@@ -249,7 +268,7 @@ public struct LastingHeader {
     private func origin(by clocks: MachineClocks) throws(LastingRefusal) -> Int64 {
         let last = Int64(bitPattern: self[.sinceBoot])
         var origin = origin
-        if clocks.boot != self[.boot] || clocks.sinceBoot < last {
+        if !isSameBoot(clocks) || clocks.sinceBoot < last {
             let passed = clocks.date &- Int64(bitPattern: self[.date])
             guard passed >= 0 else { throw .dateWentBack }
             origin = clocks.sinceBoot &- passed &- (last &- origin)

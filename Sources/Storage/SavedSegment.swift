@@ -7,7 +7,9 @@ public struct SavedSegment: Sendable {
     /// Bytes of its info, in memory and in a list.
     public static let infoBytes = StoreMemory.infoBytes
 
-    fileprivate var info: SegmentInfo
+    var info: SegmentInfo
+
+    init(_ info: SegmentInfo) { self.info = info }
 
     /// The shard that it belongs to.
     public var shard: Int { Int(info.owner) }
@@ -50,6 +52,9 @@ extension Remains {
         awaitsMore = true
         highest = max(highest, segment.info.maxVersion)
     }
+
+    /// Records that segments may arrive from a ``SegmentRepacker``.
+    public mutating func expectRepackedSegments() { awaitsMore = true }
 }
 
 /// The next of the segments that a shard gets from a disk.
@@ -62,6 +67,14 @@ public enum Arrival: Equatable, Sendable {
     case over
     /// The file is damaged: nothing that was saved counts, whatever came before.
     case damaged
+}
+
+/// The reason why a store discards the items of the previous process that it has not loaded yet.
+public enum LoadingLoss: Hashable, Sendable {
+    /// Too many keys changed during loading to tell which of the remaining items are stale.
+    case tooManyChanges
+    /// The previous process had more prefix flushes pending than its record could hold.
+    case tooManyFlushes
 }
 
 extension Store {
@@ -78,12 +91,12 @@ extension Store {
     }
 
     /// Looks through a segment that has arrived; false where none has.
-    mutating func takeArrival(at now: Instant) -> Bool {
+    mutating func takeArrival(at now: Instant, isStopping: Bool) -> Bool {
         switch source.nextArrival() {
         case .later: return false
         case .segment(let slot):
             counts.slots += Int(info(slot).pointee.runCount)
-            read(slot, at: now)
+            if isStopping { keep(slot, at: now) } else { read(slot, at: now) }
         case .over: reopening = nil
         case .damaged:
             // All versions of the former process are lower than those of this one.

@@ -17,6 +17,12 @@ public struct SegmentPool: Sendable {
     /// Slots in use.
     public private(set) var usedSlots = 0
 
+    /// The number of slots that the file system behind the pool has space for; `Int.max` if it sets
+    /// no limit.
+    ///
+    /// Unlike ``limitBytes``, this can't be exceeded even briefly.
+    public var capacitySlots = Int.max
+
     /// Slots of the reserved range that may be handed out.
     public private(set) var slotCount: Int
     private let largestItemBytes: Int
@@ -62,9 +68,23 @@ public struct SegmentPool: Sendable {
         backed += Array(repeating: 0, count: missing)
     }
 
+    /// Slots for the largest item plus the open and spare segments that a shard needs.
+    private var workingSlots: Int { largestItemBytes / segmentBytes + 4 }
+
+    /// The part of ``capacitySlots`` that the shards may fill.
+    ///
+    /// The rest is a reserve for shards that hold too little to make room by evicting.
+    public var usableSlots: Int { capacitySlots - min(workingSlots, capacitySlots / 4) }
+
     /// Slots that a shard may have whatever the others hold.
     private var floorPerShard: Int {
-        max(limitBytes / segmentBytes / held.count / 4, largestItemBytes / segmentBytes + 4)
+        let floor = max(min(limitBytes / segmentBytes, usableSlots) / held.count / 4, workingSlots)
+        return min(floor, usableSlots / held.count)
+    }
+
+    /// The number of slots that may be backed by pages.
+    private var backingLimit: Int {
+        min((limitBytes - displacedBytes) / segmentBytes, capacitySlots)
     }
 
     /// Charged memory that the shards have to make up for: half of the limit at most, as a cache
@@ -74,7 +94,7 @@ public struct SegmentPool: Sendable {
     /// True while the shards hold more than the limit allows, because something else was charged
     /// since.
     public var isOvercommitted: Bool {
-        usedSlots * segmentBytes + displacedBytes > limitBytes
+        usedSlots * segmentBytes + displacedBytes > limitBytes || usedSlots > usableSlots
     }
 
     /// Returns true if a shard has to give slots back for that: those that hold most do.
@@ -92,7 +112,10 @@ public struct SegmentPool: Sendable {
     /// reached.
     public mutating func acquire(_ count: Int, shard: Int) -> UInt32? {
         let wanted = (usedSlots + count) * segmentBytes + displacedBytes
-        guard wanted <= limitBytes || held[shard] + count <= floorPerShard else { return nil }
+        let fits = wanted <= limitBytes && usedSlots + count <= usableSlots
+        // A small capacity lowers the floor, but a shard must still be able to store one item.
+        let floor = max(floorPerShard, min(count + 2, workingSlots))
+        guard fits || held[shard] + count <= floor else { return nil }
         guard let first = findRun(count) else { return nil }
         makeRoom(for: first..<first + count)
         for slot in first..<first + count {
@@ -149,12 +172,25 @@ public struct SegmentPool: Sendable {
         dropExcess(keeping: 0..<0, needed: 0)
     }
 
+    /// Takes back slots that were just acquired and that the file system has no space for.
+    ///
+    /// The capacity drops to the slots that are backed now, so the next attempt first gives up the
+    /// pages of free slots.
+    public mutating func releaseUnbacked(_ first: UInt32, count: Int, shard: Int) {
+        let slots = Int(first)..<Int(first) + count
+        for slot in slots { backed[slot >> 6] &= ~(1 << UInt64(slot & 63)) }
+        backedSlots -= count
+        dropped.append(slots)
+        capacitySlots = backedSlots
+        release(first, count: count, shard: shard)
+    }
+
     /// Slots that have never been handed out and will be next, as the pool grows: half as many as
     /// have pages now, within `counts`, and no more than the limit allows.
     ///
     /// The shell may have their pages ready, so that no request waits while they are cleared.
     public func upcoming(_ counts: ClosedRange<Int>) -> Range<Int> {
-        let room = (limitBytes - displacedBytes) / segmentBytes - backedSlots
+        let room = backingLimit - backedSlots
         let wanted = min(max((backedSlots + 1) / 2, counts.lowerBound), counts.upperBound)
         let ahead = min(wanted, room, slotCount + 1 - freshStart)
         return freshStart..<freshStart + max(0, ahead)
@@ -205,8 +241,7 @@ public struct SegmentPool: Sendable {
     }
 
     private mutating func dropExcess(keeping wanted: Range<Int>, needed: Int) {
-        let allowed = (limitBytes - displacedBytes) / segmentBytes
-        var excess = backedSlots + needed - max(allowed, usedSlots)
+        var excess = backedSlots + needed - max(backingLimit, usedSlots)
         guard excess > 0 && backedSlots > usedSlots else { return }
         for word in stride(from: used.count - 1, through: 0, by: -1) where excess > 0 {
             var candidates = backed[word] & ~used[word]

@@ -46,6 +46,8 @@ public struct Remains: Sendable {
     var highest: UInt64 = 0
     /// True if further ones come from a disk.
     var awaitsMore = false
+    /// The number of items discarded because the previous process ended before loading them.
+    public fileprivate(set) var discardedItems = 0
 }
 
 extension SegmentPool {
@@ -78,6 +80,9 @@ extension SegmentPool {
             remains[owner].highest = max(remains[owner].highest, info.pointee.maxVersion)
             let count = Int(info.pointee.runCount)
             guard info.pointee.hasRemains(segmentBytes, slotLimit: slotEnd - slot + 1) else {
+                if info.pointee.isUnread && info.pointee.state != .free {
+                    remains[owner].discardedItems += Int(info.pointee.liveItems)
+                }
                 info.pointee = SegmentInfo()
                 continue
             }
@@ -145,7 +150,7 @@ extension Store {
         if flushes == nil {
             // Those that the cluster remembers have to be learnt anew, for what others send.
             record.knownFlush = 0
-            dropAllUnread()
+            dropAllUnread(.tooManyFlushes)
             record.replaceFlushes(by: [])
         }
     }
@@ -159,7 +164,7 @@ extension Store {
     private mutating func noteChangeWhileReopening(_ hash: KeyHash) {
         reopening?.changed.insert(hash)
         // Nearly half of what is found would be taken for changed.
-        if reopening?.changed.isFull == true { dropAllUnread() }
+        if reopening?.changed.isFull == true { dropAllUnread(.tooManyChanges) }
     }
 
     // MARK: Which segments are worth most
@@ -182,15 +187,36 @@ extension Store {
 
     // MARK: Finding the items
 
-    /// Looks through the next segment; false where none is left.
-    mutating func stepReopening(at now: Instant) -> Bool {
+    /// Loads the next segment, and returns false if none is ready.
+    ///
+    /// With `isStopping`, the segment is only preserved for the next process, which is much faster.
+    /// The store must not serve or be maintained after that.
+    public mutating func stepReopening(at now: Instant, isStopping: Bool = false) -> Bool {
         guard reopening != nil else { return false }
         if reopening?.slots.isEmpty == true, reopening?.awaitsMore == true {
-            return takeArrival(at: now)
+            return takeArrival(at: now, isStopping: isStopping)
         }
-        if let slot = reopening?.slots.popLast() { read(slot, at: now) }
+        if let slot = reopening?.slots.popLast() {
+            if isStopping { keep(slot, at: now) } else { read(slot, at: now) }
+        }
         if reopening?.isOver == true { reopening = nil }
         return true
+    }
+
+    /// Makes an unread segment valid for the next process by marking its stale items as dead.
+    func keep(_ slot: UInt32, at now: Instant) {
+        let left = info(slot).pointee
+        if reopening?.changed.count != 0 {
+            var (offset, rest, kept) = (0, Int(left.liveItems), UInt32(0))
+            while rest > 0 {
+                let layout = layout(at: ItemPosition(slot: slot, offset: offset))
+                guard let bytes = layout.bytes(within: Int(left.usedBytes) - offset) else { break }
+                if survives(layout, in: left, &rest, at: now) { kept += 1 }
+                offset += bytes
+            }
+            info(slot).pointee.liveItems = kept
+        }
+        info(slot).pointee.isUnread = false
     }
 
     mutating func read(_ slot: UInt32, at now: Instant) {
@@ -288,7 +314,8 @@ extension Store {
         return true
     }
 
-    private mutating func dropAllUnread() {
+    private mutating func dropAllUnread(_ reason: LoadingLoss) {
+        if reopening?.isOver == false { source.reportLoss(reason) }
         for slot in reopening?.slots ?? [] { drop(slot) }
         if reopening?.awaitsMore == true { source.refuseArrivals() }
         reopening = nil

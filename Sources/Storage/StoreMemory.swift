@@ -87,6 +87,8 @@ public struct SegmentSource: Sendable {
     public var nextArrival: @Sendable () -> Arrival = { .over }
     /// Wants no more of them.
     public var refuseArrivals: @Sendable () -> Void = {}
+    /// Reports that the store discards items of the previous process.
+    public var reportLoss: @Sendable (LoadingLoss) -> Void = { _ in }
 
     /// Collects the calls that all stores need.
     public init(

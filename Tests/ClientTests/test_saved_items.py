@@ -160,7 +160,7 @@ def test_a_foreign_file_is_left_as_it_is(tmp_path: Path) -> None:
     assert file.read_text() == "Dear Jane, ..\n" and list(tmp_path.iterdir()) == [file]
 
 
-def test_another_memory_limit_is_no_reason_and_other_threads_are(saver: Saver) -> None:
+def test_items_survive_another_memory_limit_and_other_threads(saver: Saver) -> None:
     def values() -> int:
         saver.await_items()
         with saver.server.connect() as connection:
@@ -177,8 +177,8 @@ def test_another_memory_limit_is_no_reason_and_other_threads_are(saver: Saver) -
     assert values() == 1000
     saver.end(signal.SIGTERM)
     saver.restart("-m", "700", "-t", "8")
-    assert values() == 0
-    assert "was made with another -m, -t or -I" in saver.server.log()
+    saver.await_log("of items are back")
+    assert values() == 1000
 
 
 def fill(saver: Saver) -> None:

@@ -90,6 +90,22 @@ def test_all_items_are_there_when_all_nodes_were_away(option: str, folder: str |
             assert read(node).items() <= left.items()
 
 
+def test_saved_items_and_flushes_survive_a_change_of_threads() -> None:
+    class Rethreaded(LastingCluster):
+        def launch(self, number: int, flags: list[str]) -> Node:
+            return super().launch(number, [*flags, "-t", "3" if number in self.peers else "1"])
+
+    with Rethreaded("--save-to", None) as cluster:
+        left = {key: value for key, value in fill(cluster).items() if not key.startswith("item:1")}
+        with cluster.nodes[0].connect() as connection:
+            assert connection.ask(b"kiln flush item:1*\r\n", b"END\r\n").startswith(b"VALUE ")
+        cluster.end_all(signal.SIGTERM)
+        cluster.nodes = [cluster._start(number) for number in range(3)]
+        for node in cluster.nodes:
+            wait_until(lambda n=node: len(read(n)) >= 0.95 * len(left), lambda n=node: f"{len(read(n))}: {n.log()}")
+            assert read(node).items() <= left.items()
+
+
 def test_a_node_that_comes_back_late_keeps_its_items_and_those_of_the_others() -> None:
     with LastingCluster("--memory-file", "/dev/shm") as cluster:
         left = fill(cluster)

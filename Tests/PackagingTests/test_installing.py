@@ -152,6 +152,12 @@ def test_the_unit_is_sound_and_locked_down(prefix: Path, tmp_path: Path) -> None
     assert judged.returncode == 0, judged.stdout[-400:] + judged.stderr
 
 
+def test_the_unit_shows_the_boot_id_and_has_a_directory_for_sockets() -> None:
+    lines = (REPOSITORY / "packaging/kiln.service").read_text().splitlines()
+    assert not [line for line in lines if line.startswith("ProcSubset=")]
+    assert "RuntimeDirectory=kiln" in lines
+
+
 def allowed_calls(unit: str) -> set[str]:
     """The system calls that a unit's SystemCallFilter lines leave, later lines before earlier ones."""
 

@@ -45,6 +45,24 @@ struct LastingMemoryTests {
         #expect(throws: LastingRefusal.damaged) { try seconds(8, sinceBoot: 10, date: 1 << 32) }
     }
 
+    @Test("an unknown boot never counts as the same one")
+    func unknownBoot() throws {
+        let header = header().header
+        var clocks = Self.last
+        clocks.boot = 0
+        header.goOn(since: 100 * Self.second, clocks)
+        // The machine was off for an hour, and its uptime is a second more than it was.
+        clocks.sinceBoot += Self.second
+        clocks.date += 3_600 * Self.second
+        for boot: UInt64 in [0, 7] {
+            clocks.boot = boot
+            let saved = try header.judge(Self.shape, isCopy: true, clocks)
+            let inRAM = try header.judge(Self.shape, isVolatile: true, clocks)
+            #expect(clocks.sinceBoot - saved == 4_600 * Self.second && inRAM == saved)
+            #expect(throws: LastingRefusal.unknownBoot) { try header.judge(Self.shape, clocks) }
+        }
+    }
+
     @Test("ended items stay ended by the clock of the next process, and would not by a new one")
     func endedItems() throws {
         let now = Instant(nanoseconds: 1_000 * Self.second)

@@ -128,6 +128,36 @@ import Testing
         let counts = store.statistics
         #expect(count < KeyFilter.bitCount)
         #expect(counts.items == 0 && counts.evictions == 6_000 && counts.slots < 9)
+        #expect(bed.pool.losses.withLock { $0 } == [.tooManyChanges])
+    }
+
+    @Test("a stop during loading keeps the items that were not changed", arguments: [0, 500])
+    func stopWhileLoading(deleted: Int) {
+        var bed = StoreBed(limitBytes: 4 << 20, isLasting: true)
+        for number in 0..<6_000 { bed.set("key \(number)", 100) }
+        let now = bed.clock.now
+        func restart(_ pool: TestPool) -> TestPool {
+            let copy = pool.another()
+            Snapshot.prepare()
+            Snapshot.ask(from: pool, to: copy)
+            Snapshot.takeNow()
+            return copy
+        }
+        let second = restart(bed.pool)
+        var store = second.reopen()
+        _ = store.maintain(at: now)
+        for number in 0..<deleted {
+            let key = Array("key \(number * 12)".utf8)
+            if let item = store.item(key, at: now) { store.remove(item) }
+            store.noteChange(KeyHash(of: key.span.bytes))
+        }
+        while store.stepReopening(at: now, isStopping: true) {}
+        let third = restart(second)
+        var last = third.reopen()
+        while last.maintain(at: now) {}
+        let missing = (0..<6_000).filter { last.peek("key \($0)", at: now) == nil }
+        #expect(missing == (0..<deleted).map { $0 * 12 })
+        last.checkInvariants(pool: third)
     }
 
     @Test("flushes of a cluster survive with their numbers, and are judged as before")

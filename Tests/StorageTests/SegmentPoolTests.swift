@@ -160,4 +160,27 @@ struct SegmentPoolTests {
         #expect(pool.takeDropped().map(\.count).reduce(0, +) == 6)
         #expect(pool.acquire(1, shard: 0) == nil)
     }
+
+    @Test("a small capacity limits the pool, and leaves a reserve for a shard that has nothing")
+    func capacity() {
+        let box = pool(limit: 100, shards: 2)
+        box.pool.capacitySlots = 40
+        while box.acquire(1, shard: 0) != nil {}
+        #expect(box.usedSlots == 36 && !box.isOvercommitted)
+        #expect(box.acquire(2, shard: 1) != nil)
+        #expect(box.pool.mustGiveBack(0) && !box.pool.mustGiveBack(1))
+    }
+
+    @Test("after the file system refuses a run, free slots give up their pages for it")
+    func refusedRun() throws {
+        let box = pool(limit: 100)
+        for _ in 0..<40 { _ = box.acquire(1, shard: 0) }
+        for slot: UInt32 in stride(from: 1, to: 40, by: 4) { box.release(slot, count: 1, shard: 0) }
+        let first = try #require(box.acquire(3, shard: 0))
+        #expect(first == 41 && !box.hasDropped)
+        box.pool.releaseUnbacked(first, count: 3, shard: 0)
+        #expect(box.pool.capacitySlots == 40 && box.takeDropped() == [41..<44])
+        #expect(box.acquire(3, shard: 0) == 41)
+        #expect(box.takeDropped() == [37..<38, 33..<34, 29..<30])
+    }
 }

@@ -21,6 +21,8 @@ final class TestPool: Sendable {
     let arrivals = Mutex<[Arrival]>([])
     /// Stores that wanted no more of them.
     let refusals = Atomic<Int>(0)
+    /// The losses that stores have reported.
+    let losses = Mutex<[LoadingLoss]>([])
 
     init(
         limitBytes: Int, segmentBytes: Int, slotCount: Int? = nil, shardCount: Int = 1,
@@ -100,6 +102,7 @@ final class TestPool: Sendable {
             arrivals.withLock { $0.isEmpty ? .later : $0.removeFirst() }
         }
         source.refuseArrivals = { [self] in refusals.add(1, ordering: .relaxed) }
+        source.reportLoss = { [self] loss in losses.withLock { $0.append(loss) } }
         return source
     }
 

@@ -30,7 +30,7 @@ extension ServerAnswer {
         return switch megabytes {
         case ..<8: "MEMLIMIT_TOO_SMALL cannot set maxbytes to less than 8m\r\n"
         case 1_000_000_001...: "MEMLIMIT_ADJUST_FAILED input value is megabytes not bytes\r\n"
-        case _ where shared.shards.setLimit(megabytes << 20): "OK\r\n"
+        case _ where shared.shards.setLimit(megabytes << 20, shared.logger): "OK\r\n"
         default: "MEMLIMIT_ADJUST_FAILED out of bounds or unable to adjust\r\n"
         }
     }

@@ -275,7 +275,7 @@ struct DataLoop: ~Copyable {
     // MARK: Stopping
 
     /// Seconds that clients get to read their last replies.
-    private static let drainSeconds: Int64 = 5
+    static let drainSeconds: Int64 = 5
 
     /// Stops accepting connections and starts the graceful shutdown.
     mutating func beginStop() {

@@ -1,0 +1,37 @@
+// Tells a memory file from a copy of it.
+//
+// A copy made while the node runs is inconsistent and lacks later writes, so it must not be used
+// after a crash. Its contents look like the original's, and copying it back over the original keeps
+// the inode. The mark is therefore space allocated past the end of the file: copying does not
+// preserve it, and truncating the original removes it.
+internal import CLinux
+internal import Glibc
+
+/// Space allocated past the end of a memory file.
+enum CopyMark {
+    /// The result of placing the mark.
+    enum Outcome {
+        case added, alreadyThere
+        /// The file system does not support the mark.
+        case unsupported
+    }
+
+    static let byteCount = 64 << 10
+    /// The distance from the end of the file, which keeps the mark out of the last huge page.
+    private static let gapBytes = 2 * AddressRange.hugePageBytes
+
+    /// Places the mark on a file of `length` bytes; the file's block count shows if it was there.
+    static func place(on descriptor: Int32, after length: Int) -> Outcome {
+        var (before, after) = (stat(), stat())
+        guard fstat(descriptor, &before) == 0 else { return .unsupported }
+        let code = kiln_allocate_past_end(descriptor, length + gapBytes, byteCount)
+        guard code == 0, fstat(descriptor, &after) == 0 else { return .unsupported }
+        return Int(after.st_blocks - before.st_blocks) * 512 >= byteCount ? .added : .alreadyThere
+    }
+
+    /// Places the mark, and returns true if the file system keeps it.
+    static func ensure(on descriptor: Int32, after length: Int) -> Bool {
+        place(on: descriptor, after: length) != .unsupported
+            && place(on: descriptor, after: length) == .alreadyThere
+    }
+}
