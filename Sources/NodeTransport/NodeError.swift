@@ -63,13 +63,9 @@ public enum NodeError: Error, Equatable, Sendable {
     case dataDirectoryInUse(path: String)
     /// Another process uses the memory file.
     case memoryFileInUse(path: String)
-<<<<<<< HEAD
-    /// The data directory belongs to a node with a different name.
-=======
     /// Another process holds the lock of the `--save-to` file.
     case saveFileInUse(path: String)
-    /// The data directory belongs to a node of another name.
->>>>>>> 8d59da38 (restarts: keep items through overlapping stops, new settings and full disks)
+    /// The data directory belongs to a node with a different name.
     case foreignDataDirectory(path: String, name: String, wanted: String)
     /// The node's identity file is corrupt.
     case damagedIdentity(path: String)
@@ -201,15 +197,10 @@ extension NodeError: CustomStringConvertible {
             "a cluster node needs a TCP address so that clients on other machines can reach it: set"
                 + " one with -l"
         case .memoryFileInUse(let path):
-<<<<<<< HEAD
             "another node keeps its items in \(path): stop it, or give each node its own"
                 + " --memory-file"
-=======
-            "another node keeps its items in \(path): stop it, or give each node a --memory-file of"
-                + " its own"
         case .saveFileInUse(let path):
             "another node saves its items to \(path): stop it, or give each node its own --save-to"
->>>>>>> 8d59da38 (restarts: keep items through overlapping stops, new settings and full disks)
         case .dataDirectoryInUse(let path):
             "--data-dir \(path) is in use by another process: stop it, or choose another directory"
         case .foreignDataDirectory(let path, let name, let wanted):
