@@ -3,7 +3,7 @@
 import ClusterSimulator
 import Glibc
 
-/// Prints a line at once, also into a pipe.
+/// Prints a line and flushes it, even if the output is a pipe.
 func say(_ line: String) {
     print(line)
     fflush(nil)
@@ -13,7 +13,7 @@ func say(_ line: String) {
 struct SeedRunner {
     let arguments: Arguments
 
-    /// Runs the seeds as they are, without a planted bug; true when every property held.
+    /// Runs the seeds without a planted bug; returns true if every property held.
     func runAll() async -> Bool {
         var coverage = Coverage()
         var passed = 0
@@ -35,7 +35,7 @@ struct SeedRunner {
         return failed == 0 && missing.isEmpty
     }
 
-    /// Plants `bug`; true when a seed finds it that passes without it.
+    /// Plants `bug`; returns true if some seed fails with the bug and passes without it.
     func find(_ bug: PlantedBug) async -> Bool {
         var finder: SimulationReport?
         var tried = 0
@@ -75,7 +75,7 @@ struct SeedRunner {
             var goesOn = true
             while goesOn, let report = await group.next() {
                 waiting[report.seed] = report
-                // Nobody runs so far ahead that reports pile up.
+                // Start one seed per finished seed, to limit how many run at once.
                 startOne()
                 while goesOn, let ready = waiting.removeValue(forKey: told) {
                     told += 1

@@ -1,4 +1,4 @@
-// kiln-simulate: runs clusters that cannot exist, to find what would break those that do.
+// kiln-simulate: runs simulated clusters under injected faults to find bugs in the real code.
 
 import ClusterSimulator
 import Glibc

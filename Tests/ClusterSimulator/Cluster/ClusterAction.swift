@@ -1,4 +1,4 @@
-// What can happen to a simulated cluster of whole nodes.
+// The events in a simulation of complete nodes.
 
 import ControlPlane
 import Placement
@@ -6,7 +6,7 @@ import Primitives
 import Routing
 import SWIM
 
-/// A message between control planes; an object, so that the queue moves a pointer.
+/// A message between control planes; a class, so that the event queue only moves a pointer.
 final class ControlPacket {
     let sender: Int
     let receiver: Int
@@ -34,7 +34,7 @@ final class ClusterBatch {
 final class ClusterReplies {
     let connection: ClusterConnection
     let bytes: [UInt8]
-    /// True if the connection ends behind them.
+    /// True if the connection closes after these replies.
     let closes: Bool
 
     init(_ connection: ClusterConnection, _ bytes: [UInt8], closes: Bool) {
@@ -44,7 +44,7 @@ final class ClusterReplies {
     }
 }
 
-/// A loop of one process.
+/// Identifies one event loop of one process.
 struct LoopAddress {
     var machine: Int
     var life: UInt64
@@ -53,16 +53,16 @@ struct LoopAddress {
     var summary: UInt64 { UInt64(machine) &<< 8 | UInt64(loop) | life &<< 16 }
 }
 
-/// Something about a link, in one of its connections.
+/// An event on one connection of a link.
 struct LinkEvent {
     enum Kind {
-        /// It is due to be opened, if it is not.
+        /// The link should be opened if it is not open yet.
         case due
         /// A greeting reaches the other side.
         case hello
-        /// Its answer comes back, with the other's clock.
+        /// The answer to the greeting arrives, with the peer's clock reading.
         case welcome(clock: Instant, life: UInt64, loop: Int)
-        /// The other side has closed it.
+        /// The peer has closed the connection.
         case closed
     }
 
@@ -72,9 +72,9 @@ struct LinkEvent {
     var kind: Kind
 }
 
-/// Something that happens at one moment.
+/// A scheduled simulation event.
 enum ClusterAction {
-    /// A process looks at its clock.
+    /// A process's timer fires.
     case tick(machine: Int, life: UInt64)
     /// A message reaches a control plane.
     case control(ControlPacket)
@@ -82,39 +82,39 @@ enum ClusterAction {
     case synced(machine: Int, life: UInt64, write: Int)
     /// The newest table reaches a loop.
     case table(LoopAddress)
-    /// A loop has something to do.
+    /// A loop runs a turn.
     case turn(LoopAddress)
-    /// A loop goes on in the middle of a turn.
+    /// A loop resumes a turn that was paused.
     case resume(LoopAddress)
-    /// All loops use a table: the shards follow.
+    /// All loops have installed a table, so the shards adopt its epoch.
     case adopt(machine: Int, life: UInt64)
     case requests(ClusterBatch)
     case frame(ClusterFrame)
     case answer(ClusterAnswer)
-    /// A control plane hears how far a hand-off is.
+    /// A control plane receives a hand-off progress report.
     case handOff(machine: Int, life: UInt64, HandOffReport)
     case link(LinkEvent)
     case replies(ClusterReplies)
-    /// A client does something; `sequence` is what it had done when this was scheduled.
+    /// A client acts, unless its sequence number has changed since this was scheduled.
     case client(Int, sequence: Int)
     /// A control plane learns that a connection to a member is closed.
     case linkClosed(machine: Int, life: UInt64, NodeID)
-    /// A client of locks does something.
+    /// A lock client acts.
     case lockClient(Int, sequence: Int)
-    /// Its request reaches a control plane.
+    /// A lock client's request reaches a control plane.
     case lockOrder(LockOrder)
-    /// An answer reaches it.
+    /// An answer reaches a lock client.
     case lockAnswer(UInt64, Answer)
     case disturb(Disturbance, lasting: Int64)
     case relieve(Int)
-    /// Something happens to a process at a moment of a hand-off.
+    /// A fault hits a process at a specific point in a hand-off.
     case interrupt(machine: Int, life: UInt64, HandOffMoment)
     case start(machine: Int)
     case operate
 }
 
 extension ClusterAction {
-    /// The number that enters the digest beside the time.
+    /// The value mixed into the trace digest along with the event's time.
     var summary: UInt64 {
         switch self {
         case .tick(let machine, _): 1 &<< 32 | UInt64(machine)
@@ -157,7 +157,7 @@ extension [UInt8] {
 }
 
 extension Message {
-    /// A number that differs for most messages that say different things.
+    /// A hash that distinguishes most messages with different contents.
     fileprivate var summary: UInt64 {
         switch body {
         case .swim(let inner): UInt64(inner.updates.count) &<< 8 ^ inner.life

@@ -1,35 +1,35 @@
-// A client: one connection at a time, one batch of commands after the other.
+// A simulated client, which uses one connection and sends one batch of commands at a time.
 
-/// A client and what it waits for.
+/// A client and its outstanding operations.
 struct ClusterClient {
-    /// Clients of a run.
+    /// The number of regular clients in a run.
     static let count = 8
-    /// One more does what drills ask for.
+    /// The index of an extra client that runs the drills' commands.
     static let driller = count
-    /// A client rests between two batches, in nanoseconds: together they ask some 130 times a
-    /// second.
+    /// The pause between a client's batches in nanoseconds, giving about 130 batches per second in
+    /// total.
     static let rest: ClosedRange<Int64> = 0...110_000_000
-    /// After so long without an answer a client hangs up.
+    /// The time without an answer after which a client disconnects.
     static let patience: Int64 = 3_000_000_000
-    /// Now and then it does so after this time: what it has asked for is still under way.
+    /// A shorter timeout, used occasionally to disconnect while requests are still in flight.
     static let haste: ClosedRange<Int64> = 1_000_000...600_000_000
-    /// The way between a client and a node.
+    /// The network delay between a client and a node.
     static let delay: ClosedRange<Int64> = 50_000...400_000
 
     var connection: ClusterConnection?
-    /// Rises with all that happens to it: an event meant for an earlier state is void.
+    /// Increases with every state change, which cancels events scheduled for an earlier state.
     var sequence = 0
-    /// The operations that it waits for, in order.
+    /// The outstanding operations, in order.
     var open: [ClusterOperation] = []
-    /// The bytes of the next reply that have come.
+    /// The bytes received so far of the next reply.
     var input: [UInt8] = []
-    /// The version it last saw of each key; 0 where it saw none.
+    /// The last version seen of each key; 0 if none.
     var versions: [UInt64]
-    /// The token by which it may fill each key; 0 where it may not.
+    /// The fill lease token for each key; 0 if none.
     var tokens: [UInt64]
-    /// The key under which lock it writes, whether that is still its own or not.
+    /// The lock and token used for fenced writes, even if the lock has since been lost.
     var right: FencedRight?
-    /// Batches after which it goes to another node.
+    /// The number of batches left before the client switches to another node.
     var loyalty = 0
     var lastReply: ClusterReply?
 }
@@ -37,11 +37,10 @@ struct ClusterClient {
 // MARK: Replies
 
 extension ClusterClient {
-    /// Takes the next reply out of what has come, as a client library does: it knows only what it
-    /// has asked, in which order.
+    /// Parses the next reply as a client library would, knowing only the order of its own requests.
     ///
-    /// Returns the commands that are answered by it: quiet ones before, and all keys of a line; nil
-    /// where it has not come in full.
+    /// Returns the commands that the reply answers, including earlier quiet commands and all keys
+    /// of a retrieval, or nil if the reply is incomplete.
     mutating func takeReply(
         _ keys: [[UInt8]]
     ) throws(Finding) -> [(ClusterOperation, [UInt8])]? {
@@ -69,7 +68,7 @@ extension ClusterClient {
 
     private func text(_ bytes: [UInt8]) -> String { String(decoding: bytes, as: UTF8.self) }
 
-    /// The end of a line and, where it tells of one, of the value behind it.
+    /// Returns the end of a reply line and of its value, if it has one.
     private func endOfReply(_ bytes: ArraySlice<UInt8>) -> Int? {
         guard let lineEnd = bytes.firstIndex(of: 10) else { return nil }
         let words = bytes[..<(lineEnd - 1)].split(separator: 32)
@@ -82,7 +81,7 @@ extension ClusterClient {
         return end <= bytes.endIndex ? end : nil
     }
 
-    /// Takes the answer to a line of keys: hits in their order, then its end.
+    /// Parses the reply to a retrieval: the hits in key order, then `END`.
     private mutating func takeHits(
         _ asked: ArraySlice<ClusterOperation>, _ keys: [[UInt8]]
     ) throws(Finding) -> [(ClusterOperation, [UInt8])]? {
@@ -100,7 +99,7 @@ extension ClusterClient {
         for (place, operation) in asked.enumerated() {
             let hit = hits.first ?? []
             let word = Array("VALUE ".utf8) + keys[operation.key] + [32]
-            // Of a key that is asked for twice only one may have been found.
+            // If a key appears twice in the line, only one lookup may have hit.
             let laterKeys = asked.dropFirst(place + 1).map(\.key)
             let isLater = laterKeys.contains(operation.key) && operation.before == nil
             guard hit.starts(with: word), !isLater else {
@@ -110,7 +109,7 @@ extension ClusterClient {
             answers.append((operation, hit + end))
             hits.removeFirst()
         }
-        // An error in place of the only key's hit.
+        // A single-key retrieval may get an error instead of a hit.
         if asked.count == 1, let error = hits.popLast() { answers = [(answers[0].0, error)] }
         guard hits.isEmpty else {
             throw Finding(

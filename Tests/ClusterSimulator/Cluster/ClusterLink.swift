@@ -1,18 +1,17 @@
-// What goes between the loops of two nodes: links, the bytes on them, and the connections at both
-// ends.
+// The links between the loops of two nodes, their frames, and the connections at both ends.
 
 import DataPlane
 import Placement
 import Primitives
 import Routing
 
-/// A loop's connection to one member; its router knows it by its number.
+/// A loop's connection to one member, which the router identifies by number.
 final class ClusterLink {
     enum State { case down, greeting, open }
 
-    /// The time-out for a greeting, and the pause between two attempts.
+    /// The greeting timeout, which is also the longest pause between two attempts.
     static let greetingPatience: Int64 = 300_000_000
-    /// A node that has said something counts as there for so long, whatever others suspect.
+    /// The time after hearing from a node during which it counts as alive, even if suspected.
     static let probeTime: Int64 = 200_000_000
 
     let number: Int
@@ -20,25 +19,25 @@ final class ClusterLink {
     /// The machine that the member's address leads to.
     let receiver: Int
     var state = State.down
-    /// The number of the present connection: messages of an earlier one are dropped.
+    /// The current connection's number; messages from earlier connections are dropped.
     var connection: UInt64 = 0
     /// The process and the loop at the other end.
     var receiverLife: UInt64 = 0
     var receiverLoop = 0
-    /// The true time when its member said something last.
+    /// The true time when the member was last heard from.
     var heardAt: Int64 = 0
-    /// The leaps of the loop's clock until the clocks were compared last.
+    /// The loop's count of clock leaps when the two clocks were last compared.
     var leaps = 0
-    /// Frames that leave at the end of the turn.
+    /// The frames to send at the end of the turn.
     let output: SendBuffer
-    /// The arrival of the last message that was sent: what follows comes behind it.
+    /// The arrival time of the last message sent; later messages arrive after it.
     var lastArrival: Int64 = 0
     var lastReturn: Int64 = 0
-    /// Messages of hand-offs that a connection has kept back, and the time at which it began to.
+    /// The hand-off messages held by a stalled connection, and the time when the stall began.
     var heldBack: [ClusterFrame] = []
     var stalledAt: Int64 = 0
 
-    /// True if the present connection keeps messages back.
+    /// True if the current connection is stalled.
     var isStalled: Bool { heldBack.last?.connection == connection }
 
     init(number: Int, member: NodeID, receiver: Int, _ output: SendBuffer) {
@@ -49,21 +48,21 @@ final class ClusterLink {
     }
 }
 
-/// A request on its way to its owner, byte by byte, with what the observer knows of it.
+/// An encoded request in flight to its owner, with the observer's metadata.
 final class ClusterFrame {
     let header: PeerFrame
     let payload: [UInt8]
-    /// The operations whose keys it asks for, in their order; none in a question for the time.
+    /// The request's operations in order; empty for a clock query.
     let operations: [ClusterOperation]
     let link: ClusterLink
     let connection: UInt64
     let sender: LoopAddress
-    /// The node that its sender was when it sent it.
+    /// The sender's node ID at the time of sending.
     let node: NodeID
     let receiver: LoopAddress
-    /// The time at which its sender gives it up, in true time.
+    /// The true time at which the sender times the request out.
     let givenUpAt: Int64
-    /// True if the sender's clock has leapt since the clocks were compared.
+    /// True if the sender's clock has leapt since the clocks were last compared.
     let isMistimed: Bool
 
     init(
@@ -84,14 +83,13 @@ final class ClusterFrame {
         self.isMistimed = isMistimed
     }
 
-    /// The header of its payload, if it is a message of a hand-off.
+    /// The payload's header, if the frame is a hand-off message.
     var handOffHeader: HandOffHeader? {
         let bytes = payload
         return header.kind == .handOff ? HandOffHeader(bytes.span.bytes) : nil
     }
 
-    /// Its operations by lines: several reads may have come together, and each may have several
-    /// keys.
+    /// The operations grouped by command line, since a frame may hold several multi-key reads.
     var lines: [ArraySlice<ClusterOperation>] {
         guard operations.first?.isRetrieval == true else { return [operations[...]] }
         var rest = operations[...]
@@ -108,7 +106,7 @@ final class ClusterAnswer {
     let bytes: [UInt8]
     let link: ClusterLink
     let connection: UInt64
-    /// The loop that has asked.
+    /// The loop that sent the request.
     let receiver: LoopAddress
 
     init(_ bytes: [UInt8], over peer: ClusterPeer) {
@@ -119,13 +117,13 @@ final class ClusterAnswer {
     }
 }
 
-/// One connection of a link, as the loop at its far end sees it.
+/// One connection of a link, as seen by the loop that accepted it.
 final class ClusterPeer {
     let link: ClusterLink
     let connection: UInt64
     let sender: LoopAddress
     let number: ConnectionNumber
-    /// True if nothing more of it is read for now, and what has come meanwhile.
+    /// True while the connection is paused; `waiting` holds the frames received meanwhile.
     var isPaused = false
     var waiting: [ClusterFrame] = []
 
@@ -144,27 +142,25 @@ final class ClusterConnection {
     let life: UInt64
     let loop: Int
     let number: ConnectionNumber
-    /// True if none of its commands is read for now, and those that have come meanwhile.
+    /// True while the connection is paused; `waiting` holds the commands received meanwhile.
     var isPaused = false
     var waiting: [ClusterOperation] = []
-    /// The number of its next commands that are executed even if it is paused: they were read with
-    /// the one before.
+    /// The number of commands that run even while paused, because they were already read.
     var readAhead = 0
-    /// True if a line has begun and not ended, and those of its keys that other nodes are to be
-    /// asked for at its end.
+    /// True in the middle of a multi-key line; `gathered` holds the keys to forward at its end.
     var isInLine = false
     var gathered: [ClusterOperation] = []
-    /// The operations that other nodes answer, by the numbers of the replies.
+    /// The forwarded operations, by reply number.
     var asked: [Int: [ClusterOperation]] = [:]
-    /// The rights to fill keys that its own node has given it.
+    /// The fill leases that the client's own node has granted on this connection.
     var tokens: [(key: Int, token: UInt64)] = []
     /// True while the node's end is open.
     var isOpen = true
     /// True while the client's end is open.
     var isWanted = true
-    /// True if the client has reset it, rather than said that it is done; nil until that matters.
+    /// True if the client reset the connection instead of closing it cleanly; nil until decided.
     var isReset: Bool?
-    /// The arrival of the last replies.
+    /// The arrival time of the last replies sent.
     var lastArrival: Int64 = 0
 
     init(client: Int, machine: Int, life: UInt64, loop: Int, _ number: ConnectionNumber) {
@@ -175,19 +171,19 @@ final class ClusterConnection {
         self.number = number
     }
 
-    /// Notes that the keys of a line were sent, whose reply has so many behind it by now.
+    /// Records the gathered keys as forwarded, given that `others` reply slots follow theirs.
     func noteGathered(_ loop: ClusterLoop, before others: Int = 0) {
         asked[loop.router.nextReply(of: number) - 1 - others] = gathered
         gathered = []
     }
 
-    /// Notes the operations whose reply has just got its place.
+    /// Records the operations for the reply slot that was just reserved.
     func note(_ operations: [ClusterOperation], _ loop: ClusterLoop) {
         asked[loop.router.nextReply(of: number) - 1] = operations
     }
 }
 
-/// The party that a router's number of a connection stands for.
+/// The client or peer behind a router's connection number.
 enum ClusterEnd {
     case client(ClusterConnection)
     case peer(ClusterPeer)

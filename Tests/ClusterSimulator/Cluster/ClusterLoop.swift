@@ -1,25 +1,25 @@
-// One event loop of a simulated node: a router, and what the kernel has for it.
+// One event loop of a simulated node: a router and its pending input.
 
 import DataPlane
 import Placement
 import Primitives
 import Routing
 
-/// One event loop: it does in turns what has been received.
+/// An event loop that processes its input in turns.
 final class ClusterLoop {
-    /// Something that was received.
+    /// One unit of input.
     enum Item {
         case request(ClusterConnection, ClusterOperation)
         case frame(ClusterFrame)
         case answer(ClusterAnswer)
         case mail(RouterMail)
 
-        /// The client's connection that it came by.
+        /// The client connection that the item arrived on.
         var connection: ClusterConnection? {
             if case .request(let connection, _) = self { connection } else { nil }
         }
 
-        /// True if it is a command, or a frame with some.
+        /// True if the item is a command or a frame that contains commands.
         var hasCommands: Bool {
             if case .frame(let frame) = self {
                 !frame.operations.isEmpty
@@ -28,7 +28,7 @@ final class ClusterLoop {
             }
         }
 
-        /// True if it is dealt with as it is read, before the turn's commands.
+        /// True if the item is handled as soon as it is read, before the turn's commands.
         var isReadAtOnce: Bool {
             switch self {
             case .answer, .mail: true
@@ -39,54 +39,52 @@ final class ClusterLoop {
 
     let address: LoopAddress
     let host: ClusterHost
-    /// The same value as in a node's loop: it decides about all that goes between nodes and
-    /// clients.
+    /// The production router, which makes all forwarding and reply-ordering decisions.
     var router: ClusterRouter
-    /// The replies that are being composed, and the connection that they are for.
+    /// The buffer in which replies are built, and the connection it currently belongs to.
     var reply = ReplyBuffer(capacity: 512)
     private var composer: ConnectionNumber?
 
     /// The node's serve lease when the turn began.
     var lease = ServeLease()
-    /// A table that it takes at its next turn, and how many its process had been told of when it
-    /// took the last.
+    /// The table to install in the next turn, and the process's `newsCount` at the last install.
     var nextTable: RoutingTable?
     var newsTaken = 0
-    /// An epoch that its shard adopts at its next turn.
+    /// The epoch that the loop's shard adopts in the next turn.
     var nextEpoch: UInt64?
-    /// The advice about hot keys that it knows.
+    /// Identifies the hot-key advice that the loop last received.
     var advice: Int64 = -1
 
     /// Messages that were received since the last turn began.
     var inbox: [Item] = []
-    /// Messages that the turn has still to handle.
+    /// Messages that the current turn has yet to handle.
     var work: [Item] = []
     var workHead = 0
     /// True while a turn has begun and not ended.
     var isBusy = false
-    /// The time at which a turn that stands still goes on.
+    /// The time at which a paused turn resumes.
     var resumesAt: Int64 = 0
-    /// The times of its next turn for what has come, and of the next one if nothing does.
+    /// The times of the next input-driven turn and of the next timer-driven turn.
     var nextTurn: Int64 = -1
     var nextTimeout: Int64 = -1
-    /// The time of its next round of housekeeping, on its clock.
+    /// The time of the next housekeeping tick, on the node's clock.
     var nextTick = Instant(nanoseconds: .min)
-    /// The number of its turns.
+    /// The number of turns so far.
     var turns = 0
-    /// Until then it takes no turn: the kernel runs something else.
+    /// The time until which the loop is descheduled and runs no turn.
     var sleepsUntil: Int64 = 0
-    /// The beginning of its turn, in true time and on its clock.
+    /// The start of the current turn, in true time and on the node's clock.
     var turnBegan: Int64 = 0
     var clock = Instant(nanoseconds: 0)
 
     /// Links to members, by the router's numbers.
     var slots: [ClusterLink?] = [] { didSet { links = slots.compactMap { $0 } } }
     private(set) var links: [ClusterLink] = []
-    /// The parties that the router's numbers of connections stand for.
+    /// The clients and peers, by the router's connection numbers.
     var ends: [ConnectionNumber: ClusterEnd] = [:]
-    /// Connections of other nodes' loops.
+    /// The incoming connections from other nodes' loops.
     private(set) var peers: [ClusterPeer] = []
-    /// Its clients' connections, in the order in which they came.
+    /// The client connections, oldest first.
     var connections: [ClusterConnection] = []
 
     init(_ address: LoopAddress, _ id: NodeID, _ memory: ClusterMemory) {
@@ -101,30 +99,30 @@ final class ClusterLoop {
 
     func shard(of hash: KeyHash) -> ClusterShard { host.memory.shards[host.shard(of: hash)] }
 
-    /// Takes what is next to do.
+    /// Removes and returns the turn's next item.
     func nextWork() -> Item? {
         guard workHead < work.count else { return nil }
         defer { workHead += 1 }
         return work[workHead]
     }
 
-    /// Composes replies for another connection, or for none.
+    /// Switches the reply buffer to another connection, or to none.
     func compose(for connection: ConnectionNumber?) {
         if let composer, composer != connection { router.holdBack(&reply, of: composer) }
         composer = connection
     }
 
-    /// Returns true if the command at hand is all that a client has sent.
+    /// Returns true if the current command is the client's only pending input.
     func isAlone(_ end: ClusterEnd) -> Bool {
         guard case .client(let connection) = end else { return false }
         return connection.waiting.isEmpty && work.count { $0.connection === connection } == 1
     }
 
-    /// Returns the connection that a frame has come by.
+    /// Returns the connection that a frame arrived on.
     func peer(of frame: ClusterFrame) -> ClusterPeer {
         let known = peers.first { $0.link === frame.link && $0.connection == frame.connection }
         if let known { return known }
-        // An earlier connection soon brings nothing more.
+        // Drop the link's old connections, which will deliver nothing more.
         for old in peers where old.link === frame.link && old.connection + 2 < frame.connection {
             forget(old.number)
         }

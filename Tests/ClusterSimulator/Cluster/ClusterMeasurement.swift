@@ -1,13 +1,13 @@
-// How soon clusters come to rest: after their founding, after all disturbances, after drills.
+// Measures how fast clusters stabilize after founding, after faults and after drills.
 
 import Primitives
 
-/// Times from the end of what disturbed a cluster until it is whole.
+/// Measures the time from the end of a fault until the cluster is healthy.
 enum ClusterMeasurement {
-    /// The slowest runs are named.
+    /// The number of slowest runs to list.
     private static let named = 5
 
-    /// Says lines for each cluster size, as they are known.
+    /// Prints the results for each cluster size as they become available.
     static func run(seeds: ClosedRange<UInt64>, sizes: [Int], _ say: (String) -> Void) {
         for size in sizes {
             var rests: [(seed: UInt64, rest: Rest)] = []

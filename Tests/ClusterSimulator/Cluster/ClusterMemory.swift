@@ -7,18 +7,18 @@ import Routing
 
 /// A process's shards, sessions and leases.
 final class ClusterMemory {
-    /// Owners that copies may come from.
+    /// The maximum number of owners with a read lease.
     private static let owners = 64
 
     let shards: [ClusterShard]
-    /// With nodes that hold copies of this one's keys.
+    /// The sessions with nodes that hold copies of this node's keys.
     var sessions: ReadSessions
-    /// For copies of other nodes' keys.
+    /// The read leases for this node's copies of other nodes' keys.
     var leases: ReadLeaseTable
     var progress = HandOffProgress()
-    /// True if the bug is planted by which items below their arc's bound are served.
+    /// True if the planted bug that serves items below their arc's minimum version is active.
     var ignoresBounds = false
-    /// The hashes of the run's keys, by their numbers.
+    /// The hashes of the run's keys, by key index.
     private let hashes: [KeyHash]
     private let cells = UnsafeMutableRawPointer.allocate(
         byteCount: owners * LeaseCells.cellBytes, alignment: 64)
@@ -34,32 +34,32 @@ final class ClusterMemory {
 
     deinit { cells.deallocate() }
 
-    /// Returns the shard of a key; the first for any that the run does not have.
+    /// Returns a key's shard, or the first shard for a key that is not part of the run.
     func shard(of hash: KeyHash) -> Int { (hashes.firstIndex(of: hash) ?? 0) % shards.count }
 
-    /// Returns the end of the read lease that an owner has given.
+    /// Returns the expiry of the read lease from an owner.
     func endOfLease(from owner: NodeID) -> Instant {
         leases.entries.first { $0.owner == owner }?.lease.end ?? Instant(nanoseconds: .min)
     }
 }
 
-/// The observer's record of arcs that come to a process.
+/// The observer's record of an incoming hand-off at a process.
 struct ClusterArrival {
-    /// The hand-off, as the process's newest table tells of it.
+    /// The hand-off, as described by the process's newest table.
     var handOff: HandOff
-    /// True once the target has all, or has given up.
+    /// True once the target has received everything or has given up.
     var isOver = false
-    /// True from when the process has given up waiting until it has a table without the hand-off.
+    /// True from when the target gives up until it installs a table without the hand-off.
     var isAbandoned = false
-    /// The oldest epoch in which the target has minted versions for items of a newer table.
+    /// The oldest epoch in which the target minted versions for items sent under a newer table.
     var laggingEpoch = UInt64.max
-    /// Keys that were let go meanwhile as memory was short.
+    /// The keys evicted during the hand-off.
     var evicted: Set<Int> = []
-    /// The items that had come when the source had said its last word, by key.
+    /// The items that had arrived by the source's final message, by key.
     var received: [Int: StoredValue] = [:]
 
-    /// Returns true if items came while the shards were in an epoch before the `flush_all` that
-    /// made `bound`: they end with it, even those that were written after it.
+    /// Returns true if items arrived before the shards reached the epoch of the `flush_all` that
+    /// set `bound`, in which case that flush removes them even if they were written after it.
     func mayHaveComeBefore(_ bound: Version) -> Bool {
         laggingEpoch < bound.value >> Version.counterBits
     }

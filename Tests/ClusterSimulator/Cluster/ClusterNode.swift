@@ -6,33 +6,33 @@ import Placement
 import Primitives
 import Raft
 
-/// A node: what outlives its processes, and the one that runs.
+/// A node's state that survives restarts, and its running process.
 final class ClusterNode {
-    /// The file that holds who the node is.
+    /// The file that stores the node's identity.
     static let identityFile = "identity"
 
     let index: Int
     var machine: Machine
-    /// The number of its present disk: each has another name.
+    /// The number of the node's current disk, which is part of the node's name.
     var generation = 0
-    /// True if a disk of it was ever lost: then it founds no cluster.
+    /// True if the node has ever lost a disk, in which case it never founds a cluster.
     var hasLostDisk = false
-    /// The last entry that any node knew to be committed when that happened last.
+    /// The highest commit index on any node when this node last lost its disk.
     var committedAtLoss: RaftInstance.LogIndex = 0
-    /// The last entry that its disk was given, synced or not.
+    /// The last entry written to the disk, synced or not.
     var writtenIndex: RaftInstance.LogIndex = 0
-    /// True if it has a disk for term, vote and log.
+    /// True if the node has a disk for its term, vote and log.
     let hasDisk: Bool
     let weight: Int
     let zone: String
     var files: RaftFiles
-    /// The process that runs; nil while there is none.
+    /// The running process; nil while the node is down.
     var process: ClusterProcess?
-    /// The disk takes nothing more.
+    /// True if the disk rejects further writes.
     var isDiskFull = false
-    /// The number of leaps of its clock.
+    /// The number of times the node's clock has leapt.
     var leaps = 0
-    /// The voters it counted on when its last process ended.
+    /// The voters in the node's configuration when its last process ended.
     var lastVoters: [NodeID] = []
 
     init(index: Int, machine: Machine, hasDisk: Bool, weight: Int, zone: String, segmentLimit: Int)
@@ -49,45 +49,44 @@ final class ClusterNode {
     var id: NodeID { Member.id(ofName: name) }
 }
 
-/// A process: gone with all it knows when it ends.
+/// A process, whose state is lost when it ends.
 final class ClusterProcess {
-    /// Something written that has to reach the disk.
+    /// A write that has not been synced yet.
     struct Write {
         var number: Int
-        /// True if the control plane waits for it.
+        /// True if the control plane is waiting for this write.
         var isAwaited: Bool
     }
 
     let life: UInt64
     var control: ControlPlaneInstance
-    /// The time of its last step.
+    /// The time of the control plane's last step.
     var lastStep = Instant(nanoseconds: .min)
-    /// Until then its thread gets no processor.
+    /// The time until which the control thread is descheduled.
     var controlRestsUntil: Int64 = 0
     let loops: [ClusterLoop]
     let memory: ClusterMemory
-    /// The lease of the loops, as the control plane last said.
+    /// The serve lease that the control plane last gave the loops.
     var lease = ServeLease()
     /// Members whose requests fail at once.
     var suspects: [NodeID] = []
     /// Commands that wait in shards, by ticket.
     var deferred: [UInt64: ClusterDeferred] = [:]
-    /// The time at which the control plane hears of the shards next, on the machine's clock.
+    /// The time of the next shard report to the control plane, on the machine's clock.
     var nextReport = Instant(nanoseconds: .min)
-    /// The way of tables to the loops and the shards, as in a node; the one that the loops were
-    /// told last, and the number of those so far.
+    /// The production table installer, the last update sent to the loops, and the update count.
     var tables = TableInstaller()
     var news: TableNews?
     var newsCount = 0
-    /// The table that they were told last.
+    /// The table last sent to the loops.
     var table: RoutingTable?
-    /// True where others may have copies of items that new flushes have ended.
+    /// True if other nodes may hold copies of newly flushed items.
     var hasFlushedCopies = false
-    /// The number up to which the control plane knows that what was flushed is removed.
+    /// The last flush that was reported to the control plane as fully swept.
     var sweptFlush: UInt64 = 0
-    /// Arcs that come from another node.
+    /// The incoming hand-off, if any.
     var arrival: ClusterArrival?
-    /// The number of hand-offs that it has proposed, as the leader, under the table of an epoch.
+    /// The number of hand-offs that this process has proposed as leader in one table epoch.
     var proposedHandOffs: (epoch: UInt64, count: Int) = (0, 0)
     /// Writes that are not on disk yet.
     var writes: [Write] = []
@@ -102,7 +101,8 @@ final class ClusterProcess {
         }
     }
 
-    /// True if it leads; asking the control plane itself would copy all of that.
+    /// True if the process is the leader; reads the role directly to avoid copying the control
+    /// plane.
     var isLeader: Bool { control.raft.role.kind == .leader }
     var shards: [ClusterShard] { memory.shards }
     var leases: ReadLeaseTable { memory.leases }

@@ -1,4 +1,4 @@
-// What a client asks for, and what the observer knows of it.
+// A client's operations, with the observer's metadata.
 
 import Coherence
 import MemcacheProtocol
@@ -9,47 +9,47 @@ import Routing
 final class ClusterOperation {
     enum Kind: CaseIterable {
         case get, gets, metaGet, vivify
-        /// As ``vivify``, but it would rather wait for another client's value than miss.
+        /// Like ``vivify``, but waits for another client's fill instead of missing.
         case patientRead
         case set, add, cas, delete, increment, metaSet
-        /// Brings the value that its client has the right to fetch.
+        /// Stores a value under the client's fill lease.
         case fill
-        /// Writes under a lock that its client has, or had.
+        /// Writes under a lock that the client holds or once held.
         case fenced
     }
 
-    /// Its place among all operations of the run.
+    /// The operation's sequence number in the run.
     let number: Int
-    /// Its client; -1 for nobody's.
+    /// The client's index; -1 if no client issued the operation.
     let client: Int
     let kind: Kind
     /// The key, as an index into the run's keys.
     let key: Int
-    /// Its client wants no reply.
+    /// True if the command has `noreply`.
     let isQuiet: Bool
-    /// The number of keys of its line behind this one.
+    /// The number of keys after this one in the same command line.
     let keysBehind: Int
     /// The command as it is sent.
     let text: [UInt8]
     private(set) var command = Command(verb: .quit, lineCount: 0)
-    /// The time that the value is to live; 0 for ever.
+    /// The value's time to live in seconds; 0 means no expiry.
     let seconds: Int
-    /// The right by which its client fills the key; 0 where it does not.
+    /// The fill lease token; 0 if the operation is not a fill.
     let token: UInt64
-    /// The token of the lock it is written under; 0 where it is none.
+    /// The fencing token; 0 if the write is not fenced.
     let fence: UInt64
-    /// The time at which its client sent it.
+    /// The time at which the client sent the operation.
     let began: Int64
-    /// The changes that were known to be done when it was sent.
+    /// The changes known to be complete when the operation was sent.
     let floor: PromiseLedger.Floor
 
-    /// The time at which it was last executed, if it was.
+    /// The time of the last execution, if any.
     var executedAt: Int64?
     var executions = 0
-    /// The values under its key before and after that.
+    /// The key's values before and after the last execution.
     var before: StoredValue?
     var after: StoredValue?
-    /// True if it made ``after``.
+    /// True if this operation wrote ``after``.
     var hasWritten = false
     var isAnswered = false
 
@@ -76,12 +76,12 @@ final class ClusterOperation {
         precondition(status == .complete, "a client says \(text)")
     }
 
-    /// Returns the command as a shard takes it.
+    /// Returns the command in the form that a shard executes.
     func queued(_ key: [UInt8]) -> QueuedCommand {
         QueuedCommand(ticket: 0, bytes: text, key: key, deadline: Instant(nanoseconds: .max))
     }
 
-    /// Returns the command as a router takes it.
+    /// Returns the command in the form that a router forwards.
     func forPeer(_ hash: KeyHash, isPart: Bool) -> PeerCommand {
         guard isRetrieval else {
             return text.withUnsafeBytes { PeerCommand(command, hash, in: $0.bytes) }
@@ -89,7 +89,7 @@ final class ClusterOperation {
         return PeerCommand(command.verb, hash, ForwardFailure(command.verb, isPart: isPart))
     }
 
-    /// True if a copy of the item could answer it: it changes nothing.
+    /// True if the operation is read-only, so a copy could answer it.
     var isPlainRead: Bool {
         switch kind {
         case .get, .gets, .metaGet: true
@@ -107,20 +107,20 @@ final class ClusterOperation {
     }
 }
 
-/// The meaning of a reply for a client.
+/// A reply, as interpreted by the client.
 enum ClusterReply: Equatable {
-    /// The value, and the version where it was asked for.
+    /// A hit, with the version if it was requested.
     case hit(String, UInt64?)
     case miss
-    /// It has changed something.
+    /// The change was applied.
     case done
-    /// Its condition was not met: there is a value.
+    /// The command's condition failed against an existing value.
     case unmet
-    /// It was not executed, and will not be.
+    /// The command was not executed and never will be.
     case refused
-    /// It may have been executed.
+    /// The command may or may not have been executed.
     case unknown
-    /// None of these.
+    /// An unrecognized reply.
     case nonsense(String)
 
     init(_ reply: [UInt8], to operation: ClusterOperation) {
@@ -143,7 +143,7 @@ enum ClusterReply: Equatable {
         }
     }
 
-    /// The token of a client that is told to fill a key; nil for any other reply.
+    /// Returns the fill lease token that a reply grants, if any.
     static func fillToken(_ reply: [UInt8]) -> UInt64? {
         let line = String(decoding: reply, as: UTF8.self).prefix { $0 != "\r\n" }
         guard line.hasPrefix("VA 0 "), line.hasSuffix(" W") else { return nil }
@@ -151,7 +151,7 @@ enum ClusterReply: Equatable {
             .flatMap { UInt64($0.dropFirst()) }
     }
 
-    /// The value and the version that a retrieval found; version 0 where it does not tell.
+    /// Returns the value and version in a retrieval reply; the version is 0 if it is not included.
     static func hit(_ reply: [UInt8]) -> StoredValue? {
         guard reply.starts(with: "VA".utf8), let lineEnd = reply.firstIndex(of: 13) else {
             return nil

@@ -1,4 +1,4 @@
-// A shard of a simulated node, on memory that goes with its process.
+// A shard of a simulated node, whose memory is lost when its process ends.
 
 import Coherence
 import DataPlane
@@ -15,11 +15,11 @@ struct StoredValue: Equatable {
 
 /// One shard with its memory.
 final class ClusterShard {
-    /// Segments are as small as they may be, and few: some hundred small items.
+    /// The minimum segment size; the few segments hold several hundred small items.
     private static let segmentBytes = 1 << 15
     private static let slots = 8
     private static let indexBytes = 1 << 14
-    /// The pause between two rounds of upkeep, in nanoseconds of its node's clock.
+    /// The interval between maintenance rounds, in nanoseconds of the node's clock.
     private static let upkeepInterval: Int64 = 100_000_000
 
     /// The pool behind the store.
@@ -41,7 +41,7 @@ final class ClusterShard {
     }
 
     var shard: ShardInstance
-    /// The events that were counted of it so far.
+    /// The shard's event counts already added to the coverage.
     var counted: [UInt64] = [0, 0, 0, 0]
     private let memory: [UnsafeMutableRawPointer]
     private var nextUpkeep = Instant(nanoseconds: .min)
@@ -68,7 +68,7 @@ final class ClusterShard {
         shard = ShardInstance(store: store, epoch: 0, index: index)
         shard.checksFences = checksFences
         shard.changes.filterBits = 1 << 12
-        // With few keys a limit is reached only if it is low.
+        // With so few keys, only a low limit is ever reached.
         shard.fills.shieldLimit = 1
     }
 
@@ -83,32 +83,31 @@ final class ClusterShard {
         shard.peek(key, at: Moment(now, notBefore: notBefore))
     }
 
-    // MARK: Flushes of prefixes
+    // MARK: Prefix flushes
 
     var hasUnsweptFlushes: Bool { shard.store.hasUnsweptFlushes }
     var knownFlush: UInt64 { shard.knownFlush }
     var sweptFlush: UInt64 { shard.sweptFlush }
 
-    /// Does the upkeep that is due: now and then, as a node's loop does, and on and on while there
-    /// is more of it.
+    /// Runs maintenance periodically, or continuously while work remains, as a real loop does.
     func maintain(at now: Instant) {
         guard now >= nextUpkeep, !shard.maintain(at: now) else { return }
         nextUpkeep = now.advanced(by: .nanoseconds(Self.upkeepInterval))
     }
 
-    /// Tells whether a flush that the shard knows of has ended an item of this version.
+    /// Returns true if a flush known to the shard covers this version of the key.
     func hasFlushed(_ key: [UInt8], _ version: Version) -> Bool {
         shard.store.isFlushed(key.span.bytes, version)
     }
 
-    /// Tells whether the shard knows a flush of an item, or of all, that another does not.
+    /// Returns true if this shard knows of a flush covering the item that `other` does not know of.
     func hasFlushed(_ key: [UInt8], _ item: StoredValue, unknownTo other: ClusterShard) -> Bool {
         let bound = shard.store.minVersion
         return shard.store.isFlushed(key.span.bytes, after: other.knownFlush)
             || item.version < bound.value && other.shard.store.minVersion < bound
     }
 
-    /// The version by which the shard judges the item of a key; nil where it serves none.
+    /// Returns the version that the shard checks a key's item against, or nil if it has no item.
     func version(of key: [UInt8], at now: Instant) -> Version? {
         let word = key.span.bytes
         return shard.store.find(word, hash: KeyHash(of: word), at: now, notBefore: .lowest)
@@ -117,7 +116,7 @@ final class ClusterShard {
 
     // MARK: Eviction
 
-    /// Lets an item go, as storage does when memory is short; false where there is none.
+    /// Evicts an item as if memory were full; returns false if there is none.
     func evict(_ key: [UInt8], at now: Instant) -> Bool {
         let word = key.span.bytes
         guard

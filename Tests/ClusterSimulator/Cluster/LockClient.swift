@@ -1,46 +1,45 @@
-// A client that wants locks: it asks one node after the other, holds a lock for a while, and counts
-// for itself until when it is sure to have it.
+// A simulated lock client. It sends requests to random nodes, holds a lock for a while, and tracks
+// how long it is guaranteed to hold it.
 
 import ControlPlane
 
-/// A client of locks and what it waits for.
+/// A lock client and its outstanding request.
 struct LockClient {
-    /// Clients of a run, and the locks that they want.
+    /// The number of lock clients in a run, and the number of locks they compete for.
     static let count = 6
     static let lockCount = 2
-    /// Tickets from here on belong to them.
+    /// The first ticket number reserved for lock clients.
     static let firstTicket: UInt64 = 1 << 40
 
     enum Step {
         case acquire, renew, release
     }
 
-    /// Rises with all that happens to it: an event meant for an earlier state is void.
+    /// Increases with every state change, which cancels events scheduled for an earlier state.
     var sequence = 0
-    /// The step that it waits for, with its beginning, and the ticket and the process that it
-    /// asked.
+    /// The outstanding step, with its start time, its ticket and the process it was sent to.
     var step: Step?
     var askedAt: Int64 = 0
     var ticket: UInt64 = 0
     var machine = 0
     var life: UInt64 = 0
 
-    /// The lock it wants or has, and its own name for the request.
+    /// The lock that the client wants or holds, and the client's ID for the request.
     var lock = 0
     var request = ""
     var seconds = 1
     var waitMilliseconds = 0
-    /// Its token; 0 where it has none.
+    /// The fencing token; 0 if the client has none.
     var token: UInt64 = 0
-    /// Until then it is sure to hold the lock; 0 where it is not.
+    /// The time until which the client is guaranteed to hold the lock; 0 if it is not.
     var end: Int64 = 0
-    /// Until then it was, when it gave it back.
+    /// The value that `end` had when the client released the lock.
     var hadUntil: Int64 = 0
     /// The number of renewals still to come.
     var renewals = 0
-    /// True if it asks for the first time.
+    /// True if the current request is not a retry.
     var isFirstTry = true
-    /// The clients that stood in the queue before it asked, by the table of that epoch.
+    /// The clients that were already queued when this one asked, as of table `epoch`.
     var before: [LockCaller] = []
     var epoch: UInt64 = 0
 }
@@ -50,20 +49,20 @@ struct LockOrder {
     var ticket: UInt64
     var machine: Int
     var life: UInt64
-    /// The request; nil if the client has hung up.
+    /// The request; nil if the client has disconnected.
     var request: LockRequest?
 }
 
 /// The observer's record of the locks.
 struct LockLedger {
-    /// The request that each token was given to, by lock: one entry may end the time of several.
+    /// The request that got each token, by lock; one log entry may expire several locks.
     private var owners = Array(repeating: [UInt64: String](), count: LockClient.lockCount)
-    /// The highest token that a client has worked with, by lock.
+    /// The highest token that any client has used, by lock.
     private var highest = Array(repeating: UInt64(0), count: LockClient.lockCount)
-    /// The time at which a lock was last given to anybody.
+    /// The time of the last grant of any lock.
     var lastGrant: Int64 = 0
 
-    /// A client is told that it has a lock.
+    /// Records a grant and checks that its token was not given to another request.
     mutating func granted(_ token: UInt64, to client: LockClient) throws(Finding) {
         let owner = owners[client.lock][token, default: client.request]
         guard owner == client.request else {
@@ -74,7 +73,7 @@ struct LockLedger {
         owners[client.lock][token] = owner
     }
 
-    /// A client is sure to hold a lock from now on; so no other client may be.
+    /// Records that a client now holds a lock and checks that no other client does.
     mutating func began(
         _ client: LockClient, among clients: [LockClient], at now: Int64
     ) throws(Finding) {

@@ -1,23 +1,24 @@
-// The promise, judged: a read returns the latest acknowledged write of its key, or a miss; never an
-// older value.
+// Checks Kiln's guarantee: a read returns the latest acknowledged write of its key or a miss, never
+// an older value.
 //
-// Every write stores a value that no other stores, so a value tells who wrote it. The observer also
-// sees each command where it is executed. With that three rules, each O(1), say whether a history
-// is one of a register that may lose its value at any time:
-// - A value seen was not written before another write began that was known to be done (by its
-//   acknowledgement, or because somebody had read it) when the look began.
-// - Versions seen never fall below one that was known when the look began; an acknowledged write
-//   has a higher one.
-// - A command takes effect once at most, and never if its client was told that it would not.
-// What nobody was told the end of may have happened until it is seen executed, and never else.
+// Every write stores a unique value, so a value identifies its writer. The observer also sees each
+// command being executed. Three O(1) rules then decide whether a history fits a register that may
+// lose its value at any time:
+// - A read must not return a value written before the start of another write that was known to be
+//   complete (acknowledged, or seen by a read) when the read began.
+// - A read never sees a version below one known when it began, and an acknowledged write has a
+//   higher version than that.
+// - A command takes effect at most once, and never if its client was told that it was refused.
+//
+// A command with an unknown outcome counts as applied only once it is seen being executed.
 
 import Primitives
 
-/// The promises made to clients, and the check that they are kept.
+/// Records what clients were told and checks it against the guarantee.
 struct PromiseLedger {
-    /// The changes of a key that are known to be done.
+    /// The lower bounds that a key's completed changes impose on later reads.
     struct Floor: Equatable {
-        /// The beginning of the newest write that is known to be done.
+        /// The start time of the newest write known to be complete.
         var began: Int64 = -1
         /// The highest version that a client can know.
         var version: UInt64 = 0
@@ -33,10 +34,10 @@ struct PromiseLedger {
 
     private var floors: [Floor]
     private var writers: [String: ClusterOperation] = [:]
-    /// The value that was stored last under each key, wherever that was.
+    /// The value last stored under each key, on any node.
     private var stored: [StoredValue?]
 
-    /// Commands answered with a value, a miss, a change, a refusal.
+    /// The numbers of hits, misses, changes, refusals and unknown outcomes.
     private(set) var hits = 0
     private(set) var misses = 0
     private(set) var changes = 0
@@ -48,13 +49,13 @@ struct PromiseLedger {
         stored = Array(repeating: nil, count: keys)
     }
 
-    /// Returns the changes of a key that are known to be done by now.
+    /// Returns a key's current lower bounds.
     func floor(_ key: Int) -> Floor { floors[key] }
 
-    /// Returns the value that the last change of a key has left there.
+    /// Returns the value left by a key's last change.
     func latest(_ key: Int) -> StoredValue? { stored[key] }
 
-    /// A node that came back has kept an item, which counts again under another version.
+    /// Records that a returning node kept an item, which is valid again under a new version.
     mutating func kept(_ key: Int, _ item: StoredValue) throws(Finding) {
         guard stored[key]?.value == item.value else {
             throw Finding(
@@ -64,7 +65,7 @@ struct PromiseLedger {
         stored[key]?.version = item.version
     }
 
-    /// A shard has executed a command.
+    /// Records that a shard executed a command.
     mutating func executed(
         _ operation: ClusterOperation, _ before: StoredValue?, _ after: StoredValue?,
         at now: Int64
@@ -73,13 +74,13 @@ struct PromiseLedger {
         operation.executedAt = now
         operation.before = before
         operation.after = after
-        // Of a read that waits the last answer counts, or the one before the time was up.
+        // A waiting read runs repeatedly; its last result before any timeout counts.
         let mayRepeat = operation.isPlainRead || operation.kind == .patientRead
         guard operation.executions == 1 || mayRepeat else {
             throw Finding("a command is executed once", "\(operation.brief) is executed again")
         }
         guard after != before else { return }
-        // A turn that stood still may change what its node has lost meanwhile.
+        // A paused turn may change a key that its node has lost in the meantime.
         let latest = stored[operation.key]
         guard let after else {
             if latest == before { stored[operation.key] = nil }
@@ -98,7 +99,7 @@ struct PromiseLedger {
         }
     }
 
-    /// A client has got its answer.
+    /// Records and checks the reply that a client received.
     mutating func answered(
         _ operation: ClusterOperation, _ reply: ClusterReply
     ) throws(Finding) {
@@ -108,13 +109,13 @@ struct PromiseLedger {
         case .hit(let value, let version): try answered(operation, value, version)
         case .miss:
             misses += 1
-            // Who deletes what is not there is told so: it must not be read afterwards.
+            // After a delete reports "not found", no older value may be read either.
             if operation.kind == .delete, operation.executions > 0 {
                 floors[operation.key].raise(began: operation.began, version: 0)
             }
         case .done: try done(operation)
         case .unmet:
-            // That a token is old says nothing of the value.
+            // Rejecting a stale fencing token reveals nothing about the value.
             guard operation.kind != .fenced, let before = operation.before else { return }
             try look(operation, before)
         case .refused:
@@ -142,7 +143,7 @@ struct PromiseLedger {
         try look(operation, stored)
     }
 
-    /// A client is told to fill the key that it has read: nobody else has that right any more.
+    /// Records a fill lease grant, which supersedes all earlier leases on the key.
     mutating func granted(_ token: UInt64, by operation: ClusterOperation) throws(Finding) {
         guard token > operation.floor.version else {
             throw Finding(
@@ -159,7 +160,7 @@ struct PromiseLedger {
             throw Finding(
                 "what is acknowledged is executed", "\(operation.brief) never was")
         }
-        // Whatever has been acknowledged since the grant, another one too, has a higher version.
+        // Any write or grant acknowledged after this fill's grant has a higher version.
         guard operation.token == 0 || operation.token >= operation.floor.version else {
             throw Finding(
                 "a late fill is refused",
@@ -169,7 +170,7 @@ struct PromiseLedger {
             try look(operation, before)
         }
         guard operation.hasWritten, let after = operation.after else {
-            // A deletion, or a write that was lost at once.
+            // This was a deletion, or a write that was lost immediately.
             let deleted = operation.after == nil ? operation.before?.version : nil
             return floors[operation.key].raise(
                 began: operation.began, version: 0, deleted: deleted ?? 0)
@@ -182,7 +183,7 @@ struct PromiseLedger {
         floors[operation.key].raise(began: operation.began, version: after.version)
     }
 
-    /// A client has seen a value.
+    /// Checks a value that a client has observed.
     private mutating func look(
         _ operation: ClusterOperation, _ seen: StoredValue
     ) throws(Finding) {
@@ -212,7 +213,7 @@ struct PromiseLedger {
         floors[operation.key].raise(began: writer.began, version: seen.version)
     }
 
-    /// Everything stored under these keys before `began` is gone.
+    /// Records that everything stored under these keys before `began` was flushed.
     mutating func flushed(_ keys: some Sequence<Int>, began: Int64, epoch: UInt64) {
         let version = Version(epoch: epoch, counter: 0).value
         for key in keys { floors[key].raise(began: began, version: version) }

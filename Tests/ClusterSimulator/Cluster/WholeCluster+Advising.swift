@@ -1,4 +1,4 @@
-// Hot keys and the holders of their copies: nodes count, here they are drawn.
+// Chooses hot keys and their holders at random, whereas real nodes count requests.
 
 import Coherence
 import Placement
@@ -6,12 +6,12 @@ import Primitives
 import Routing
 
 extension WholeCluster {
-    /// Keys change hands, as far as advice goes, after so long.
+    /// The interval after which holders are chosen again.
     private static let adviceNanoseconds: Int64 = 4_000_000_000
 
-    /// Returns true if a node is told to hold a copy of a key at present.
+    /// Returns true if a node is currently advised to hold a copy of a key.
     ///
-    /// Advice only: here it is drawn, so that all nodes meet it in all states.
+    /// The advice is random, so that every node encounters it in every state.
     func isHolder(_ key: Int, _ index: Int) -> Bool {
         if let trap, trap.key == key, nodes[index].id == trap.holder { return true }
         let draw = KeyHash(
@@ -21,7 +21,7 @@ extension WholeCluster {
         return Int(draw >> 32) % 1_000 < copyPermille
     }
 
-    /// Tells a loop which keys are hot, and who is to hold copies of them, as their owners would.
+    /// Tells a loop which keys are hot and which nodes should hold copies, as the owners would.
     func advise(_ loop: ClusterLoop) {
         let period = world.now / Self.adviceNanoseconds
         let advice = period &* 64 &+ Int64(trap.map { $0.key + 1 } ?? 0)
@@ -35,7 +35,7 @@ extension WholeCluster {
             let holders = nodes.filter {
                 $0.id != hotKeys[owner].owner && isHolder(key, $0.index)
             }.map(\.id)
-            // Others may be copied with their arc.
+            // Keys without holders may still be replicated with their arc.
             guard !holders.isEmpty else {
                 if loop.number == 0, owner == table.ownIndex { loop.router.coolDown([hash]) }
                 continue

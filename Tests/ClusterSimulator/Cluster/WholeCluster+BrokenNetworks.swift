@@ -1,26 +1,26 @@
-// Drills with networks as they are in the field: a firewall that lets no datagram pass, a member
-// that cannot resolve names, a cluster that has heard of a node before that chose another one.
-// Healthy nodes must not be asked for less because of them.
+// Drills with realistic network faults: a firewall that blocks datagrams, a member that cannot
+// resolve names, and a foreign cluster that knows one of the nodes. None of these may make nodes
+// avoid a healthy peer.
 
 import ControlPlane
 import Primitives
 import Raft
 import SWIM
 
-/// The invariants of a drill, which hold at every moment for nodes without a fault.
+/// A drill's invariant, which must hold at all times for the nodes without a fault.
 struct Vigil {
     let property: String
-    /// The machine whose fault it is, if one has it.
+    /// The faulty machine, if there is one.
     var culprit: Int?
 }
 
 extension WholeCluster {
-    /// The length of a fault: several rounds of probes, suspicions and verdicts.
+    /// The duration of a fault, long enough for several rounds of failure detection.
     private static let faultTime: Int64 = 8_000_000_000
     /// A cluster is calm when its voters have stayed the same for this long.
     private static let calmTime: Int64 = 1_000_000_000
 
-    /// One of the drills, by the seed.
+    /// Runs one of the drills, chosen by the seed.
     mutating func breakNetwork() throws(Finding) {
         guard nodes.count > 1 else { return }
         try settle(within: ClusterSimulation.recovery, "a healed cluster becomes whole")
@@ -35,10 +35,10 @@ extension WholeCluster {
         try settle(within: ClusterSimulation.recovery, "who was hard to reach is a member again")
     }
 
-    /// Lets the aftermath of earlier faults pass, so that a drill's fault is the only one.
+    /// Waits out the effects of earlier faults, so that a drill's fault is the only one.
     ///
-    /// A cluster is whole before the last suspicion is refuted, and before a member that has
-    /// returned votes: on the way from one voter to three, the loss of either of two stops all.
+    /// A cluster counts as healthy before the last suspicion is refuted and before a returning
+    /// member votes. While it grows from one voter to three, losing either of two voters stops it.
     private mutating func awaitCalm() throws(Finding) {
         let end = world.now + ClusterSimulation.recovery
         var last = (voters: [NodeID](), since: world.now)
@@ -53,7 +53,7 @@ extension WholeCluster {
         }
     }
 
-    /// The first doubt that one node has of another, even if it goes on asking it.
+    /// Describes the first suspicion between two nodes, even if requests are still sent.
     private var suspicion: String? {
         for node in nodes {
             let members = node.process?.control.swim.members ?? []
@@ -63,14 +63,14 @@ extension WholeCluster {
         return nil
     }
 
-    /// All that has to be said goes over streams.
+    /// Blocks all datagrams, so that all traffic must use streams.
     private mutating func blockDatagrams() throws(Finding) {
         world.note("drill: no datagram passes")
         world.network.changeAll { $0.datagramCuts += 1 }
         vigil = Vigil(property: "streams alone are enough")
         try run(until: world.now + Self.faultTime)
         vigil = nil
-        // Whoever dies is missed, and comes back.
+        // A crashed node must still be detected and must be able to rejoin.
         if let index = nodes.indices.first(where: { $0 != leader }) {
             world.note("drill: \(nodes[index].name) ends")
             stop(index, losingPower: false, forHowLong: 6_000_000_000)
@@ -91,7 +91,7 @@ extension WholeCluster {
         }
     }
 
-    /// One member answers, and reaches nobody by itself.
+    /// Breaks one member's name resolution, so that it can answer but cannot initiate contact.
     private mutating func blindMember() throws(Finding) {
         guard nodes.count > 2, let index = nodes.indices.last(where: { $0 != leader }) else {
             return
@@ -103,8 +103,7 @@ extension WholeCluster {
         world.network.blind(index, by: -1)
     }
 
-    /// Another cluster has heard of a member that has chosen this one: it asks it, hears nothing,
-    /// and tells it that it is dead.
+    /// Runs a foreign cluster that probes one of the members, gets no answer and declares it dead.
     private mutating func meetStrangers() throws(Finding) {
         guard let index = nodes.indices.last(where: { $0 != leader }),
             let process = nodes[index].process
@@ -132,7 +131,7 @@ extension WholeCluster {
             for effect in effects {
                 guard case .send(var inner, to: Self.address(of: index)) = effect else { continue }
                 world.coverage.add(.strangersMet)
-                // Earlier accusations would be refuted, and leave nothing to be believed.
+                // Plant the bug only for the death notice: earlier suspicions would be refuted.
                 if has(.strangersBelieved), inner.updates.contains(where: { $0.status == .dead }) {
                     inner.cluster = process.control.identity.cluster
                 }
@@ -145,7 +144,7 @@ extension WholeCluster {
         }
     }
 
-    /// The only member of another cluster.
+    /// Creates the only member of a foreign cluster.
     private mutating func makeStranger() throws(Finding) -> SWIMInstance {
         do throws(SWIMError) {
             return try SWIMInstance(
@@ -155,9 +154,9 @@ extension WholeCluster {
         } catch { throw Finding("a member starts", "\(error)") }
     }
 
-    // MARK: Judging
+    // MARK: Checks
 
-    /// A node asks another one for nothing any more.
+    /// Checks that no healthy node stops sending requests to another healthy node during a drill.
     func judgeSuspicion(
         of member: NodeID, by node: ClusterNode, _ isSuspect: Bool
     ) throws(Finding) {
@@ -168,7 +167,7 @@ extension WholeCluster {
         throw Finding(vigil.property, "\(node.name) asks \(other.name) for nothing any more")
     }
 
-    /// A node may not serve any more.
+    /// Checks that no healthy node loses its serve lease during a drill.
     func judgeLostLease(of node: ClusterNode) throws(Finding) {
         guard let vigil, node.index != vigil.culprit else { return }
         throw Finding(vigil.property, "\(node.name) has lost its serve lease")

@@ -1,4 +1,4 @@
-// What clients do and see.
+// Drives the simulated clients and checks their replies.
 
 import Placement
 import Primitives
@@ -14,7 +14,7 @@ extension WholeCluster {
         }
     }
 
-    /// A client begins its next batch, or has waited long enough.
+    /// Starts a client's next batch, or times out its current one.
     mutating func clientActs(_ number: Int, _ sequence: Int) throws(Finding) {
         guard clients[number].sequence == sequence, !isStopped, number != ClusterClient.driller
         else { return }
@@ -37,7 +37,7 @@ extension WholeCluster {
             after: isHasty ? choices.within(ClusterClient.haste) : ClusterClient.patience)
     }
 
-    /// Sends commands, some of them in two packets.
+    /// Sends a batch, sometimes split into two packets.
     private mutating func send(_ batch: [ClusterOperation], _ connection: ClusterConnection) {
         let ends = batch.indices.dropFirst().filter { batch[$0 - 1].keysBehind == 0 }
         let isSplit = choices.chance(permille: isBehind(connection) ? 900 : 300)
@@ -48,7 +48,7 @@ extension WholeCluster {
         guard let end else { return }
         var pause = delays.within(ClusterClient.delay)
         if !isAtPeace, batch[0].isRetrieval, choices.chance(permille: 500) {
-            // A node's answers are late, and what comes behind is long done by another one.
+            // Delay one node's answers, so that another node finishes later commands first.
             let slow = choices.pick(nodes.indices.filter { $0 != connection.machine }) ?? 0
             world.network[from: slow, to: connection.machine].cloggedUntil =
                 world.now + delays.within(ClusterClient.haste)
@@ -58,20 +58,20 @@ extension WholeCluster {
             .requests(ClusterBatch(connection, Array(batch[end...]))), after: arrival + pause)
     }
 
-    /// Returns true if the loop of a connection serves by a table that others may have left behind.
+    /// Returns true if a connection's loop still uses an older table than its process has.
     private func isBehind(_ connection: ClusterConnection) -> Bool {
         guard let process = nodes[connection.machine].process, process.life == connection.life
         else { return false }
         return process.loops[connection.loop].router.forwarder.epoch != process.table?.epoch ?? 0
     }
 
-    /// Schedules what a client does next.
+    /// Schedules a client's next action.
     private mutating func next(_ number: Int, after delay: Int64) {
         clients[number].sequence += 1
         world.schedule(.client(number, sequence: clients[number].sequence), after: delay)
     }
 
-    /// A client's connection is at its end: what it waited for may have happened.
+    /// Closes a client's connection, leaving its outstanding operations with unknown outcomes.
     private mutating func hangUp(_ number: Int) throws(Finding) {
         clients[number].connection?.isWanted = false
         clients[number].connection = nil
@@ -81,7 +81,7 @@ extension WholeCluster {
         next(number, after: choices.within(0...50_000_000))
     }
 
-    /// The client's connection, a new one now and then; nil where no node listens.
+    /// Returns the client's connection, reconnecting occasionally, or nil if no node is up.
     private mutating func connect(_ number: Int) -> ClusterConnection? {
         if let connection = clients[number].connection, connection.isOpen,
             clients[number].loyalty > 0
@@ -116,14 +116,14 @@ extension WholeCluster {
         return connection
     }
 
-    /// A node's end of a connection is gone.
+    /// Handles the node's end of a connection closing.
     mutating func closed(_ connection: ClusterConnection) {
         connection.isOpen = false
         guard connection.isWanted else { return }
         send(ClusterReplies(connection, [], closes: true))
     }
 
-    /// Sends replies to a client, behind those before.
+    /// Sends replies to a client, to arrive after all earlier ones.
     mutating func send(_ replies: ClusterReplies) {
         let connection = replies.connection
         connection.lastArrival = max(
@@ -131,7 +131,7 @@ extension WholeCluster {
         world.schedule(.replies(replies), after: connection.lastArrival - world.now)
     }
 
-    /// Replies reach their client.
+    /// Delivers replies to their client.
     mutating func deliver(_ replies: ClusterReplies) throws(Finding) {
         let number = replies.connection.client
         guard clients[number].connection === replies.connection else { return }
@@ -167,9 +167,9 @@ extension WholeCluster {
 
     // MARK: Commands
 
-    /// Draws what a client sends next.
+    /// Generates a client's next batch at random.
     private mutating func makeBatch(_ number: Int) -> [ClusterOperation] {
-        // Some take their time, and some never come back with the value.
+        // Some clients fill a key late, and some never do.
         if let key = clients[number].tokens.firstIndex(where: { $0 > 0 }),
             choices.chance(permille: 200)
         {
@@ -181,10 +181,10 @@ extension WholeCluster {
         let isBehind = clients[number].connection.map(isBehind) ?? false
         switch isBehind && choices.chance(permille: 500) ? 16 : choices.below(100) {
         case 0..<8:
-            // One connection sees what it wrote, though it was not told so.
+            // A connection must read its own write, even one sent with `noreply`.
             let read: ClusterOperation.Kind = choices.chance(permille: 500) ? .get : .gets
             let set = make(.set, key, number, isQuiet: true)
-            // Reads in a row go to their owner together.
+            // Consecutive reads are forwarded to their owner together.
             let other = choices.chance(permille: 500) ? [choices.below(keys.count)] : []
             return [set] + other.map { make(read, $0, number) }
                 + [make(read, key, number, behind: true)]
@@ -198,19 +198,19 @@ extension WholeCluster {
                 make(.metaGet, key, number, behind: true),
             ]
         case 16..<20:
-            // What comes behind a read is not seen by it.
+            // A read must not see a write that follows it.
             let read: ClusterOperation.Kind = choices.chance(permille: 500) ? .gets : .metaGet
             return [make(read, key, number), make(.set, key, number)]
         case 20..<28:
-            // A line of several keys: each is looked at by itself, and several of one owner go
-            // there together.
+            // A multi-key retrieval: each key is routed separately, and keys with the same owner
+            // are forwarded together.
             let kind: ClusterOperation.Kind = choices.chance(permille: 500) ? .get : .gets
             let count = Int(choices.within(2...6))
             return (1...count).map {
                 make(kind, choices.below(keys.count), number, keysBehind: count - $0)
             }
         case 28..<31:
-            // A pipeline of single reads, which may go to their owner together.
+            // A pipeline of single-key reads, which may be forwarded together.
             return (0..<Int(choices.within(2...4))).map { _ in
                 make(.get, choices.below(keys.count), number)
             }
@@ -232,10 +232,10 @@ extension WholeCluster {
         }
     }
 
-    /// The last keys hold numbers.
+    /// Returns true for the last quarter of the keys, which hold numbers.
     private func isCounter(_ key: Int) -> Bool { key >= keys.count - keys.count / 4 }
 
-    /// Makes an operation; one `behind` a quiet one on its key must see what that did.
+    /// Creates an operation; with `behind`, it must observe the preceding quiet write to its key.
     mutating func make(
         _ kind: ClusterOperation.Kind, _ key: Int, _ number: Int, isQuiet: Bool = false,
         behind: Bool = false, keysBehind: Int = 0, fence: UInt64 = 0

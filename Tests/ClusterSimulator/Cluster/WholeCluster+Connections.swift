@@ -1,12 +1,12 @@
-// Input that the kernel keeps while a loop reads nothing of a connection, and clients that hang up.
+// Models the input that the kernel buffers for paused connections, and client disconnects.
 
 import Routing
 
 extension WholeCluster {
-    /// Returns true if a command is read now; else it is kept, as its connection is paused.
+    /// Returns true if a command is read now, or buffers it if its connection is paused.
     ///
-    /// A node decides where a batch of commands goes before it executes the first: what that asks
-    /// the connection to wait for keeps none of them from being executed.
+    /// A real node routes a whole batch before executing any of it, so a pause caused by one
+    /// command does not stop the rest of that batch.
     mutating func isRead(
         _ operation: ClusterOperation, of connection: ClusterConnection, _ loop: ClusterLoop
     ) -> Bool {
@@ -52,7 +52,7 @@ extension WholeCluster {
         default: return
         }
         guard !waiting.isEmpty else { return }
-        // Later arrivals are behind them.
+        // The buffered items go before any that arrived later.
         if loop.workHead < loop.work.count {
             loop.work.insert(contentsOf: waiting, at: loop.workHead)
         } else {
@@ -61,10 +61,10 @@ extension WholeCluster {
         }
     }
 
-    /// Closes connections whose clients have hung up.
+    /// Closes the connections whose clients have disconnected.
     ///
-    /// Most have said nothing more, and are closed when all they asked for is answered; some were
-    /// reset, which a node sees at once.
+    /// Most clients close cleanly, and their connections stay open until all replies are sent. Some
+    /// reset the connection, which the node sees immediately.
     mutating func closeUnwanted(_ loop: ClusterLoop) throws(Finding) {
         for connection in loop.connections where !connection.isWanted && connection.isOpen {
             if loop.router.replies.hasOutstanding(connection.number) {

@@ -1,38 +1,38 @@
-// A drill: one node is cut off while what was said to it is still under way, and goes on serving
-// its clients for as long as its lease lasts. Meanwhile everything that was stored is flushed: that
-// is not done before the node has fallen silent, or its clients would see what is gone.
+// A drill: one node is cut off while messages to it are still in flight, and keeps serving its
+// clients until its lease expires. Meanwhile the cluster flushes everything. The flush must not
+// complete until that node has stopped serving, or its clients would read flushed items.
 //
-// Half of the time the node leads. Answers to its heartbeats that come late keep it in the belief
-// that it still does, when the others have long elected another leader.
+// In half of the runs the node is the leader. Late heartbeat responses make it believe that it
+// still leads long after the others have elected a new leader.
 
 import ControlPlane
 import Primitives
 import Raft
 
 extension WholeCluster {
-    /// The node that is hit, and the fault: drawn for each run of the drill.
+    /// The victim and the fault, chosen at random for each run of the drill.
     private struct CutOff {
         let victim: Int
-        /// The delay on the way to it, or from it.
+        /// The added delay of messages to or from the victim.
         let slowness: Int64
         let isSlowToReach: Bool
-        /// True if it hears the others no more; false if they only do not hear it.
+        /// True if the cut is in both directions; false if only the victim's messages are lost.
         let isDeaf: Bool
         /// The time from the cut, or the election that follows it, until everything is flushed.
         let flushAfter: Int64
     }
 
-    /// The longest delay of a message in the drill; a lease outlasts it several times.
+    /// The longest message delay in the drill, a fraction of a lease.
     private static let slowest: Int64 = 600_000_000
-    /// The way becomes slower in such steps: a step is shorter than an election time-out, or the
-    /// leader would be deposed by the first.
+    /// The step by which the delay grows, kept below an election timeout so that the leader is not
+    /// deposed early.
     private static let slowStep: Int64 = 120_000_000
-    /// Others elect a leader within this time.
+    /// The time within which the other nodes must elect a leader.
     private static let election: Int64 = 5_000_000_000
-    /// A lease, the doubts of clocks, and a death by rumour are over within this time.
+    /// A time that covers a lease, its clock-drift margin and failure detection by gossip.
     private static let silence: Int64 = 3_500_000_000
 
-    /// Cuts a node off, if the others can do without it.
+    /// Cuts a node off, if the remaining voters still form a majority.
     mutating func cutOff() throws(Finding) {
         guard let leader, let plan = drawCutOff(leader) else { return }
         world.coverage.add(.cutOffs)
@@ -65,7 +65,7 @@ extension WholeCluster {
             victim: havoc.chance(permille: 500) ? leader : havoc.pick(members) ?? leader,
             slowness: havoc.within(0...Self.slowest), isSlowToReach: havoc.chance(permille: 700),
             isDeaf: havoc.chance(permille: 500), flushAfter: havoc.within(0...1_000_000_000))
-        // Who has given up its vote, for a full disk, may still be one of them.
+        // A node that gave up its vote because of a full disk may still be listed as a voter.
         let rest = voters.filter { voter in
             nodes.contains { node in
                 node.id == voter && node.index != plan.victim && !node.isDiskFull
@@ -88,7 +88,7 @@ extension WholeCluster {
             }
             try run(until: world.now + Self.slowStep)
         }
-        // The last ones that were sent on a faster way have come.
+        // Wait until the messages sent with a shorter delay have arrived.
         try run(until: world.now + plan.slowness)
     }
 

@@ -1,4 +1,4 @@
-// The nodes' disks: control planes write to them, and find them again at their next start.
+// The nodes' disks, which control planes write to and recover from at their next start.
 
 import ControlPlane
 import Primitives
@@ -43,8 +43,8 @@ extension WholeCluster {
         sync(through: number, isAwaited: false, on: node, process)
     }
 
-    /// A disk that replaces a lost one gives a vote only behind all that the cluster had committed:
-    /// the process may end after any write.
+    /// Checks that a replacement disk regains its vote only after it has every entry committed
+    /// before the loss, since the process may crash after any write.
     private func judgeVote(_ identity: Identity, of node: ClusterNode) throws(Finding) {
         guard !identity.isVoteVoid, node.writtenIndex < node.committedAtLoss else { return }
         throw Finding(
@@ -59,7 +59,7 @@ extension WholeCluster {
         beginSync(on: node, process)
     }
 
-    /// One sync at a time; it covers all that was written when it began.
+    /// Starts a sync of all writes so far, unless one is already running.
     private mutating func beginSync(on node: ClusterNode, _ process: ClusterProcess) {
         guard !process.isSyncing, let last = process.writes.last else { return }
         process.isSyncing = true

@@ -1,14 +1,14 @@
-// In the healthy cluster every key can be written and read through every node.
+// Checks that every key can be written and read through every node of a healthy cluster.
 
 import Primitives
 
 extension WholeCluster {
-    /// A command in a drill is answered within this time.
+    /// The timeout for a command in a drill.
     private static let drillPatience: Int64 = 1_000_000_000
 
     mutating func drill() throws(Finding) {
         isStopped = true
-        // What is under way comes to its end.
+        // Let the operations in flight finish.
         try run(until: world.now + 100_000_000)
         for number in clients.indices {
             clients[number].open.removeAll()
@@ -35,7 +35,7 @@ extension WholeCluster {
         }
     }
 
-    /// Has a client of its own do one thing through one node.
+    /// Runs one command through one node with the drill client and waits for the reply.
     mutating func carryOut(
         _ kind: ClusterOperation.Kind, _ key: Int, at index: Int, loop: Int? = nil,
         fence: UInt64 = 0

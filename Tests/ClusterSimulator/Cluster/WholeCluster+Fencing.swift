@@ -1,17 +1,17 @@
-// Late writes: a client that was paused for longer than its lock lasts writes on, in the belief to
-// have it still. Each lock guards keys of its own, so a write with a lower token than a key has
-// seen is late, and must be refused.
+// Late writes: a client that was paused for longer than its lock lasts keeps writing as if it still
+// held the lock. Each lock guards its own keys, so a write with a lower token than its key has seen
+// is late and must be refused.
 //
-// A key's highest token is remembered by its owner, and goes with a hand-off; it is lost with its
-// owner. The observer knows which processes have to know it: only who took a key over without its
-// items may let a lower one win, and only once, as it knows from then on.
+// A key's owner remembers the highest token and passes it on in a hand-off, but the token is lost
+// if the owner dies. The observer tracks which processes must know it. Only a node that took over a
+// key without its items may accept a lower token, and only once.
 
 import Placement
 import Primitives
 
-/// The right to write that came with a lock, as a client remembers it.
+/// The lock and fencing token that a client writes with.
 struct FencedRight {
-    /// Each lock guards so many keys.
+    /// The number of keys that each lock guards.
     static let keysPerLock = 2
 
     var lock: Int
@@ -27,10 +27,10 @@ struct FenceLedger {
     }
 
     private struct Memory {
-        /// The token of the last fenced write, and who has to know it.
+        /// The token of the last fenced write, and the processes that must know it.
         var token: UInt64 = 0
         var owners: [Owner] = []
-        /// The highest token of all.
+        /// The highest token that the key has ever seen.
         var highest: UInt64 = 0
     }
 
@@ -43,7 +43,7 @@ struct FenceLedger {
     /// The highest token that a key has ever seen.
     func highest(_ key: Int) -> UInt64 { memories[key].highest }
 
-    /// A process has judged a fenced write; says which event that was.
+    /// Checks a process's decision on a fenced write and returns the matching coverage event.
     mutating func judged(
         _ operation: ClusterOperation, isRefused: Bool, by owner: Owner
     ) throws(Finding) -> CoverageEvent {
@@ -68,7 +68,7 @@ struct FenceLedger {
         return isLate ? .tokensLostWithOwners : .fencedWrites
     }
 
-    /// A hand-off has brought everything that its source knew of a key.
+    /// Records that a hand-off delivered the source's token for a key to the target.
     mutating func delivered(_ key: Int, from source: Owner, to target: Owner) {
         guard memories[key].owners.contains(source), !memories[key].owners.contains(target) else {
             return
@@ -78,9 +78,10 @@ struct FenceLedger {
 }
 
 extension WholeCluster {
-    /// A write under a lock that the client's process has, or had; nil where it never had one.
+    /// Returns a write under a lock that the client holds or once held, or nil if it never had one.
     ///
-    /// Each client writes for one client of locks, and hears of another lock now and then only.
+    /// Each client is paired with one lock client and picks up its new tokens only some of the
+    /// time.
     mutating func makeFencedWrite(_ number: Int) -> ClusterOperation? {
         let locker = lockers[number % LockClient.count]
         if locker.token != 0, choices.chance(permille: 700) {
@@ -91,7 +92,7 @@ extension WholeCluster {
         return make(.fenced, key, number, fence: right.token)
     }
 
-    /// Judges what a process made of a fenced write.
+    /// Checks the result of a fenced write.
     mutating func judgeFence(
         _ operation: ClusterOperation, _ before: StoredValue?, _ after: StoredValue?,
         _ reply: [UInt8], on node: ClusterNode, _ process: ClusterProcess
@@ -108,7 +109,7 @@ extension WholeCluster {
         world.coverage.add(event)
     }
 
-    /// A process has all that a hand-off's source knew.
+    /// Records that a hand-off's target has received all of the source's tokens.
     mutating func noteTokens(of handOff: HandOff) {
         let arcs = ArcSet(handOff.arcs, on: ring.kind)
         for key in keys.indices {
@@ -122,7 +123,7 @@ extension WholeCluster {
 
     // MARK: The drill
 
-    /// Writes the guarded keys under a new token each, before arcs move.
+    /// Writes each guarded key with a new token, before arcs move.
     mutating func fenceKeys() throws(Finding) {
         for key in 0..<LockClient.lockCount * FencedRight.keysPerLock {
             _ = try carryOut(
@@ -130,7 +131,7 @@ extension WholeCluster {
         }
     }
 
-    /// Writes them with the token before, after arcs have moved.
+    /// Writes each guarded key with an older token, after arcs have moved.
     mutating func writeLate() throws(Finding) {
         for key in 0..<LockClient.lockCount * FencedRight.keysPerLock
         where fences.highest(key) > 1 {

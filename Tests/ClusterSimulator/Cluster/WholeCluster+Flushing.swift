@@ -1,5 +1,5 @@
-// Flushes, of everything and of prefixes that overlap. Shards learn of the latter as they do of
-// tables; once the client that asked has its answer, nobody serves what they have ended.
+// Full flushes and overlapping prefix flushes. Shards learn of prefix flushes the same way as of
+// tables. Once the requesting client has its answer, no node may serve a flushed item.
 
 import Coherence
 import ControlPlane
@@ -8,7 +8,7 @@ import Placement
 import Primitives
 
 extension WholeCluster {
-    /// Has a node flush everything, or a prefix.
+    /// Asks a node to flush everything or one prefix.
     mutating func flush(_ prefix: String?, at index: Int) throws(Finding) {
         let bytes = prefix.map { Array($0.utf8) }
         steward.flushes.append(
@@ -20,7 +20,7 @@ extension WholeCluster {
         try ask(bytes.map { .flushPrefix($0) } ?? .flush, at: index)
     }
 
-    /// All keys, those with a 1, or one: each begins like the one before.
+    /// Returns one of several nested prefixes: `key-`, `key-1` or the name of one key.
     mutating func drawPrefix() -> String {
         switch choices.below(5) {
         case 0: "key-"
@@ -29,7 +29,7 @@ extension WholeCluster {
         }
     }
 
-    /// Returns the flushes that a loop is told of, which the observer takes note of.
+    /// Returns the flushes to give to a loop, and updates the observer's records for them.
     func flushes(
         _ news: ClusterFlushes, for loop: ClusterLoop, _ process: ClusterProcess
     ) -> ClusterFlushes {
@@ -53,7 +53,7 @@ extension WholeCluster {
         return news
     }
 
-    /// Tells the control plane how far what was flushed is removed.
+    /// Reports to the control plane the last flush whose items have all been removed.
     mutating func tellSwept(on index: Int) throws(Finding) {
         guard let process = nodes[index].process else { return }
         for loop in process.loops where process.shards[loop.number].hasUnsweptFlushes {
@@ -65,8 +65,8 @@ extension WholeCluster {
         try step(.flushesSwept(through: number), on: index)
     }
 
-    /// A node says that it knows some flushes: no copy of a key of its own may be served that they
-    /// have ended.
+    /// Checks that once a node reports a flush as installed, no copy of its flushed keys can be
+    /// served.
     func judgeCopies(ofFlushedKeysOf index: Int, _ process: ClusterProcess) throws(Finding) {
         for key in keys.indices {
             let own = process.shards[key % Self.shardsPerNode]
@@ -75,11 +75,11 @@ extension WholeCluster {
                     case let shard = other.shards[key % Self.shardsPerNode],
                     let copy = shard.copy(of: keys[key]),
                     other.leases.entries[Int(copy.owner)].owner == nodes[index].id,
-                    // The leader waits for the leases of an earlier life.
+                    // The leader waits out the leases granted by a previous process.
                     copy.session >= ReadSessions.firstNumber(ofLife: process.life),
                     case let now = clock(of: holder.index),
                     other.leases.cells.covers(copy.owner, copy.session, at: now),
-                    // A copy has the version by which its owner judges the item, or a higher one.
+                    // A copy's version is at least the one its owner checks the item against.
                     let version = shard.version(of: keys[key], at: now),
                     own.hasFlushed(keys[key], version)
                 else { continue }

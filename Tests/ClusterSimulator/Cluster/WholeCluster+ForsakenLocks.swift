@@ -1,4 +1,4 @@
-// A drill: the holder of a lock has gone, and leaders change more often than the lock lasts.
+// A drill: a lock's holder has disappeared, and leaders change faster than the lock expires.
 
 import ControlPlane
 import Primitives
@@ -6,10 +6,10 @@ import Raft
 
 extension WholeCluster {
     private static let forsakenSeconds = 4
-    /// A leader leads so long before it stands still, and so long it does that.
+    /// The time that each leader leads before it is paused, and the length of the pause.
     private static let reign: Int64 = 2_000_000_000
     private static let absence: Int64 = 2_500_000_000
-    /// The lock has ended by then: each change of leaders may cost a second and the election.
+    /// The deadline for the lock to expire; each leader change may add a second plus an election.
     private static let forsakenLife: Int64 = 30_000_000_000
 
     mutating func forsakeLock() throws(Finding) {
@@ -36,7 +36,8 @@ extension WholeCluster {
             nodes[leader].machine.pause(from: world.now, until: world.now + Self.absence)
             try awaitOtherLeader(than: leader)
         }
-        // A node that stands still looks healthy while its lease lasts, and may yet be taken out.
+        // Wait for all pauses: a paused node looks healthy during its lease but may still be
+        // removed.
         try run(until: nodes.map(\.machine.pausedUntil).max() ?? 0)
     }
 }

@@ -1,4 +1,4 @@
-// What the world and the operator do to the nodes.
+// Injects faults and operator actions into the cluster.
 
 import Coherence
 import ControlPlane
@@ -8,32 +8,32 @@ import Raft
 
 /// The operator's knowledge of the cluster.
 struct ClusterSteward {
-    /// The interval between the operator's looks, in nanoseconds.
+    /// The interval between operator actions, in nanoseconds.
     static let interval: Int64 = 200_000_000
 
     struct Flush {
         var ticket: UInt64
         var began: Int64
-        /// The keys that it ends, as indices into the run's.
+        /// The flushed keys, as indices into the run's keys.
         var keys: [Int]
         var isOfPrefix: Bool
     }
 
-    /// Names whose disks are gone: they never come back.
+    /// The names of nodes whose disks were lost, which never return.
     var lost: [String] = []
     var nextTicket: UInt64 = 1
     var flushes: [Flush] = []
-    /// Until then a node may be leaving: one voter at a time.
+    /// The time until which a node may be leaving; only one voter leaves at a time.
     var leavingUntil: Int64 = 0
 }
 
 extension WholeCluster {
-    /// The disturbances of this world; bits of files are inverted in the simulation of Raft alone.
+    /// The faults used here; bit flips in files are tested only in the Raft simulation.
     static let disturbances = Disturbance.allCases.filter { $0 != .bitFlip }
 
     mutating func makeTrouble() {
         isAtPeace = false
-        // A good-bye and the return take twelve seconds, if nobody hears them.
+        // Leaving and rejoining take twelve seconds if the messages are lost.
         lastLeave = world.now + (Int64(options.seconds) - 12) * 1_000_000_000
         scheduleDisturbance()
     }
@@ -86,9 +86,9 @@ extension WholeCluster {
             let bound = Machine.driftBoundPPM
             nodes[index].machine.clock.setDrift(ppm: havoc.within(-bound...bound), at: world.now)
         case .clockLeap:
-            // Leases reckon with a bounded drift. A leader's leap would end those that it gave
-            // before their time, and so would that of an owner whose keys others hold copies of; a
-            // member's leap ends its own.
+            // Leases assume bounded drift. A leap on a leader, or on an owner whose keys have
+            // copies, would expire the leases it granted too early. On other members it only
+            // expires their own.
             guard let process = nodes[index].process, !process.control.isLeader,
                 !process.memory.sessions.hasOpen(at: clock(of: index))
             else { return }
@@ -106,7 +106,7 @@ extension WholeCluster {
         troubles.append(trouble)
     }
 
-    /// Ends what began as number `number`.
+    /// Ends the disturbance with this number.
     mutating func relieve(_ number: Int) {
         switch troubles[number] {
         case .network(let trouble): trouble.end(&world)
@@ -116,7 +116,7 @@ extension WholeCluster {
         troubles[number] = nil
     }
 
-    /// A running node; in one of three cases the leader.
+    /// Picks a running node, favouring the leader one time in three.
     private mutating func victim() -> Int? {
         if let leader, havoc.chance(permille: 330) { return leader }
         return havoc.pick(nodes.indices.filter { nodes[$0].process != nil })
@@ -136,7 +136,7 @@ extension WholeCluster {
         world.schedule(.start(machine: index), after: pause)
     }
 
-    /// The kernel closes what a killed process had open.
+    /// Closes a killed process's connections, as its kernel would.
     private mutating func closeConnections(of process: ClusterProcess, _ index: Int) {
         for loop in process.loops {
             for connection in loop.connections { closed(connection) }
@@ -162,8 +162,7 @@ extension WholeCluster {
         }
     }
 
-    /// Puts an empty disk into a machine, which becomes a node of another name, or has been told
-    /// its name and keeps it.
+    /// Gives a machine an empty disk; the node either gets a new name or keeps its configured one.
     private mutating func wipe(_ index: Int, lasting: Int64) {
         guard canLoseDisk(of: index) else { return }
         world.coverage.add(.wipes)
@@ -182,20 +181,19 @@ extension WholeCluster {
         world.note("\(steward.lost.last ?? "") is gone, its machine becomes \(node.name)")
     }
 
-    /// Returns true if the cluster can bear that this disk is lost: one voter's at a time, until no
-    /// member counts on it any more.
+    /// Returns true if the cluster can tolerate losing this disk, which requires that no member
+    /// still depends on an earlier lost one.
     private func canLoseDisk(of index: Int) -> Bool {
         guard nodes[index].hasDisk, world.now >= steward.leavingUntil else { return false }
         return isMissingNoDisk
     }
 
-    /// True if no member counts on a disk that is lost, or on a node that leaves, and none counts
-    /// on two voters.
+    /// True if every member has more than two voters and none of them is lost or leaving.
     private var isMissingNoDisk: Bool {
         let gone =
             steward.lost.map { Member.id(ofName: $0) }
             + nodes.filter { node in
-                // Who does not run may have an empty disk.
+                // A node that is down may have an empty disk.
                 guard let control = node.process?.control else { return node.hasLostDisk }
                 return node.isDiskFull || !control.hasDisk || control.identity.isVoteVoid
                     || control.isLeaving
@@ -211,20 +209,20 @@ extension WholeCluster {
         isAtPeace = true
         world.note("world: peace")
         for number in troubles.indices { relieve(number) }
-        // What a clog holds comes when it would have come; on a stream all else comes behind it.
+        // Clogged messages keep their arrival time, and later stream data waits for them.
         let held = max(nodes.map(\.machine.pausedUntil).max() ?? 0, lastArrivals.max() ?? 0)
         world.network.changeAll { $0 = Link() }
         for node in nodes {
             node.machine.failsNextSync = false
             if !node.machine.isUp { try start(node.index) }
         }
-        // Who stands still comes to itself.
+        // Wait until paused nodes have resumed.
         try run(until: held)
     }
 
     // MARK: The operator
 
-    /// The operator does something now and then.
+    /// Performs a random operator action.
     mutating func operate() throws(Finding) {
         world.schedule(.operate, after: ClusterSteward.interval)
         guard !isAtPeace else { return }
@@ -243,25 +241,24 @@ extension WholeCluster {
             world.note("operator: forget \(name) at \(nodes[index].name)")
             try ask(.forget(name: name), at: index)
         case 85..<95:
-            // As a node does whose version counter runs out.
+            // Request a new epoch, as a node does when its version counter runs out.
             try ask(.renew, at: index)
         case 95..<105: try split(at: index)
         case 105..<125: try replicate(at: index)
         case 125..<325: runShort(index)
         case 525..<545: try weigh(at: index)
         case 325..<525 where !(nodes[index].process?.table?.topology.handOffs.isEmpty ?? true):
-            // A hot arc does not wait until others have moved.
+            // Replicate an arc during hand-offs, since hot arcs do not wait for them.
             try replicate(at: index)
         case 545..<700: try flush(drawPrefix(), at: index)
         case 700... where !(nodes[index].process?.table?.topology.handOffs.isEmpty ?? true):
-            // Items that have been sent already are ended where they arrive.
+            // Flush during hand-offs: items already sent must be flushed at the target.
             try flush(drawPrefix(), at: index)
         default: break
         }
     }
 
-    /// Has a node own more or less, or nothing for a while; never the first, so that somebody owns
-    /// the keys.
+    /// Reweights or drains a random node, except the first, so that some node always owns the keys.
     private mutating func weigh(at index: Int) throws(Finding) {
         guard let node = choices.pick(Array(nodes.dropFirst())),
             let topology = nodes[index].process?.control.topology,
@@ -280,7 +277,7 @@ extension WholeCluster {
         try ask(.steer(change), at: index)
     }
 
-    /// Memory is short on a node: some items go, whoever else has copies of them.
+    /// Evicts random items on a node, regardless of whether other nodes hold copies.
     private mutating func runShort(_ index: Int) {
         guard let process = nodes[index].process else { return }
         for (number, key) in keys.enumerated() where choices.chance(permille: 200) {
@@ -293,7 +290,7 @@ extension WholeCluster {
         }
     }
 
-    /// Cuts an arc at a key, as a person does for one that is asked for too much.
+    /// Splits an arc at a key, as an operator would for a hot key.
     private mutating func split(at index: Int) throws(Finding) {
         let number = choices.below(keys.count)
         guard ring.kind != .ketama, let table = nodes[index].process?.table else { return }
@@ -303,7 +300,7 @@ extension WholeCluster {
         try ask(.split(position.map { .position($0) } ?? .boundary(key)), at: index)
     }
 
-    /// Has an arc replicated on some members, or on none any more, as its owner does for a hot one.
+    /// Sets an arc's replicas to a random, possibly empty, set of members, as its owner would.
     private mutating func replicate(at index: Int) throws(Finding) {
         let number = choices.below(keys.count)
         guard let table = nodes[index].process?.table else { return }
@@ -315,13 +312,13 @@ extension WholeCluster {
         try ask(.replicate(arc.mark, replicas.map { nodes[$0].id }), at: index)
     }
 
-    /// Asks a node for something.
+    /// Sends an operator request to a node.
     mutating func ask(_ request: Request, at index: Int) throws(Finding) {
         steward.nextTicket += 1
         try step(.request(request, ticket: steward.nextTicket - 1), on: index)
     }
 
-    /// A node tells what became of a request.
+    /// Handles a node's answer to a request.
     mutating func answered(
         _ ticket: UInt64, _ answer: Answer, _ node: ClusterNode
     ) {
@@ -333,7 +330,7 @@ extension WholeCluster {
         let flush = steward.flushes.remove(at: position)
         guard case .done(let epoch) = answer else { return }
         world.coverage.add(flush.isOfPrefix ? .prefixFlushesDone : .flushesDone)
-        // The flush of a prefix makes no table.
+        // A prefix flush does not create a new table.
         ledger.flushed(flush.keys, began: flush.began, epoch: flush.isOfPrefix ? 0 : epoch)
     }
 }

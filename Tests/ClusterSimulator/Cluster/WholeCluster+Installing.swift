@@ -1,4 +1,4 @@
-// The loops' and the shards' part in bringing a table into use: `TableInstaller` says what is next.
+// Installs routing tables in the loops and shards, in the steps that `TableInstaller` directs.
 
 import Coherence
 import ControlPlane
@@ -8,7 +8,7 @@ import Primitives
 import Routing
 
 extension WholeCluster {
-    /// A control plane has a new table, or knows of other flushes.
+    /// Handles a new table or new flushes from a control plane.
     mutating func install(
         _ news: TableNews, on node: ClusterNode, _ process: ClusterProcess
     ) throws(Finding) {
@@ -38,7 +38,7 @@ extension WholeCluster {
             "\(node.name) installs \(topology.epoch): \(topology.members.map(\.name)),"
                 + " flushes up to \(news.flushes.newest)")
         for loop in process.loops {
-            // Mostly at once; but a loop may serve by the old table long after another has the new.
+            // Usually immediate, but one loop may keep the old table long after another switches.
             let wait =
                 delays.chance(permille: 100)
                 ? delays.within(0...200_000_000) : delays.within(0...5_000_000)
@@ -49,7 +49,7 @@ extension WholeCluster {
         }
     }
 
-    /// The table reaches a loop.
+    /// Delivers the newest table to a loop.
     mutating func hand(_ address: LoopAddress, _ action: ClusterAction) {
         guard let process = process(address), !postpone(action, for: address.machine) else {
             return
@@ -58,7 +58,7 @@ extension WholeCluster {
         wake(address, after: delays.within(1_000...50_000))
     }
 
-    /// A loop does what its control thread has told it, between two turns.
+    /// Carries out the control thread's orders to a loop, between two turns.
     mutating func takeOrders(_ loop: ClusterLoop, _ process: ClusterProcess) throws(Finding) {
         let index = loop.address.machine
         if let epoch = loop.nextEpoch.take() {
@@ -78,7 +78,7 @@ extension WholeCluster {
             flushes(news.flushes, for: loop, process))
         try carryOut(loop)
         if isNew {
-            // Owners tell of their hot keys a little later.
+            // Owners announce their hot keys again a little later.
             loop.advice = -1
             try leaveFormerLives(loop)
         }
@@ -99,21 +99,20 @@ extension WholeCluster {
         acknowledge(loop)
     }
 
-    /// The last loop tells the control thread that all have done as they were told.
+    /// Notifies the control thread that all loops have carried out its orders.
     private mutating func acknowledge(_ loop: ClusterLoop) {
         world.schedule(
             .adopt(machine: loop.address.machine, life: loop.address.life),
             after: delays.within(0...1_000_000))
     }
 
-    /// The news for the control plane once the loops have done as they were told last.
+    /// Returns the control plane input that reports the latest table and flush as installed.
     private func installed(_ process: ClusterProcess) -> ControlPlaneInstance.Input {
         .installed(
             epoch: process.table?.epoch ?? 0, flush: process.news?.flushes.newest ?? 0)
     }
 
-    /// Ends all sessions: nobody serves by an older table any more, and nobody may by copies that
-    /// were made under it.
+    /// Ends all sessions, so that copies made under an older table can no longer be served.
     private mutating func recallCopies(_ process: ClusterProcess, _ index: Int) {
         let address = LoopAddress(machine: index, life: process.life, loop: 0)
         for (holder, session) in process.memory.sessions.recallAll(at: clock(of: index)) {
@@ -123,8 +122,7 @@ extension WholeCluster {
         wake(address, after: 1_000)
     }
 
-    /// The shards mint versions in the new epoch from now on, once no copy is served that had to
-    /// end.
+    /// Switches the shards to minting versions in the new epoch, once all copies are recalled.
     mutating func adopt(_ index: Int, _ life: UInt64, _ action: ClusterAction) throws(Finding) {
         guard let process = nodes[index].process, process.life == life,
             !postponeControl(action, for: index)

@@ -1,5 +1,5 @@
-// Faults aimed at hand-offs. A hand-off of a few keys lasts milliseconds, so the disturbances that
-// come by the clock seldom meet one.
+// Faults aimed at hand-offs. A hand-off of a few keys takes milliseconds, so randomly timed faults
+// rarely hit one.
 
 import ControlPlane
 import DataPlane
@@ -8,11 +8,11 @@ import Primitives
 import Routing
 
 extension WholeCluster {
-    /// The longest time that a broken connection's messages stay under way.
+    /// The longest time that a broken connection's messages stay in flight.
     private static let stragglerPatience: Int64 = 3_000_000_000
-    /// The longest stalls: they end before the switch, after it, or when the target has given up.
+    /// The maximum stall lengths, ending before the switch, after it, or after the target gives up.
     private static let stalls: [Int64] = [5_000_000, 100_000_000, 200_000_000, 1_000_000_000]
-    /// The longest time for which the drill drains a node, and for which it asks for one key.
+    /// The time limit for draining a node in the drill, and for retrying one key.
     private static let draining: Int64 = 2_000_000_000
 
     /// Returns true if the hand-offs of a machine may be interrupted.
@@ -20,9 +20,10 @@ extension WholeCluster {
 
     // MARK: The drill
 
-    /// Drains a node while its keys are read and written without a break, and interrupts it.
+    /// Drains a node while its keys are continuously read and written, and interrupts the
+    /// hand-offs.
     mutating func interruptDrain() throws(Finding) {
-        // The first node is never drained, so that somebody owns the keys.
+        // The first node is never drained, so that some node always owns the keys.
         let owners = nodes.indices.dropFirst().filter { !servedKeys(of: $0).isEmpty }
         guard settings.movesItems, let index = havoc.pick(owners),
             let life = nodes[index].process?.life
@@ -49,7 +50,7 @@ extension WholeCluster {
         for key in keys.indices { try read(key, through: 0) }
     }
 
-    /// Lets time pass until a drained process owns nothing, or has ended.
+    /// Runs until a draining process owns nothing or has ended.
     private mutating func awaitDrain(of index: Int, life: UInt64) throws(Finding) {
         let (node, end) = (nodes[index], world.now + ClusterSimulation.recovery)
         while let process = node.process, process.life == life {
@@ -69,7 +70,8 @@ extension WholeCluster {
         return keys.indices.filter { if case .serve? = verdict(loop, $0) { true } else { false } }
     }
 
-    /// Asks for a key until somebody serves it, so that the read is among the first there.
+    /// Reads a key repeatedly until some node serves it, so that the read is among the new owner's
+    /// first.
     private mutating func read(_ key: Int, through index: Int) throws(Finding) {
         let end = world.now + Self.draining
         repeat {
@@ -79,7 +81,7 @@ extension WholeCluster {
 
     // MARK: Links
 
-    /// Returns true if a link stalls, and keeps a message of a hand-off back.
+    /// Returns true if a link stalls and holds back this hand-off message.
     ///
     /// A stalled link breaks soon afterwards.
     mutating func holdsBack(_ frame: ClusterFrame) -> Bool {
@@ -102,9 +104,10 @@ extension WholeCluster {
         return true
     }
 
-    /// May deliver what a broken connection has kept back, just before a message of the next one.
+    /// Sometimes delivers a broken connection's held messages just before one from the next
+    /// connection.
     ///
-    /// It is a stream: its beginning arrives, up to any message.
+    /// As on any stream, a prefix of the held messages arrives.
     mutating func releaseStragglers(before frame: ClusterFrame) {
         let link = frame.link
         guard !link.heldBack.isEmpty else { return }
@@ -123,10 +126,10 @@ extension WholeCluster {
 
     // MARK: Nodes
 
-    /// Has something happen to a node, now and then, that has come to a moment of a hand-off.
+    /// Occasionally schedules a fault for a node that has reached a given point in a hand-off.
     mutating func interrupt(_ loop: ClusterLoop, at moment: HandOffMoment) {
         guard isExposed(loop.address.machine) else { return }
-        // Then the target owns the arcs, and lacks their last changes.
+        // The worst case: the target will own the arcs without their last changes.
         let isWorst = moment == .sourceStops && loop.links.contains(where: \.isStalled)
         guard havoc.chance(permille: isWorst ? 400 : moment == .targetSwitches ? 20 : 2) else {
             return
@@ -136,18 +139,19 @@ extension WholeCluster {
             after: havoc.within(0...1_000_000))
     }
 
-    /// Kills a node; a target that has just got its arcs is mostly drained instead.
+    /// Kills a node, or usually drains it instead if it is a target that has just received its
+    /// arcs.
     mutating func interrupt(_ index: Int, _ life: UInt64, at moment: HandOffMoment) throws(Finding)
     {
         guard isExposed(index), nodes[index].process?.life == life else { return }
-        // The first node is never drained, so that somebody owns the keys.
+        // The first node is never drained, so that some node always owns the keys.
         if moment == .targetSwitches, index > 0, havoc.chance(permille: 750) {
             world.note("operator: drain \(nodes[index].name) at \(moment.rawValue)")
             return try ask(.steer(.drain(.init(nodes[index].id, life: life))), at: index)
         }
         world.coverage.add(.killsInHandOffs)
         world.note("world: kill \(nodes[index].name) at \(moment.rawValue)")
-        // It may be back before anybody has missed it.
+        // The node may restart before any other node notices that it was down.
         let longest: Int64 = havoc.chance(permille: 500) ? 100_000_000 : 2_000_000_000
         stop(index, losingPower: false, forHowLong: havoc.within(0...longest))
     }

@@ -1,4 +1,4 @@
-// What must hold of the cluster as a whole, judged with true time and a view of all nodes.
+// Cluster-wide invariants, checked with true time and a view of all nodes.
 
 import ControlPlane
 import Placement
@@ -8,7 +8,7 @@ import Routing
 import SWIM
 
 extension WholeCluster {
-    /// One leader per term.
+    /// Checks that each term has at most one leader.
     mutating func judgeLeadership(of process: ClusterProcess) throws(Finding) {
         guard process.isLeader else { return }
         let (term, id) = (process.control.raft.term, process.control.id)
@@ -22,7 +22,7 @@ extension WholeCluster {
         }
     }
 
-    /// Equal epochs mean equal tables.
+    /// Checks that tables with the same epoch are equal.
     mutating func judge(_ topology: Topology, of node: ClusterNode) throws(Finding) {
         guard let known = topologies[topology.epoch] else {
             topologies[topology.epoch] = topology
@@ -35,10 +35,10 @@ extension WholeCluster {
         }
     }
 
-    /// At most one node serves a key.
+    /// Checks that at most one node serves a key.
     ///
-    /// Whatever a turn executes counts as executed when it began; so at that moment nobody else may
-    /// be able to serve its keys, whether it does or not.
+    /// A turn's commands count as executed at the start of the turn. At that moment no other node
+    /// may be able to serve their keys, even if it has no request for them.
     mutating func judgeOwnership(_ loop: ClusterLoop, on index: Int) throws(Finding) {
         let isIdle =
             !loop.work.contains(where: \.hasCommands)
@@ -71,7 +71,7 @@ extension WholeCluster {
         }
     }
 
-    /// Of each key, whether a loop has something to do with it.
+    /// Returns, for each key, whether the loop has a pending request for it.
     private func askedKeys(of loop: ClusterLoop) -> [Bool] {
         var asked = Array(repeating: false, count: keys.count)
         for item in loop.work {
@@ -106,12 +106,12 @@ extension WholeCluster {
         return true
     }
 
-    /// Nothing is executed long after its sender has given it up.
+    /// Checks that no request is executed long after its sender timed it out.
     ///
-    /// The drift of clocks may have changed on the way: that makes 2 % of a second.
+    /// The slack allows for clock drift changing in flight, by up to 2% of a second.
     func judgeDeadline(_ frame: ClusterFrame, _ loop: ClusterLoop) throws(Finding) {
         let slack = 25_000_000
-        // A loop may stand still in the middle of a turn; reads that wait for nothing do no harm.
+        // A loop may pause mid-turn, which is harmless for unordered reads.
         let executedAt = frame.header.kind == .unorderedRead ? loop.turnBegan : world.now
         guard executedAt > frame.givenUpAt + Int64(slack), !frame.isMistimed else { return }
         throw Finding(
@@ -120,10 +120,9 @@ extension WholeCluster {
                 + "\((executedAt - frame.givenUpAt) / 1_000_000) ms after it was given up")
     }
 
-    // MARK: Peace
+    // MARK: Recovery
 
-    /// The first thing that is not yet as it should be in a cluster that nobody disturbs; nil when
-    /// all is well.
+    /// Describes the first way in which the cluster is not yet healthy; nil if it is healthy.
     var unrest: String? {
         guard let leader, let wanted = nodes[leader].process?.control.topology else {
             return "nobody leads: \(consensus)"
@@ -198,7 +197,7 @@ extension WholeCluster {
         }.joined(separator: "; ")
     }
 
-    /// Lets time pass until all is well.
+    /// Runs until the cluster is healthy, and throws if that takes longer than `limit`.
     mutating func settle(within limit: Int64, _ property: String) throws(Finding) {
         let began = world.now
         var last: String?

@@ -1,6 +1,6 @@
-// What nobody sees who only looks at answers: a queue that is run by a node which has lost its key,
-// and copies that could be served when everybody counts on their end. Both become an old value only
-// where much else comes together; here each is a violation of itself.
+// Detects bugs that replies alone would not reveal: deferred commands run by a node that has lost
+// their key, and copies that are still servable after they should be invalid. Either causes a stale
+// read only in rare interleavings, so each counts as a violation by itself.
 
 import Coherence
 import ControlPlane
@@ -9,7 +9,7 @@ import Primitives
 import Routing
 
 extension WholeCluster {
-    /// The session of a copy that a node could answer a read from now.
+    /// Returns the lease and session of a copy that a node could serve right now.
     private func servableCopy(of key: Int, on holder: ClusterNode) -> (ReadLease, UInt64)? {
         guard let process = holder.process else { return nil }
         let shard = process.shards[key % Self.shardsPerNode]
@@ -17,13 +17,13 @@ extension WholeCluster {
         let lease = process.leases.entries[Int(copy.owner)].lease
         let now = ClockReading(instant: clock(of: holder.index), unixSeconds: 1_800_000_000)
         guard lease.covers(copy.session, at: now.instant),
-            // One that was lent ends by itself.
+            // A loaned copy expires by itself.
             shard.peek(keys[key], notBefore: .lowest, at: now) != nil
         else { return nil }
         return (lease, copy.session)
     }
 
-    /// A key changes on its owner when nobody can serve a copy of it any more, by true time.
+    /// Checks that an owner changes a key only when no copy of it is servable, in true time.
     func judgeChange(of key: Int, on index: Int) throws(Finding) {
         for holder in nodes where holder.index != index {
             guard let (lease, session) = servableCopy(of: key, on: holder) else { continue }
@@ -35,7 +35,7 @@ extension WholeCluster {
         }
     }
 
-    /// A node has been given a lease: what it may serve now is the last that was stored.
+    /// Checks that every copy covered by a newly granted read lease holds the latest value.
     func judgeLease(from owner: NodeID, on holder: ClusterNode) throws(Finding) {
         let now = ClockReading(instant: clock(of: holder.index), unixSeconds: 1_800_000_000)
         for key in keys.indices where servableCopy(of: key, on: holder) != nil {
@@ -54,11 +54,11 @@ extension WholeCluster {
         try judgeCopies(ofLostKeysOf: former.index, process)
     }
 
-    /// Checks that a command which waited for the end of a key's copies is run by the key's owner
-    /// alone, under its serve lease.
+    /// Checks that a command deferred for invalidation runs only on the key's owner, under its
+    /// serve lease.
     ///
-    /// Judged by the loop's table and the node's lease as the turn began, not by the gate that the
-    /// code under test asks.
+    /// The check uses the loop's table and the node's lease at the start of the turn, not the gate
+    /// that the code under test consults.
     func judgeQueued(
         _ operation: ClusterOperation, _ loop: ClusterLoop, on index: Int
     ) throws(Finding) {
@@ -67,7 +67,7 @@ extension WholeCluster {
         let word = bytes.span.bytes
         let route = table.route(word, KeyHash(of: word))
         let isOwn = table.isOwn(route)
-        // Of arcs whose last changes were awaited they prove what a settled change does.
+        // For handed-off arcs, delivery of the last changes replaces a settled epoch.
         let awaited = table.topology.handOffs.first { handOff in
             handOff.phase == .switched && handOff.target == nodes[index].id
                 && ArcSet(handOff.arcs, on: table.topology.ring.kind)
@@ -84,11 +84,11 @@ extension WholeCluster {
         }
     }
 
-    /// Nothing waits longer for the end of copies than one lease lasts, however silent
-    /// their holders are.
+    /// Checks that no command waits for invalidation longer than one lease, even if holders never
+    /// answer.
     ///
-    /// The loop that has brought it looks after that. What it stood still does not count:
-    /// invalidations are looked at more often than that.
+    /// The loop that deferred the command is responsible for this. Gaps between turns count as at
+    /// most 10 ms, because a running loop checks invalidations more often than that.
     mutating func judgeWaiting(_ process: ClusterProcess, _ loop: ClusterLoop) throws(Finding) {
         let bound = ReadSessions.longestLease * 102 / 100 + InvalidationRounds.patience + 30_000_000
         for ticket in process.deferred.keys.sorted() {
@@ -112,8 +112,7 @@ extension WholeCluster {
         }
     }
 
-    /// A table counts as installed on a node: no copy of a key that it does not own any more may be
-    /// served.
+    /// Checks that once a node has installed a table, no copy of a key that it lost can be served.
     func judgeCopies(ofLostKeysOf index: Int, _ process: ClusterProcess) throws(Finding) {
         let tables = process.loops.compactMap { $0.gate?.table }
         guard let oldest = tables.min(by: { $0.epoch < $1.epoch }) else { return }
@@ -125,7 +124,7 @@ extension WholeCluster {
                 guard let other = holder.process,
                     let copy = other.shards[key % Self.shardsPerNode].copy(of: keys[key]),
                     other.leases.entries[Int(copy.owner)].owner == nodes[index].id,
-                    // What an earlier life has given is waited for by the leader.
+                    // The leader waits out the leases granted by a previous process.
                     copy.session >= ReadSessions.firstNumber(ofLife: process.life),
                     other.leases.cells.covers(
                         copy.owner, copy.session, at: clock(of: holder.index))

@@ -1,5 +1,5 @@
-// What was there when its arc changed its owner is still there afterwards: a hand-off that loses
-// items breaks no promise to a client, but then nobody needs it.
+// Checks that items survive a change of owner. Losing items in a hand-off would break no guarantee
+// to clients, but would make the hand-off pointless.
 
 import ControlPlane
 import DataPlane
@@ -9,8 +9,8 @@ import Raft
 import Routing
 
 extension WholeCluster {
-    /// Checks that a leader does not keep proposing hand-offs that change no table: all else that
-    /// it has to do would wait behind them.
+    /// Checks that a leader does not keep proposing hand-offs that leave the table unchanged, which
+    /// would block all its other work.
     func judgeProposals(
         _ entries: [RaftInstance.Entry], of node: ClusterNode, _ process: ClusterProcess
     ) throws(Finding) {
@@ -28,7 +28,7 @@ extension WholeCluster {
         }
     }
 
-    /// Notes the arcs that come to a process by a loop's new table.
+    /// Records the incoming hand-off that a loop's new table describes.
     mutating func noteArrival(by table: RoutingTable, on index: Int, _ process: ClusterProcess) {
         let coming = table.topology.handOffs.first {
             $0.target == nodes[index].id && $0.targetLife == process.life
@@ -38,14 +38,14 @@ extension WholeCluster {
             process.arrival = ClusterArrival(handOff: coming)
         } else if process.arrival?.handOff.id == coming.id {
             process.arrival?.handOff = coming
-            // The source is some tables ahead, and has said its last word.
+            // The source is several tables ahead and has already sent its final message.
             if coming.phase == .copying, process.arrival?.isOver == true {
                 world.coverage.add(.lateTables)
             }
         }
     }
 
-    /// Looks at what a target has when it says that a hand-off is over.
+    /// Checks a target's items when it reports that a hand-off has finished.
     mutating func judgeEnd(
         of report: HandOffReport, _ process: ClusterProcess, _ loop: ClusterLoop
     ) throws(Finding) {
@@ -60,9 +60,9 @@ extension WholeCluster {
         try judgeDelivery(process, loop)
     }
 
-    /// Checks that the table which ends an abandoned hand-off voids all that it has brought.
+    /// Checks that the table that ends an abandoned hand-off invalidates every item it delivered.
     ///
-    /// The target also removes those items, but that takes long in a large shard.
+    /// The target also removes those items, but that is slow in a large shard.
     mutating func judgeAbandoned(
         by table: RoutingTable, _ process: ClusterProcess, _ loop: ClusterLoop
     ) throws(Finding) {
@@ -85,7 +85,7 @@ extension WholeCluster {
         }
     }
 
-    /// Checks that a target takes nothing of a hand-off once a later one has begun there.
+    /// Checks that a target accepts nothing from a hand-off once a later one has begun there.
     func judgeTaking(of frame: ClusterFrame, _ answer: HandOffHeader?, _ loop: ClusterLoop)
         throws(Finding)
     {
@@ -97,7 +97,7 @@ extension WholeCluster {
             "a message of hand-off \(id) counts during hand-off \(present)")
     }
 
-    /// Checks that nobody is sent items who does not know of a flush before them.
+    /// Checks that a target accepts items only if it knows of the flushes that preceded them.
     func judgeFlushes(of frame: ClusterFrame, _ process: ClusterProcess) throws(Finding) {
         guard let header = frame.handOffHeader, frame.payload.count > header.count,
             header.kind == .elements || header.kind == .final
@@ -109,17 +109,17 @@ extension WholeCluster {
             "hand-off \(header.id) brings items of flush \(header.knownFlush ?? 0) to \(known)")
     }
 
-    /// Checks that of the items that a process had before its arcs came back, those that are still
-    /// there when it has the last changes are the latest.
+    /// Checks that the items a process kept from an earlier ownership are up to date once the
+    /// hand-off has delivered the last changes.
     ///
-    /// They have the first version of an epoch; none is minted with it.
+    /// Kept items carry the first version of an epoch, which is never minted for a write.
     private mutating func judgeKeptItems(
         of arrival: ClusterArrival, _ process: ClusterProcess, _ loop: ClusterLoop
     ) throws(Finding) {
         let arcs = ArcSet(arrival.handOff.arcs, on: ring.kind)
         for key in keys.indices {
             let word = keys[key]
-            // Elsewhere there may be others, from hand-offs that came and went.
+            // Other arcs may hold items left over from earlier hand-offs.
             guard arcs.contains(word.span.bytes, KeyHash(of: word.span.bytes)),
                 let item = stored(key, in: process, at: loop.clock),
                 item.version & (1 << Version.counterBits - 1) == 0,
@@ -130,7 +130,7 @@ extension WholeCluster {
         }
     }
 
-    /// Checks that the target has all that its source has, once the source has said its last word.
+    /// Checks that the target has all of the source's items after the source's final message.
     mutating func judgeDelivery(_ process: ClusterProcess, _ loop: ClusterLoop) throws(Finding) {
         guard let arrival = process.arrival else { return }
         let handOff = arrival.handOff
@@ -147,7 +147,7 @@ extension WholeCluster {
                 process.arrival?.received[key] = latest
             } else if item == nil, let source, let giver = source.process,
                 giver.life == handOff.sourceLife,
-                // Else the arcs are its own again, or somebody else's, and what it has is newer.
+                // Otherwise the arcs have moved again, and the source's item is newer.
                 giver.loops.allSatisfy({ $0.router.sends(handOff: handOff.id) }),
                 case let number = key % Self.shardsPerNode,
                 !process.shards[number].hasFlushed(word, latest, unknownTo: giver.shards[number]),
@@ -163,9 +163,8 @@ extension WholeCluster {
 
     /// Returns true if a source would still serve an item.
     ///
-    /// One that was stored between a flush and the moment in which the shards follow it has been
-    /// ended by it; so has one that came to a target which knew nothing yet of the `flush_all`
-    /// before it.
+    /// A flush also removes items stored before the shards adopted its epoch, and items that
+    /// reached a target before the target learned of the preceding `flush_all`.
     private func counts(
         _ item: StoredValue, of key: Int, in process: ClusterProcess, sentTo arrival: ClusterArrival
     ) -> Bool {
@@ -178,7 +177,7 @@ extension WholeCluster {
         }
     }
 
-    /// Checks that the items of a hand-off are there when the table tells of it no more.
+    /// Checks that a hand-off's items are still present once it has left the table.
     mutating func judgeReceived(_ process: ClusterProcess, _ loop: ClusterLoop) throws(Finding) {
         guard let arrival = process.arrival, !arrival.received.isEmpty,
             process.loops.allSatisfy({ $0.router.areHandOffsSettled })
@@ -198,7 +197,7 @@ extension WholeCluster {
         }
     }
 
-    /// Returns the value that a process has stored under a key, whatever its table says.
+    /// Returns the value that a process has stored under a key, ignoring its table.
     private func stored(
         _ key: Int, in process: ClusterProcess, at now: Instant
     ) -> StoredValue? {

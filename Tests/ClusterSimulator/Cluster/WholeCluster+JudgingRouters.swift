@@ -1,19 +1,18 @@
-// The rules of routers, between two steps.
+// Checks the routers' invariants between steps.
 
 import Routing
 
 extension WholeCluster {
-    /// A router is looked at after so many turns: what is broken stays so, and each look takes
-    /// time.
+    /// The number of turns between checks; checks are slow, and a broken invariant stays broken.
     private static let checkedTurns = 8
 
-    /// Looks at the rules of a loop's router, if that is due.
+    /// Checks the invariants of a loop's router if a check is due.
     func checkIfDue(_ loop: ClusterLoop) throws(Finding) {
         loop.turns += 1
         if loop.turns.isMultiple(of: Self.checkedTurns) { try check(loop) }
     }
 
-    /// Looks whether the rules of a loop's router hold.
+    /// Checks the invariants of a loop's router.
     func check(_ loop: ClusterLoop) throws(Finding) {
         do throws(BrokenInvariant) { try loop.router.checkInvariants() } catch {
             throw Finding(

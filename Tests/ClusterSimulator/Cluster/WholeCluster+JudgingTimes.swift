@@ -1,18 +1,18 @@
-// No item outlives the time that its writer gave it, wherever it has gone since.
+// Checks that no item outlives its time to live, even after it was moved or copied.
 
 import Primitives
 
-/// The end of an item, in true time, if no clock has leapt since.
+/// An item's expiry in true time, valid as long as no clock has leapt since.
 struct ItemEnd {
     var at: Int64
     var leaps: Int
 }
 
 extension WholeCluster {
-    /// The distance that clocks may have after a few seconds of drift.
+    /// The allowance for a few seconds of clock drift.
     private static let slack: Int64 = 200_000_000
 
-    /// Judges what a command found, and notes what it left.
+    /// Checks that a command found no expired item, and records the expiry of what it wrote.
     mutating func judgeTime(
         _ operation: ClusterOperation, _ before: StoredValue?, _ after: StoredValue?,
         _ loop: ClusterLoop

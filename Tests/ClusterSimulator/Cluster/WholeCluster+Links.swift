@@ -1,5 +1,4 @@
-// A loop's connections to other nodes: greetings, breaks, and bytes that leave at the end of a
-// turn.
+// A loop's links to other nodes: handshakes, failures, and the frames sent at the end of a turn.
 
 import ControlPlane
 import Placement
@@ -8,7 +7,7 @@ import Routing
 import SWIM
 
 extension WholeCluster {
-    /// Begins a link that a loop's router wants.
+    /// Creates and opens a link that a loop's router has requested.
     mutating func connect(_ number: Int, _ loop: ClusterLoop) {
         guard let (member, output) = loop.router.forwarder.links.end(of: number),
             let receiver = machine(at: SWIMInstance.Address(member.peer.text))
@@ -26,7 +25,7 @@ extension WholeCluster {
         loop.slots[number] = nil
     }
 
-    /// Leaves links that lead to an earlier life of a member: its kernel has closed them.
+    /// Drops links to a member's previous process, whose kernel has closed them.
     mutating func leaveFormerLives(_ loop: ClusterLoop) throws(Finding) {
         guard let topology = loop.gate?.table.topology else { return }
         for member in topology.members {
@@ -54,7 +53,7 @@ extension WholeCluster {
             after: delays.within(50_000_000...ClusterLink.greetingPatience))
     }
 
-    /// Returns the delay of a message that must get through at once or not at all.
+    /// Returns the delay of a message that is never retransmitted, or nil if it is lost.
     private mutating func delivery(from sender: Int, to receiver: Int) -> Int64? {
         guard sender != receiver else { return delays.within(10_000...100_000) }
         switch world.network.fate(from: sender, to: receiver, at: world.now) {
@@ -71,7 +70,7 @@ extension WholeCluster {
         if case .hello = event.kind { return greet(event, action) }
         guard !postpone(action, for: event.owner.machine) else { return }
         let loop = process.loops[event.owner.loop]
-        // A loop hears of nothing in the middle of a turn.
+        // A loop receives no events in the middle of a turn.
         guard !loop.isBusy else {
             return world.schedule(action, after: max(loop.resumesAt - world.now, 1_000_000))
         }
@@ -95,12 +94,12 @@ extension WholeCluster {
             tellClosed(link, event.owner)
         case .hello: break
         }
-        // Requests may have waited for that.
+        // Requests may have been waiting for this link.
         wake(event.owner, after: 1_000)
         try check(loop)
     }
 
-    /// The other side answers a greeting.
+    /// Answers a greeting at the receiving node.
     private mutating func greet(_ event: LinkEvent, _ action: ClusterAction) {
         let receiver = event.link.receiver
         guard let process = nodes[receiver].process, !postpone(action, for: receiver),
@@ -114,7 +113,7 @@ extension WholeCluster {
         world.schedule(.link(answer), after: delay)
     }
 
-    /// Gives a link up until it is tried again.
+    /// Closes a link and schedules a reconnect.
     mutating func drop(_ link: ClusterLink, _ loop: ClusterLoop) throws(Finding) {
         let owner = loop.address
         world.coverage.add(.linksDropped)
@@ -127,14 +126,14 @@ extension WholeCluster {
         try carryOut(loop)
     }
 
-    /// The control plane hears that a member does not answer.
+    /// Notifies the control plane that a link to a member has failed.
     mutating func tellClosed(_ link: ClusterLink, _ owner: LoopAddress) {
         world.schedule(
             .linkClosed(machine: owner.machine, life: owner.life, link.member),
             after: delays.within(10_000...1_000_000))
     }
 
-    /// A frame has come to a machine where nobody listens to it any more.
+    /// Resets the connection of a frame whose receiving process no longer exists.
     mutating func refuseConnection(_ frame: ClusterFrame) {
         guard let delay = delivery(from: frame.receiver.machine, to: frame.sender.machine) else {
             return
@@ -149,7 +148,7 @@ extension WholeCluster {
 
     /// Returns the delay of a message on an open link.
     ///
-    /// What is lost is sent again by the kernel, and may come long after anybody waits for it.
+    /// The kernel retransmits lost packets, so a message may arrive long after its timeout.
     mutating func passage(from sender: Int, to receiver: Int) -> Int64? {
         guard sender != receiver else { return delays.within(10_000...100_000) }
         switch world.network.fate(from: sender, to: receiver, at: world.now) {
@@ -162,7 +161,7 @@ extension WholeCluster {
 
     // MARK: Bytes
 
-    /// Lets the turn's requests leave.
+    /// Sends the frames buffered in this turn.
     mutating func sendFrames(of loop: ClusterLoop) throws(Finding) {
         for link in loop.links where link.state == .open && link.output.unsent > 0 {
             let bytes = Array(link.output.bytes.unsafeBytes)
@@ -182,7 +181,7 @@ extension WholeCluster {
         let (address, node) = (loop.address, nodes[loop.address.machine])
         var givenUpAt = world.now
         var operations: [ClusterOperation] = []
-        // Hand-offs have numbers of their own.
+        // Hand-off frames use their own identifiers.
         if header.kind != .handOff,
             let request = loop.router.request(header.identifier, over: link.number)
         {
@@ -194,7 +193,7 @@ extension WholeCluster {
         }
         guard let delay = passage(from: address.machine, to: link.receiver) else {
             guard header.kind == .handOff else { return }
-            // It is a stream: what is behind a gap is lost, and so is the link.
+            // On a stream, everything after a lost message is lost too, so drop the link.
             world.coverage.add(.handOffsBegunAgain)
             return try drop(link, loop)
         }
@@ -216,7 +215,7 @@ extension WholeCluster {
         world.schedule(.frame(frame), after: link.lastArrival - world.now)
     }
 
-    /// The commands that a request consists of, as the observer knows them.
+    /// Returns the observer's operations for the commands in a request.
     private func operations(
         in payload: [UInt8], _ number: ConnectionNumber, _ first: Int, _ loop: ClusterLoop
     ) throws(Finding) -> [ClusterOperation] {
@@ -249,7 +248,7 @@ extension WholeCluster {
         return operations
     }
 
-    /// Lets answers leave to a member that has asked for them.
+    /// Sends answer frames back to the requesting member.
     mutating func send(_ bytes: [UInt8], to peer: ClusterPeer, _ address: LoopAddress) {
         guard let delay = passage(from: address.machine, to: peer.sender.machine) else { return }
         let arrival = max(world.now + delay, peer.link.lastReturn)
@@ -259,7 +258,7 @@ extension WholeCluster {
 }
 
 extension PeerFrame {
-    /// Takes the header that some bytes begin with.
+    /// Parses a header and removes it from the front of `bytes`.
     init?(taking bytes: inout ArraySlice<UInt8>) {
         guard bytes.count >= Self.headerBytes,
             let header = bytes.withUnsafeBytes({ $0.baseAddress.flatMap { PeerFrame(at: $0) } })

@@ -1,11 +1,11 @@
-// What clients of locks do and see.
+// Drives the simulated lock clients and checks their answers.
 
 import ControlPlane
 import Placement
 import Primitives
 
 extension WholeCluster {
-    /// After so long without a grant a healthy cluster has forgotten a lock.
+    /// The longest time that a healthy cluster may go without granting a lock.
     private static let grantPatience: Int64 = 7_000_000_000
 
     mutating func startLockClients() {
@@ -15,7 +15,7 @@ extension WholeCluster {
         }
     }
 
-    /// A client of locks does the next thing, or has waited long enough.
+    /// Runs a lock client's next step, or times out its current one.
     mutating func lockClientActs(_ number: Int, _ sequence: Int) {
         guard lockers[number].sequence == sequence, !isStopped else { return }
         if let step = lockers[number].step { return giveUp(step, number) }
@@ -25,12 +25,12 @@ extension WholeCluster {
             lockers[number].renewals -= 1
             return ask(.renew, number)
         }
-        // Some die with their lock; in peace nobody does, for locks must be given then.
+        // Some clients die holding a lock, but not during recovery, when grants are expected.
         if !isAtPeace, locking.chance(permille: 200) {
             world.coverage.add(.locksForsaken)
             return forget(number)
         }
-        // It works no more under it.
+        // The client stops using the lock before it sends the release.
         lockers[number].hadUntil = lockers[number].end
         lockers[number].end = 0
         ask(.release, number)
@@ -48,7 +48,7 @@ extension WholeCluster {
         ask(.acquire, number)
     }
 
-    /// Notes the clients in the queue now: each is to have the lock before this client.
+    /// Records the clients already in the queue, which must all get the lock before this client.
     private mutating func noteQueue(_ number: Int) {
         lockers[number].before = []
         guard let leader, let control = nodes[leader].process?.control else { return }
@@ -57,8 +57,8 @@ extension WholeCluster {
             control.state.locks.lock(name(of: number))?.waiters.map(\.caller) ?? []
     }
 
-    /// Moves clients that have a lock behind all others, for their next request: as their node does
-    /// if the lock was over before that heard of it.
+    /// Removes each lock's holder from the lists of earlier clients, because its node requeues it
+    /// at the back if the lock expires before the node learns of the grant.
     mutating func noteTurns(on index: Int) {
         guard let process = nodes[index].process, process.isLeader, index == leader else { return }
         for number in lockers.indices where !lockers[number].before.isEmpty {
@@ -69,7 +69,7 @@ extension WholeCluster {
 
     private func name(of number: Int) -> [UInt8] { Array("lock-\(lockers[number].lock)".utf8) }
 
-    /// Sends a request to some node.
+    /// Sends a request to a random running node.
     private mutating func ask(_ step: LockClient.Step, _ number: Int) {
         let client = lockers[number]
         guard let index = locking.pick(nodes.indices.filter { nodes[$0].process != nil }),
@@ -110,7 +110,7 @@ extension WholeCluster {
                     request: request)), after: locking.within(ClusterClient.delay))
     }
 
-    /// A request reaches a control plane.
+    /// Delivers a lock request to a control plane.
     mutating func receive(_ order: LockOrder, _ action: ClusterAction) throws(Finding) {
         guard nodes[order.machine].process?.life == order.life,
             !postpone(action, for: order.machine)
@@ -124,7 +124,7 @@ extension WholeCluster {
         try step(.request(.lock(request), ticket: order.ticket), on: order.machine)
     }
 
-    /// A node answers; the client hears of it a little later.
+    /// Schedules the delivery of a node's answer to its lock client.
     mutating func lockAnswered(_ ticket: UInt64, _ answer: Answer) {
         world.schedule(.lockAnswer(ticket, answer), after: locking.within(ClusterClient.delay))
     }
@@ -135,7 +135,7 @@ extension WholeCluster {
             .lockClient(number, sequence: lockers[number].sequence), after: delay)
     }
 
-    /// The client has no lock any more, or is not sure to have one.
+    /// Resets a client that no longer holds its lock, or cannot be sure that it does.
     private mutating func forget(_ number: Int) {
         lockers[number].step = nil
         lockers[number].token = 0
@@ -143,7 +143,7 @@ extension WholeCluster {
         next(number, after: locking.within(0...300_000_000))
     }
 
-    /// No answer came: the client hangs up, and may ask another node for the same.
+    /// Handles a timeout: the client disconnects and may retry on another node.
     private mutating func giveUp(_ step: LockClient.Step, _ number: Int) {
         send(nil, number)
         lockers[number].ticket = 0
@@ -161,7 +161,7 @@ extension WholeCluster {
 
     // MARK: Answers
 
-    /// An answer reaches its client, if that still waits for it.
+    /// Delivers an answer to its client, if the client is still waiting for it.
     mutating func deliver(_ answer: Answer, _ ticket: UInt64) throws(Finding) {
         guard let number = lockers.firstIndex(where: { $0.ticket == ticket }),
             let step = lockers[number].step, !isStopped
@@ -197,7 +197,7 @@ extension WholeCluster {
             world.coverage.add(.lockGrants)
             try ledgerOfLocks.granted(token, to: lockers[number])
             try judgeOrder(number)
-            // Who has waited does not know when its time began: it asks for it anew.
+            // A client that waited does not know when its lock time began, so it renews.
             if world.now - began > 50_000_000 {
                 world.coverage.add(.lockWaits)
                 guard has(.timeFromAnswer) else { return ask(.renew, number) }
@@ -216,16 +216,16 @@ extension WholeCluster {
         next(number, after: locking.within(0...Int64(lockers[number].seconds) * 600_000_000))
     }
 
-    /// Nobody has a lock before those who stood in its queue when it asked, and still want it.
+    /// Checks that no client gets a lock before those that were queued earlier and still want it.
     ///
-    /// Who was taken out of the table meanwhile has lost its place. A request that its client has
-    /// given up may come once more, late, and stands in the queue until its node takes it back.
+    /// A client whose node was removed from the table loses its place. An abandoned request may
+    /// arrive again late, and stays queued until its node withdraws it.
     private func judgeOrder(_ number: Int) throws(Finding) {
         let client = lockers[number]
         guard client.isFirstTry, let leader, let control = nodes[leader].process?.control,
             control.topology?.epoch == client.epoch,
             let lock = control.state.locks.lock(name(of: number)),
-            // A leader that is cut off, or deposed, does not know of the grant.
+            // A leader that is cut off or deposed does not know of the grant.
             lock.token >= client.token
         else { return }
         for waiter in lock.waiters
@@ -242,7 +242,7 @@ extension WholeCluster {
         return client.step == .acquire && Array(client.request.utf8) == claim.opaque
     }
 
-    /// A healed cluster gives locks.
+    /// Checks that a healed cluster grants locks.
     func judgeLocks() throws(Finding) {
         guard world.now - ledgerOfLocks.lastGrant > Self.grantPatience else { return }
         throw Finding(

@@ -1,5 +1,5 @@
-// What a loop does in a turn, as the node's own loops do it: take the newest table, read clock and
-// lease once, execute what had been received by then, then let the replies leave.
+// Runs a loop's turn as a real node does: install the newest table, read the clock and the lease
+// once, execute the input received so far, then send the replies.
 
 import ControlPlane
 import DataPlane
@@ -11,17 +11,17 @@ extension WholeCluster {
     /// The interval between two rounds of a loop's housekeeping, and its longest wait for events.
     private static let tickMilliseconds: Int64 = 100
 
-    /// Has a loop take a turn soon.
+    /// Schedules a turn of a loop.
     mutating func wake(_ loop: LoopAddress, after delay: Int64) {
         world.schedule(.turn(loop), after: delay)
     }
 
-    /// Something has come for a loop.
+    /// Adds an item to a loop's input and schedules a turn.
     mutating func put(_ item: ClusterLoop.Item, _ address: LoopAddress) {
         guard let process = process(address) else { return }
         let loop = process.loops[address.loop]
         loop.inbox.append(item)
-        // One turn takes all that has come by then.
+        // One turn handles everything that has arrived by then.
         let turn = world.now + delays.within(5_000...200_000)
         guard loop.nextTurn <= world.now || turn < loop.nextTurn else { return }
         loop.nextTurn = turn
@@ -58,7 +58,7 @@ extension WholeCluster {
         advise(loop)
         try takeOrders(loop, process)
         guard nodes[address.machine].process === process else { return }
-        // Links and the mailbox are read before the clock is.
+        // Links and the mailbox are read before the clock.
         (loop.work, loop.workHead) = ([], 0)
         while let place = loop.inbox.firstIndex(where: \.isReadAtOnce) {
             try execute(loop.inbox.remove(at: place), loop)
@@ -75,7 +75,7 @@ extension WholeCluster {
         try work(loop, process)
     }
 
-    /// Shows a loop the clock and the lease as they are now.
+    /// Gives a loop the current clock and serve lease.
     private func enter(_ loop: ClusterLoop, _ process: ClusterProcess) {
         loop.host.clock = (clock(of: loop.address.machine), 0)
         loop.host.lease = lease(of: process)
@@ -89,7 +89,7 @@ extension WholeCluster {
         return lease
     }
 
-    /// Goes on with a turn that stood still.
+    /// Resumes a paused turn.
     mutating func resume(_ address: LoopAddress, _ action: ClusterAction) throws(Finding) {
         guard let process = process(address), !postpone(action, for: address.machine) else {
             return
@@ -108,8 +108,8 @@ extension WholeCluster {
         }
         loop.compose(for: nil)
         try closeUnwanted(loop)
-        // A slice of a hand-off may be over before anything is sent: what changes meanwhile is
-        // late.
+        // Advance the clock, so that a hand-off's time slice may end before it sends anything and
+        // changes in between arrive late.
         loop.host.clock.pace = delays.within(10_000...120_000)
         loop.router.finishTurn()
         try carryOut(loop)
@@ -124,13 +124,13 @@ extension WholeCluster {
         try finishTurn(loop)
     }
 
-    /// Has a loop stand still in the middle of its turn.
+    /// Pauses a loop in the middle of its turn.
     private mutating func stand(_ loop: ClusterLoop, for pause: Int64) {
         loop.resumesAt = world.now + pause
         world.schedule(.resume(loop.address), after: pause)
     }
 
-    /// Returns the time for which the kernel runs something else now, if it does.
+    /// Occasionally returns a time for which the loop is descheduled.
     private mutating func standstill() -> Int64? {
         guard !isAtPeace, delays.chance(permille: 10) else { return nil }
         return delays.chance(permille: 100)
@@ -149,14 +149,14 @@ extension WholeCluster {
         world.coverage.add(.forwardsSentAgain, UInt64(loop.router.forwarder.takeSentCounts().again))
         try checkIfDue(loop)
         if !isAtPeace, delays.chance(permille: 2) {
-            // A long piece of work of its own.
+            // Simulate a long-running task on the loop.
             loop.sleepsUntil = world.now + delays.within(1_000_000...200_000_000)
         }
         if !loop.inbox.isEmpty || loop.nextTable != nil || loop.nextEpoch != nil {
             wake(loop.address, after: delays.within(1_000...50_000))
         }
         let wait = loop.router.waitMilliseconds(longest: Self.tickMilliseconds) * 1_000_000
-        // Each turn that asked for the next one would begin a row of its own.
+        // Keep one timer per loop, or every turn would start its own chain of wakeups.
         guard loop.nextTimeout <= world.now || world.now + wait + 1_000_000 < loop.nextTimeout
         else {
             return

@@ -1,4 +1,4 @@
-// The observer's view of a loop: each command that is executed, and the router's news.
+// The observer's view of a loop: every executed command and every router event.
 
 import Coherence
 import ControlPlane
@@ -27,31 +27,30 @@ struct ClusterExecution {
         let (beneath, start) = (shard.peek(command.key, at: whatever), output.bytes.count)
         outcome = shard.run(command, parser: Self.parser, at: now, reply: &output)
         reply = Array(output.bytes.unsafeBytes[start...])
-        // Under a new table an old shard's version may lie below the bound, and be lost at once.
+        // A shard in an old epoch may mint a version below the new table's bound, losing the write.
         let left = shard.peek(command.key, at: whatever)
         after = left == beneath ? before : left
     }
 }
 
-/// A command that waits until all copies of its key have ended, as the observer knows it.
+/// The observer's record of a command that waits for its key's copies to be invalidated.
 struct ClusterDeferred {
     let operation: ClusterOperation
-    /// The loop that it belongs to.
+    /// The loop that deferred the command.
     let loop: Int
-    /// The request of another node that it is.
+    /// The frame that carried the command, if it came from another node.
     let frame: ClusterFrame?
-    /// The time that it has waited for copies to end, without the time that its node stood still;
-    /// and the time until which that was counted.
+    /// The time waited so far, excluding pauses of the node, and the time it was last updated.
     var waited: Int64 = 0
     var counted: Instant
-    /// True if it has been run, or refused, and its loop may have yet to hear of it.
+    /// True once the command has run or been refused, even if its loop does not know yet.
     var isOver = false
 }
 
 extension WholeCluster {
     // MARK: Commands
 
-    /// Judges the command that a loop has just executed as it came.
+    /// Checks the command that a loop has just executed without deferring it.
     mutating func judge(
         _ operation: ClusterOperation, of end: ClusterEnd, _ loop: ClusterLoop
     ) throws(Finding) {
@@ -73,13 +72,13 @@ extension WholeCluster {
         try judgeTime(operation, before, after, loop)
         try judgeFence(operation, before, after, execution.reply, on: node, process)
         try ledger.executed(operation, before, after, at: world.now)
-        // Changes by a turn that stood still past its lease are neither acknowledged nor served.
+        // Changes made by a turn that paused past its lease are neither acknowledged nor served.
         if after != before, process.lease.end > clock(of: node.index) {
             try judgeChange(of: operation.key, on: node.index)
         }
     }
 
-    /// Judges a read that a copy has answered.
+    /// Checks a read that was answered from a copy.
     mutating func judgeCopy(
         _ seen: StoredValue?, readBy operation: ClusterOperation, _ end: ClusterEnd,
         _ loop: ClusterLoop
@@ -91,14 +90,14 @@ extension WholeCluster {
         try ledger.executed(operation, seen, seen, at: world.now)
     }
 
-    /// Notes a command that may wait for copies to end.
+    /// Records a command if it was deferred for invalidation.
     func note(
         _ deferral: Deferral, of operation: ClusterOperation, _ end: ClusterEnd,
         _ frame: ClusterFrame?, _ loop: ClusterLoop
     ) {
         guard case .deferred(let ticket) = deferral else { return }
         if case .client(let connection) = end {
-            // The router has sent the keys before it of its line.
+            // The router has already forwarded the earlier keys of this line.
             if !connection.gathered.isEmpty { connection.noteGathered(loop, before: 1) }
             connection.note([operation], loop)
         }
@@ -106,13 +105,13 @@ extension WholeCluster {
             operation: operation, loop: loop.number, frame: frame, counted: loop.clock)
     }
 
-    /// Checks that no right to fill a key outlives the connection that has won it on its own node.
+    /// Checks that a locally granted fill lease ends when its connection closes.
     func judgeFills(ofClosed connection: ClusterConnection, _ loop: ClusterLoop) throws(Finding) {
         for (key, token) in connection.tokens {
             let shard = loop.shard(of: hashes[key])
             var leases = shard.shard.fills
             guard shard.version(of: keys[key], at: loop.clock)?.value == token,
-                // One that has left with its arc and come back ends with its time.
+                // A lease that moved away with its arc and came back ends only by timeout.
                 case .serve? = verdict(loop, key), shard.epoch == token >> Version.counterBits,
                 leases.listen(hashes[key], loop: 0, at: loop.clock)
             else { continue }
@@ -122,9 +121,9 @@ extension WholeCluster {
         }
     }
 
-    // MARK: News
+    // MARK: Router events
 
-    /// Judges what a router has had executed, and passes its news on.
+    /// Checks the deferred commands that a router has run, and delivers its events.
     mutating func takeNews(of loop: ClusterLoop) throws(Finding) {
         let (host, index) = (loop.host, loop.address.machine)
         guard !(host.executions.isEmpty && host.lessors.isEmpty && host.news.isEmpty),
@@ -161,14 +160,14 @@ extension WholeCluster {
             }
             put(.mail(mail), process.loops[other].address)
         case .handOff(.reached(let moment)):
-            // Items that the process has just received may leave again.
+            // Items that the process has just received may be handed off again.
             if moment == .sourceBegins { process.arrival?.received = [:] }
             interrupt(loop, at: moment)
         case .handOff(.report(var report)):
             if report.news == .delivered || report.news == .undelivered {
                 try judgeEnd(of: report, process, loop)
             } else if !isAtPeace, delays.chance(permille: 60) {
-                // Now and then a source has had enough of it.
+                // Occasionally make the source give up.
                 report.news = .failed
             }
             world.schedule(
@@ -179,7 +178,7 @@ extension WholeCluster {
         }
     }
 
-    /// Counts what a loop's shard has met since this was done last.
+    /// Adds the events in a loop's shard since the last call to the coverage.
     mutating func countEvents(in shard: ClusterShard) {
         let (fills, counted) = (shard.shard.fills.statistics, shard.counted)
         let counts = [
@@ -197,7 +196,7 @@ extension WholeCluster {
 
     // MARK: Messages
 
-    /// Judges a message that a loop has taken, and its answer.
+    /// Checks a message that a loop has handled, and the loop's answer.
     mutating func judge(_ frame: ClusterFrame, answer: [UInt8], _ loop: ClusterLoop) throws(Finding)
     {
         let answer = Array(answer.dropFirst(PeerFrame.headerBytes))

@@ -1,36 +1,36 @@
-// A drill: a loop has read its clock, and stands still before it answers a holder that asks for
-// another read lease. Meanwhile the session runs out, and another loop of the same node changes a
-// key of which the holder has a copy, at the first moment at which it may. Then the first loop goes
-// on by its old clock: the session must not be extended, for its copy is of the old value.
+// A drill: a loop reads its clock and then pauses before it answers a holder's read lease renewal.
+// Meanwhile the session expires, and another loop of the same node changes a copied key at the
+// earliest allowed moment. The first loop then resumes with its old clock reading. It must not
+// extend the session, because the holder's copy is stale.
 
 import Coherence
 import Placement
 import Primitives
 import Routing
 
-/// A trap that lies in wait for a holder's question.
+/// A trap that pauses a loop when a holder's lease renewal arrives.
 struct LeaseTrap {
     let key: Int
     let owner: Int
     let holder: NodeID
-    /// The loop that stands still, until when its session lasts, and when it goes on.
+    /// The paused loop, the time its session expires, and the time it resumes.
     var caught: (loop: Int, sessionEnds: Int64, goesOn: Int64)?
 }
 
 extension WholeCluster {
-    /// The time after which clients' requests are done.
+    /// The time allowed for clients' requests in flight to finish.
     private static let rest: Int64 = 300_000_000
-    /// A holder gets a copy within so many reads.
+    /// The number of reads within which a holder gets a copy.
     private static let readsForCopy = 60
-    /// It asks for another lease within this time.
+    /// The time within which a holder renews its lease.
     private static let nextQuestion: Int64 = 400_000_000
-    /// So long after the session's end the loop goes on.
+    /// The delay from the session's expiry until the loop resumes.
     private static let lateness: ClosedRange<Int64> = 2_000_000...30_000_000
-    /// A lease that was asked for before the session's end is over by then.
+    /// The time after the session's expiry by which any lease requested before it has expired too.
     private static let aftermath: Int64 = 200_000_000
 
-    /// Returns the time for which a loop stands still now, if a trap waits for what it is about to
-    /// do.
+    /// Returns the time to pause a loop if it is about to handle the renewal that the trap waits
+    /// for.
     mutating func ambush(_ loop: ClusterLoop, _ process: ClusterProcess) -> Int64? {
         let address = loop.address
         guard let trap, trap.caught == nil, trap.owner == address.machine else { return nil }
@@ -52,7 +52,7 @@ extension WholeCluster {
         return pause
     }
 
-    /// Has a session run out while one loop is about to extend it.
+    /// Makes a session expire while one loop is about to extend it.
     mutating func outliveLease() throws(Finding) {
         guard copyPermille > 0, nodes.count > 1, let (key, owner) = drawOwnedKey(),
             let holder = choices.pick(nodes.filter { $0.index != owner })
@@ -87,7 +87,7 @@ extension WholeCluster {
         }
     }
 
-    /// A key and the machine that owns it.
+    /// Picks a random key and returns it with the machine that owns it.
     private mutating func drawOwnedKey() -> (key: Int, owner: Int)? {
         let key = choices.below(keys.count)
         guard let leader, let table = nodes[leader].process?.table else { return nil }
@@ -97,7 +97,7 @@ extension WholeCluster {
         return nodes.first { $0.id == member }.map { (key, $0.index) }
     }
 
-    /// Reads a key through a node until that has a copy; false where it gets none.
+    /// Reads a key through a node until the node has a copy; returns false if it never gets one.
     private mutating func isCopied(_ key: Int, to holder: Int) throws(Finding) -> Bool {
         for _ in 0..<Self.readsForCopy {
             _ = try carryOut(.gets, key, at: holder)

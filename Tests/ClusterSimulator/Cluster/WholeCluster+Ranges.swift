@@ -1,14 +1,14 @@
-// What nodes of a cluster with ranges say of them: so ranges are cut and moved while clients write.
+// Simulates the nodes' range reports, so that ranges are split and moved while clients write.
 
 import ControlPlane
 import Placement
 import Primitives
 
 extension WholeCluster {
-    /// So many items are said to be under each key: few keys are enough for a range to be cut.
+    /// The number of items reported per key, inflated so that a few keys trigger a split.
     private static let itemsPerKey: UInt64 = 300
 
-    /// A node says what its ranges hold, by its newest table and as if all keys were there.
+    /// Reports a node's range contents by its newest table, as if every key were stored.
     mutating func countRanges(on index: Int) throws(Finding) {
         guard ring.kind == .range, let process = nodes[index].process,
             let table = process.loops.first?.gate?.table

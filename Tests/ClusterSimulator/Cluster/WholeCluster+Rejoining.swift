@@ -1,17 +1,17 @@
-// A member leaves and comes back, and its arcs come to it with everything in them.
+// A drill: a member leaves and rejoins, and its arcs return with all their items.
 
 import ControlPlane
 import Placement
 import Primitives
 
 extension WholeCluster {
-    /// So long a member may be gone, and its arcs be on their way.
+    /// The time limit for the member to rejoin and get its arcs back.
     private static let rejoining: Int64 = 60_000_000_000
-    /// A cluster whose table has been the same for so long moves nothing any more.
+    /// The time without a table change after which rebalancing counts as finished.
     private static let quiet: Int64 = 1_000_000_000
 
-    /// Writes keys before a member leaves, and while arcs move: afterwards every key has its last
-    /// value.
+    /// Writes keys before a member leaves and while arcs move, then checks that every key has its
+    /// last value.
     mutating func rejoin() throws(Finding) {
         guard settings.movesItems, let leader,
             let index = nodes.indices.last(where: { $0 != leader && nodes[$0].weight > 0 }),
@@ -19,12 +19,12 @@ extension WholeCluster {
         else { return }
         var written = [String?](repeating: nil, count: keys.count)
         let end = world.now + Self.rejoining
-        // What is written without a token next does not let a key forget the one it has seen.
+        // The unfenced writes that follow must not make a key forget its token.
         try fenceKeys()
         try write(&written) { _ in true }
         world.note("drill: \(nodes[index].name) leaves and comes back")
         try step(.leave, on: index)
-        // It goes when others have what it had, or when that takes too long.
+        // The member leaves once its arcs are handed off, or after a timeout.
         var isEmptied = false
         while !isBack(index, after: life), world.now < end {
             try run(until: world.now + 1_000_000)
@@ -54,7 +54,7 @@ extension WholeCluster {
         try writeLate()
     }
 
-    /// Returns true if a node is a member again, in a later life.
+    /// Returns true if a node has rejoined with a newer boot ID.
     private func isBack(_ index: Int, after life: UInt64) -> Bool {
         guard let leader, let topology = nodes[leader].process?.control.topology,
             let process = nodes[index].process, process.life > life,
@@ -63,7 +63,7 @@ extension WholeCluster {
         return topology.members[position].incarnation == process.life
     }
 
-    /// Writes some of the keys again and again, until the table stays as it is.
+    /// Keeps writing some of the keys until the table stops changing.
     private mutating func writeWhileMoving(
         _ written: inout [String?], until end: Int64
     ) throws(Finding) {
@@ -78,8 +78,8 @@ extension WholeCluster {
         }
     }
 
-    /// Writes keys that are chosen, or whose value is not known, and notes what was acknowledged:
-    /// nil where something else may be there.
+    /// Writes the chosen keys and those with unknown values, recording each acknowledged value, or
+    /// nil if the outcome is unknown.
     private mutating func write(
         _ written: inout [String?], _ isChosen: (Int) -> Bool
     ) throws(Finding) {

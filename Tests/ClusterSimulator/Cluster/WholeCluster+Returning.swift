@@ -1,17 +1,17 @@
-// A member stands still until others have taken its arcs over, and comes back with all it had in
-// memory. Of that it may serve what nobody has changed meanwhile, and nothing else.
+// A drill: a member is paused until others take over its arcs, then resumes with its memory intact.
+// It may serve only the items that did not change in the meantime.
 
 import ControlPlane
 import Placement
 import Primitives
 
 extension WholeCluster {
-    /// The time that it stands still: membership needs some seconds to be sure of a death.
+    /// The length of the pause; failure detection takes several seconds.
     private static let absence: Int64 = 10_000_000_000
-    /// So long a key's new owner may take to accept a change.
+    /// The time that a key's new owner may take to accept a write.
     private static let takeOver: Int64 = 2_000_000_000
 
-    /// Stops a member in some runs, if the others can do without it.
+    /// Pauses a member in some runs, if the cluster can continue without it.
     mutating func returnWarm() throws(Finding) {
         guard settings.movesItems, havoc.chance(permille: 500), let leader,
             let index = nodes.indices.last(where: { $0 != leader && nodes[$0].weight > 0 }),
@@ -41,7 +41,7 @@ extension WholeCluster {
         } ?? true
     }
 
-    /// Changes a key, as soon as somebody owns it who may.
+    /// Changes a key, retrying until an owner accepts the command.
     private mutating func change(
         _ key: Int, by kind: ClusterOperation.Kind, through others: [Int]
     ) throws(Finding) {

@@ -1,4 +1,4 @@
-// The table of how evenly nodes are loaded.
+// Prints a table of how evenly load is spread over nodes.
 
 /// Prints the busiest node's load over the mean for clusters of several sizes.
 public enum LoadMeasurement {
@@ -26,7 +26,7 @@ public enum LoadMeasurement {
         var sums = [Double](repeating: 0, count: rules.count)
         var (hot, uniform) = (0, 0.0)
         for ring in 0..<rings {
-            // A size that makes no ring has no row.
+            // Skip sizes for which no ring can be built.
             guard let model = try? LoadModel(nodes: size, ring: ring, isBalanced: isBalanced)
             else { return "" }
             for (index, rule) in rules.enumerated() {

@@ -1,26 +1,26 @@
-// How evenly the nodes of a cluster are loaded by keys of very different popularity: worked out,
-// not played, from the rules that place keys and copies.
+// Computes how evenly skewed traffic loads a cluster's nodes. The result is calculated from the
+// placement and copy rules, without simulation.
 
 import Glibc
 import HotKeys
 public import Placement
 import Primitives
 
-/// Nodes, and keys that are asked for by Zipf's law; every node is asked equally often.
+/// A model with Zipf-distributed keys, in which every node receives the same number of requests.
 public struct LoadModel: Sendable {
     /// The number of nodes that serve a key.
     public enum Copies: Equatable, Sendable {
-        /// Its owner.
+        /// Only the owner serves the key.
         case none
-        /// So many, its owner among them, where it is hot.
+        /// This many nodes, including the owner, serve a hot key.
         case fixed(Int)
-        /// As many as the policy says.
+        /// The promotion policy chooses the number.
         case adaptive
     }
 
-    /// Keys of the model.
+    /// The default number of keys in the model.
     public static let keyCount = 1_000_000
-    /// Requests a second for each node: the policy's thresholds are rates.
+    /// Requests per second per node, needed because the policy's thresholds are rates.
     public static let ratePerNode = 50_000.0
 
     private let topology: Topology
@@ -28,14 +28,14 @@ public struct LoadModel: Sendable {
     private let policy: PromotionPolicy
     private let keys: Int
 
-    /// A cluster of nodes of equal weight.
+    /// Creates a cluster of nodes of equal weight.
     ///
     /// - Parameters:
-    ///   - nodes: How many.
-    ///   - ring: Which ring: names of nodes, and with them points, differ from one to another.
-    ///   - isBalanced: Whether overrides bring every share of the ring within 5 % of the mean.
-    ///   - keys: How many keys.
-    /// - Throws: ``PlacementError`` for a number of nodes that makes no ring.
+    ///   - nodes: The number of nodes.
+    ///   - ring: The ring's number, which varies the node names and thus their ring positions.
+    ///   - isBalanced: True if overrides bring every share of the ring within 5% of the mean.
+    ///   - keys: The number of keys.
+    /// - Throws: ``PlacementError`` if no ring can be built with this number of nodes.
     public init(
         nodes: Int, ring: Int, isBalanced: Bool, keys: Int = keyCount
     ) throws(PlacementError) {
@@ -56,18 +56,18 @@ public struct LoadModel: Sendable {
         self.keys = keys
     }
 
-    /// Nodes.
+    /// The number of nodes.
     public var nodes: Int { topology.members.count }
 
     /// Computes the load that each node answers from its own memory, as a multiple of the mean.
     ///
-    /// A holder answers what it is asked for itself; what other nodes are asked for they send on to
-    /// all holders alike: so each has an equal part.
+    /// A holder answers its own clients, and other nodes spread their requests evenly over all
+    /// holders, so each holder gets an equal share.
     ///
     /// - Parameters:
-    ///   - exponent: Zipf's; 0 for keys that are all asked for equally often.
-    ///   - copies: How many nodes serve hot keys.
-    /// - Returns: A load for each node, and how many keys had copies.
+    ///   - exponent: The Zipf exponent; 0 gives a uniform distribution.
+    ///   - copies: The number of nodes that serve a hot key.
+    /// - Returns: The load of each node, and the number of keys that had copies.
     public func loads(exponent: Double, _ copies: Copies) -> (loads: [Double], hotKeys: Int) {
         var (sum, weights) = (0.0, [Double]())
         weights.reserveCapacity(keys)
@@ -78,7 +78,7 @@ public struct LoadModel: Sendable {
         }
         var loads = [Double](repeating: 0, count: nodes)
         var hot = [Int](repeating: 0, count: nodes)
-        // What nodes count one by one: their own hot keys, and copies.
+        // The number of keys that each node tracks individually: its hot keys and copies.
         var listed = [Int](repeating: 0, count: nodes)
         for rank in 1...keys {
             let share = weights[rank - 1] / sum
@@ -89,7 +89,7 @@ public struct LoadModel: Sendable {
                 hot[owner] < trackedKeys && listed[owner] < HotKeyDetector.listCapacity
             let count = serving(key, hash, share, copies, isRoom: isRoom)
             if count > 1 { hot[owner] += 1 }
-            // Drawing takes time for each node.
+            // Choosing holders costs time per node, so skip it for keys without copies.
             let others =
                 count > 1
                 ? Rendezvous.holders(of: hash, count: count - 1, in: topology, owner: owner) : []

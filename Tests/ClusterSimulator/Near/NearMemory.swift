@@ -1,16 +1,16 @@
-// Memory that a near node shares, and programs that read it through near.h.
+// A near node's shared memory, and the programs that read it through near.h.
 
 import CNearReader
 import NearRegion
 import Primitives
 
-/// The region of one life of a near node; programs may go on reading it when that is over.
+/// The region of one near node process, which programs may keep reading after the process ends.
 final class NearMemory {
     static let shape = RegionShape(byteCount: 0, writers: 1)
-    /// The bytes at a region's end that hold copies: nobody reads there before a word leads there.
+    /// The size of the copy log at a region's end, which is only read through index entries.
     static let logBytes = 2 << 20
 
-    /// The memory itself, which a planted bug gives to the next life, too.
+    /// The region's memory, which a planted bug reuses for the next process.
     final class Pages {
         let region = UnsafeMutableRawPointer.allocate(
             byteCount: shape.regionBytes, alignment: 4_096)
@@ -18,7 +18,7 @@ final class NearMemory {
             byteCount: shape.countsBytes, alignment: 4_096)
 
         init() {
-            // What the kernel gives out is cleared, what was freed is not.
+            // Zero the memory as the kernel would; the allocator does not.
             region.initializeMemory(as: UInt8.self, repeating: 0, count: shape.regionBytes)
         }
 
@@ -28,12 +28,11 @@ final class NearMemory {
         }
     }
 
-    /// Pages that no process and no program uses any more: making them anew takes longer than all
-    /// that is done in them.
+    /// A pool of unused pages, because allocating them takes longer than an episode's work.
     final class Pool {
         private var pages: [Pages] = []
 
-        /// Returns pages of its own to whoever asks.
+        /// Returns pages that nothing else references.
         func next() -> Pages {
             for index in pages.indices where isKnownUniquelyReferenced(&pages[index]) {
                 return pages[index]
@@ -49,7 +48,7 @@ final class NearMemory {
     var part: RegionPart
     /// The machine's clock.
     var now = Instant(nanoseconds: 0)
-    /// Programs that have mapped it.
+    /// The programs that have mapped this region.
     var programs: [NearProgram] = []
     private var random: SeededGenerator
     private var fillers = 0
@@ -66,12 +65,12 @@ final class NearMemory {
         let (region, counts) = (UInt(bitPattern: pages.region), UInt(bitPattern: pages.counts))
         header = RegionHeader(writing: region, shape, life: life, secret: secret, timeNamespace: 0)
         part = RegionPart(0, of: region, counts: counts, shape, secret: secret)
-        // A lease changes rarely: then most programs get to the end of what they read.
+        // Lease changes are rare, so let most programs finish their reads during one.
         header.afterStep = { [unowned self] in letProgramsGoOn(permille: 800, loads: 1...60) }
         part.afterStep = { [unowned self] in letProgramsGoOn(permille: 200, loads: 1...20) }
     }
 
-    /// Lets programs go on in the middle of what the node does.
+    /// Runs some programs for a few loads in the middle of the node's update.
     private func letProgramsGoOn(permille: Int, loads: ClosedRange<Int64>) {
         for program in programs where random.chance(permille: permille) {
             program.goOn(Int32(random.within(loads)), at: now)
@@ -83,16 +82,16 @@ final class NearMemory {
             cell, session: lease.session, end: UInt64(max(0, lease.end.nanoseconds)))
     }
 
-    /// Stores large values under other keys, until all that was there before has made room.
+    /// Stores large values under other keys until all earlier copies are evicted.
     func crowdOut() {
-        // Programs may write the counts: where they say that nothing was read, nothing is kept.
+        // Programs can write the read counts; zeroed counts make the node keep nothing.
         if random.chance(permille: 500) {
             let seen = Int(NEAR_COUNTS_SEEN)
             (pages.counts + seen).initializeMemory(
                 as: UInt8.self, repeating: 0, count: Self.shape.countsBytes - seen)
         }
         let value = [UInt8](repeating: 0xEE, count: RegionShape.valueLimit)
-        // Three fit into each of two segments.
+        // Three values fit in each of the two segments.
         for _ in 0..<7 {
             fillers += 1
             let key = Array("filler-\(fillers)".utf8)
@@ -102,17 +101,17 @@ final class NearMemory {
     }
 }
 
-/// A program on the node's machine: it reads one key after the other.
+/// A program on the node's machine that reads one key after another.
 final class NearProgram {
     private let reader = near_program_make()
     private(set) var memory: NearMemory
-    /// The life whose memory it has mapped.
+    /// The boot ID of the process whose region is mapped.
     private var life: UInt64
     private(set) var key = 0
-    /// The write that was the last one done when it began to read.
+    /// The last completed write when the current read began.
     private(set) var floor = 0
     private(set) var hasEnded = true
-    /// The end of its last read; for a planted bug.
+    /// The time when the last read ended, used by a planted bug.
     private var lastTime: Instant?
     private let cachesTime: Bool
 
@@ -124,7 +123,7 @@ final class NearProgram {
 
     deinit { near_program_free(reader) }
 
-    /// Notices that the node has another region by now.
+    /// Switches to the node's new region.
     func map(_ memory: NearMemory) {
         unmap()
         self.memory = memory
@@ -132,7 +131,7 @@ final class NearProgram {
         memory.programs.append(self)
     }
 
-    /// Ends its use of the memory, which keeps it alive until then.
+    /// Unmaps the region, releasing its reference to this program.
     func unmap() { memory.programs.removeAll { $0 === self } }
 
     func begin(_ key: Int, _ bytes: [UInt8], floor: Int) throws(Finding) {
@@ -159,7 +158,7 @@ final class NearProgram {
         if hasEnded { lastTime = now }
     }
 
-    /// The value that it has read; nil where it has to ask the node.
+    /// The value that was read; nil if the program must ask the node instead.
     var value: [UInt8]? {
         var start: UnsafePointer<CChar>?
         let count = near_program_value(reader, &start)

@@ -1,12 +1,12 @@
-// One run of a near node and the programs beside it: many short episodes, as a node that was silent
-// once gets no copies for a while.
+// One run of a near node and its local programs. A run consists of many short episodes, because a
+// node that was unresponsive once gets no copies for a while.
 
-/// Runs a seed of a near node.
+/// Runs the near node simulation for one seed.
 enum NearSimulation {
-    /// Simulated seconds of an episode, whose troubles come one after the other.
+    /// The simulated seconds per episode, during which faults occur one after another.
     private static let episodeSeconds = 3
 
-    /// Runs the seed to its end, or to the first property that does not hold.
+    /// Runs the seed to completion or to the first violation.
     static func run(_ options: SimulationOptions) -> SimulationReport {
         var (digest, ticks, coverage) = (UInt64(0), UInt64(0), Coverage())
         let pool = NearMemory.Pool()

@@ -1,4 +1,4 @@
-// A node of the near world: one loop with its router, whose links are always open.
+// A node in the near simulation: one loop and its router, with links that are always open.
 
 import Coherence
 import DataPlane
@@ -8,22 +8,22 @@ import Routing
 
 /// A process of an owner, or of the near node.
 final class NearStation {
-    /// The place of the near node among the stations; the owners have those before it.
+    /// The near node's station index; the owners have the lower indices.
     static let near = 2
 
     let life: UInt64
     let shard = ClusterShard(index: 0)
     let host: ClusterHost
     var router: ClusterRouter
-    /// The connection that other nodes' messages come by, and that of a client.
+    /// The connection for other nodes' messages, and the connection for a client.
     let peer, client: ConnectionNumber
     private let id: NodeID
-    /// The links to the other stations, by their places.
+    /// The links to the other stations, with their station indices.
     private(set) var links: [(station: Int, number: Int, output: SendBuffer)] = []
 
     static func id(_ station: Int) -> NodeID { Member.id(ofName: "n\(station)") }
 
-    /// Returns the members of a table by which one station owns all keys.
+    /// Returns the members of a table in which one station owns all keys.
     static func members(owner: Int) -> [Member] {
         (0...near).map { station in
             let address = NodeAddress(host: "n\(station)", port: 1)
@@ -50,7 +50,7 @@ final class NearStation {
         router.beginTurn(at: now)
     }
 
-    /// Takes a table, and mints versions in its epoch.
+    /// Installs a table and adopts its epoch.
     func install(_ topology: Topology, at now: ClockReading) throws(PlacementError) {
         let table = try RoutingTable(topology, for: id)
         router.install(ServeGate(table), OwnHandOffs(table, life: life), ClusterFlushes())

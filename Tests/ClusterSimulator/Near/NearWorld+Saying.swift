@@ -1,4 +1,4 @@
-// The turns of the owners and the near node, and the way of their routers' messages.
+// The turns of the owners and the near node, and the delivery of their routers' messages.
 
 import Coherence
 import DataPlane
@@ -61,7 +61,7 @@ extension NearWorld {
         if isMoving {
             if present.host.memory.sessions.isRecallDone(at: now) { try takeOver() }
         } else if random.chance(permille: 3) {
-            // The keys go to the other owner, which knows nothing of copies.
+            // Move the keys to the other owner, which knows nothing about the copies.
             world.coverage.add(.recalls)
             let members = NearStation.members(owner: 1 - owner)
             nextTable = try Self.placing { try table.changing(members: members) }
@@ -92,7 +92,7 @@ extension NearWorld {
         }
     }
 
-    /// Gives a station a table; both owners call all keys hot, and want copies on the near node.
+    /// Installs a table on a station; the near node also learns that it should copy every key.
     func install(_ table: Topology, on index: Int) throws(Finding) {
         try Self.placing { try stations[index].install(table, at: clock(index)) }
         guard index == NearStation.near else { return }
@@ -109,7 +109,7 @@ extension NearWorld {
 
     // MARK: The near node
 
-    /// The node renews its leases, and has a client that reads a key.
+    /// Runs a turn of the near node, which renews its leases and serves one client read.
     mutating func nodesTurn() throws(Finding) {
         for change in postponed { change() }
         postponed.removeAll()
@@ -133,7 +133,7 @@ extension NearWorld {
         world.schedule(.nodesTurn(life: node.life), after: 3_000_000)
     }
 
-    /// Repeats in shared memory what has become of the node's copies and of an owner's lease.
+    /// Mirrors changes to the node's copies and to an owner's lease into shared memory.
     private mutating func mirror(_ news: [RouterNews], leaseOf cell: Int?, isRecall: Bool) {
         let (node, memory) = (stations[NearStation.near], memory)
         if let cell, case let lease = node.host.memory.leases.entries[cell].lease {
@@ -160,7 +160,7 @@ extension NearWorld {
 
     // MARK: Messages
 
-    /// Ends a station's turn: what its router has to say leaves, each message by itself.
+    /// Ends a station's turn and sends each of its router's messages separately.
     private mutating func finishTurn(of index: Int) throws(Finding) {
         let station = stations[index]
         station.router.finishTurn()
@@ -184,7 +184,7 @@ extension NearWorld {
         }
     }
 
-    /// A station is asked something, and may answer.
+    /// Delivers a request to a station and sends its answer, if any.
     mutating func take(question message: NearMessage) throws(Finding) {
         let station = stations[message.asked]
         station.beginTurn(at: clock(message.asked))
@@ -217,7 +217,7 @@ extension NearWorld {
         try finishTurn(of: message.asked)
     }
 
-    /// A station gets the answer to its question.
+    /// Delivers an answer to the station that sent the request.
     mutating func take(answer message: NearMessage) throws(Finding) {
         let (station, now) = (stations[message.asker], clock(message.asker))
         var bytes = ByteWriter(capacity: 128)

@@ -1,15 +1,15 @@
-// Two owners of some keys, a node that holds copies of them, and programs on its machine that read
-// the memory it shares, through near.h, and may stand still between any two loads.
+// Simulates two owners, a near node that holds copies of their keys, and local programs that read
+// its shared memory through near.h and may pause between any two loads.
 //
-// Each of the three runs the router that nodes run. The world between them loses, delays and
-// reorders what is said.
+// All three nodes run the production router. The network between them loses, delays and reorders
+// messages.
 
 import Coherence
 import Placement
 import Primitives
 import Routing
 
-/// A change of a key; its number tells its value.
+/// A write to a key; its number determines the value.
 struct NearWrite {
     var number: Int
     var key: Int
@@ -17,7 +17,7 @@ struct NearWrite {
 
 /// A message over a link between two stations, or the answer to it.
 struct NearMessage {
-    /// The station that has opened the link, its process, and the one at the far end.
+    /// The requesting station, its boot ID, and the receiving station.
     let asker: Int
     let life: UInt64
     let asked: Int
@@ -30,9 +30,9 @@ struct NearMessage {
 /// The world of one episode.
 struct NearWorld {
     enum Action {
-        /// A message reaches a station, whichever process runs there.
+        /// A request reaches a station's current process.
         case question(NearMessage)
-        /// Its answer reaches the process that has asked.
+        /// An answer reaches the process that sent the request.
         case answer(NearMessage)
         case ownersTurn
         case nodesTurn(life: UInt64)
@@ -50,25 +50,25 @@ struct NearWorld {
     let clocks: [NodeClock]
     /// Both owners, and the process of the near node.
     var stations: [NearStation] = []
-    /// Regions that programs may still read, and that of the present process among them.
+    /// The current process's region, and all regions that programs may still read.
     var memory: NearMemory
     var memories: [NearMemory]
     let pool: NearMemory.Pool
     var programs: [NearProgram] = []
-    /// Planted bugs do this later.
+    /// The region updates that a planted bug delays.
     var postponed: [() -> Void] = []
     /// The owner of the keys, and its table.
     var owner = 0
     var table: Topology
-    /// The table by which the other owner is about to take over, and the items that it gets.
+    /// The table under which the other owner is about to take over, and the items it receives.
     var nextTable: Topology?
     var items: [String?] = []
-    /// Each owner's writes that wait for the end of copies, by ticket.
+    /// Each owner's writes that wait for invalidation, by ticket.
     var waiting: [[UInt64: NearWrite]] = [[:], [:]]
-    /// The number of writes, and of each key the last one that is done.
+    /// The number of writes, and the last completed write of each key.
     var writes = 0
     var done = Array(repeating: 0, count: keyCount)
-    /// Until then the node's process stands still, and nothing passes between it and the owners.
+    /// The end of the near node's pause, and the end of its partition from the owners.
     var (pausedUntil, cutUntil): (Int64, Int64) = (0, 0)
     var random: SeededGenerator
 
@@ -118,13 +118,13 @@ struct NearWorld {
 
     static func name(_ key: Int) -> [UInt8] { Array("key-\(key)".utf8) }
 
-    /// The value that a write stores: as long as its number says, and all of it tells whose it is.
+    /// Returns a write's value, which varies in length and identifies the write in every part.
     static func value(_ key: Int, _ number: Int) -> [UInt8] {
         let word = "\(key):\(number);"
         return Array(String(repeating: word, count: 1 + number % 9).utf8)
     }
 
-    /// Lets true time pass up to `end`.
+    /// Runs the simulation until true time `end`.
     mutating func run(until end: Int64) throws(Finding) {
         while world.now < end, let action = world.next() { try take(action) }
     }
@@ -152,14 +152,14 @@ struct NearWorld {
         }
     }
 
-    /// Puts what a process is to do off until it goes on.
+    /// Reschedules an action if the near node is paused; returns true if so.
     private mutating func postpone(_ action: Action) -> Bool {
         guard pausedUntil > world.now else { return false }
         world.schedule(action, after: pausedUntil - world.now + 1)
         return true
     }
 
-    /// Says something, which may be lost or take long.
+    /// Sends a message, which may be lost or delayed.
     mutating func say(_ action: Action) {
         world.coverage.add(.copyMessages)
         guard world.now >= cutUntil, !random.chance(permille: 5) else {
@@ -184,8 +184,8 @@ struct NearWorld {
         world.schedule(.trouble, after: random.within(300_000_000...1_500_000_000))
     }
 
-    /// The node's process ends wherever it is, and the next one begins at once; programs go on
-    /// reading what the former has left.
+    /// Kills the near node's process and starts the next one immediately, while programs keep
+    /// reading the previous region.
     private mutating func restart() throws(Finding) {
         (pausedUntil, postponed) = (0, [])
         let (former, life) = (memory, memory.life + 1)
@@ -203,7 +203,7 @@ struct NearWorld {
         let program = programs[number]
         if program.hasEnded {
             try judge(program)
-            // Some are late to notice that their node is another one.
+            // Some programs are slow to notice that the node has restarted.
             let isGone = !memories.contains { $0 === program.memory }
             if isGone || program.memory !== memory && random.chance(permille: 20) {
                 program.map(memory)
@@ -220,7 +220,7 @@ struct NearWorld {
             after: random.within(standsStill ? 1_000_000...600_000_000 : 1...50_000))
     }
 
-    /// A read returns the last write that was done when it began, or a later one.
+    /// Checks that a read returned the last write completed before it began, or a later one.
     private mutating func judge(_ program: NearProgram) throws(Finding) {
         guard let value = program.value else { return world.coverage.add(.misses) }
         world.coverage.add(.copyReads)

@@ -1,9 +1,9 @@
-// What can happen to a simulated Raft cluster.
+// The events in a simulated Raft cluster.
 
 import Primitives
 import Raft
 
-/// A message on its way; an object, so that the queue moves a pointer.
+/// A message in flight; a class, so that the event queue only moves a pointer.
 final class RaftPacket {
     let sender: NodeID
     let receiver: NodeID
@@ -16,9 +16,9 @@ final class RaftPacket {
     }
 }
 
-/// Something that happens at one moment.
+/// A scheduled simulation event.
 enum RaftAction {
-    /// A process looks at its clock.
+    /// A process's timer fires.
     case tick(machine: Int, life: UInt64)
     /// A packet arrives.
     case arrive(RaftPacket)
@@ -32,14 +32,14 @@ enum RaftAction {
     case start(machine: Int)
     /// A client does its next operation.
     case client(Int)
-    /// A client waits no longer for operation so and so.
+    /// A client's operation times out.
     case giveUp(client: Int, ticket: UInt64)
-    /// The operator looks after the members.
+    /// The operator checks the membership.
     case operate
 }
 
 extension RaftAction {
-    /// The number that enters the digest beside the time.
+    /// The value mixed into the trace digest along with the event's time.
     var summary: UInt64 {
         switch self {
         case .tick(let machine, _): 1 &<< 32 | UInt64(machine)
@@ -58,7 +58,7 @@ extension RaftAction {
 }
 
 extension RaftInstance.Message {
-    /// A number that differs for messages that say different things.
+    /// A hash that distinguishes messages with different contents.
     var summary: UInt64 {
         var digest = TraceDigest(value: term)
         switch body {
@@ -98,7 +98,7 @@ extension RaftInstance.Message {
 }
 
 extension RaftInstance.Entry {
-    /// A hash over its payload.
+    /// A hash of the entry's index and payload.
     var hash: UInt64 {
         var digest = TraceDigest(value: index)
         switch payload {

@@ -1,39 +1,39 @@
-// The clients of the simulated cluster: what they asked for and still wait for.
+// The simulated clients and their outstanding operations.
 
 import Primitives
 
 /// Clients that each do one operation after another.
 struct RaftClients {
-    /// Clients at work: enough for some thousand operations a minute, whatever happens.
+    /// The number of clients, enough for a few thousand operations per minute under any faults.
     static let count = 8
-    /// A client gives an operation up after this long; it may still take effect.
+    /// The timeout of an operation, which may still take effect afterwards.
     static let patience: Int64 = 1_000_000_000
-    /// Between an answer and the next operation lies at most this much.
+    /// The pause between an answer and the next operation.
     static let thinkTime: ClosedRange<Int64> = 0...100_000_000
-    /// Operations of 1,000 that read.
+    /// The number of reads per 1,000 operations.
     static let readPermille = 350
 
-    /// One operation that is not answered.
+    /// An outstanding operation.
     struct Operation {
         var client: Int
         var isRead: Bool
-        /// The index that it must not be placed before.
+        /// The lowest log index at which the operation may be linearized.
         var floor: UInt64
-        /// The machine that was asked, and its life.
+        /// The machine that received the operation, and its boot ID.
         var machine: Int
         var life: UInt64
     }
 
-    /// Operations by ticket; looked up, never walked.
+    /// The outstanding operations by ticket; never iterated, to keep runs deterministic.
     var open: [UInt64: Operation] = [:]
-    /// Tickets of which a server said that they will not take effect.
+    /// The tickets that a server said would never take effect.
     var refused: Set<UInt64> = []
     /// The command of each committed entry.
     var commands: [UInt64: UInt64] = [:]
-    /// Operations begun.
+    /// The number of operations started.
     var begun: UInt64 = 0
-    /// Writes and reads answered since the second phase began.
+    /// The number of writes and reads answered since the faults stopped.
     var answeredInPeace: UInt64 = 0
-    /// Clients stop asking when the run draws to its end.
+    /// True once the run is ending and clients start no more operations.
     var areStopped = false
 }

@@ -1,12 +1,12 @@
-// Drills of changes of members that leaders do not live to commit (dissertation 4.1 and 4.2.2;
-// Ongaro, "bug in single-server membership changes", raft-dev 2015). Chance hardly ever meets them:
-// they need an even number of voters, and the right ones cut off within a millisecond.
+// Drills in which a leader fails before it commits a membership change (dissertation 4.1 and 4.2.2;
+// Ongaro, "bug in single-server membership changes", raft-dev 2015). Random faults almost never
+// produce these cases, which need an even number of voters and specific cuts within a millisecond.
 
 import Primitives
 import Raft
 
 extension RaftCluster {
-    /// One of the drills in some seeds, by the seed: they take some seconds each.
+    /// Runs one of the drills for half of the seeds, since each takes several seconds.
     mutating func changeMembersInTrouble() throws(Finding) {
         guard options.seed % 4 < 2 else { return }
         steward.rests = true
@@ -18,18 +18,18 @@ extension RaftCluster {
             }
         }
         steward.rests = false
-        // The operator brings the voters back to the number that is wanted.
+        // The operator restores the desired number of voters.
         try run(until: world.now + 2_000_000_000)
     }
 
-    /// An even number of voters, and a learner that was one of them.
+    /// An even number of voters, and a learner that was demoted to make it even.
     private struct Scene {
         var leader: Int
         var others: [Int]
         var learner: Int
     }
 
-    /// Makes one voter of an odd number a learner; nil where that is not possible.
+    /// Demotes one of an odd number of voters to a learner; returns nil if that is not possible.
     private mutating func evenVoters() throws(Finding) -> Scene? {
         let leader = try leadership().leader
         let others = nodes.indices.filter { $0 != leader && isVoter($0, of: leader) }
@@ -42,11 +42,11 @@ extension RaftCluster {
         return Scene(leader: leader, others: Array(others.dropLast()), learner: learner)
     }
 
-    /// Two leaders that each know half of two changes: neither may find a majority for its half.
+    /// Checks that two leaders with different uncommitted changes cannot both reach a majority.
     ///
-    /// Of 2k voters the leader promotes a learner, which alone hears of it. The next leader at once
-    /// removes the one before, while it reaches k of 2k - 1 voters, itself included. Then these are
-    /// cut off, and the others, k + 1 of 2k + 1, go on.
+    /// With 2k voters, the leader promotes a learner, and only that learner hears of it. The next
+    /// leader immediately removes the previous one while it reaches k of 2k - 1 voters, itself
+    /// included. That group is then cut off, and the others, k + 1 of 2k + 1, continue.
     private mutating func changesByTwoLeaders(_ scene: Scene) throws(Finding) {
         let (leader, learner) = (scene.leader, scene.learner)
         world.note("drill: \(nodes[leader].id) promotes \(nodes[learner].id), unheard by the rest")
@@ -76,8 +76,10 @@ extension RaftCluster {
         _ = try leadership()
     }
 
-    /// A leader that an uncommitted change removes may have the only log with which anybody can win
-    /// (dissertation 4.2.2): of 2k voters only k others are there, and they lack its last entry.
+    /// Checks that a leader removed by an uncommitted change still runs for election if only its
+    /// log can win (dissertation 4.2.2).
+    ///
+    /// Of 2k voters only k others are up, and they lack its last entry.
     private mutating func leaverIsNeeded(_ scene: Scene) throws(Finding) {
         let leader = scene.leader
         let others = nodes.indices.filter { $0 != leader }

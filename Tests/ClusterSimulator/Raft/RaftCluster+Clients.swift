@@ -1,4 +1,4 @@
-// What clients do and see.
+// Drives the simulated clients and checks their answers.
 
 import Primitives
 import Raft
@@ -31,7 +31,7 @@ extension RaftCluster {
             .propose(.command(command.bytes(padding: padding.command)), ticket: ticket), on: index)
     }
 
-    /// Any server that runs; often the leader.
+    /// Picks a running server, favouring the leader.
     private mutating func serverToAsk() -> Int? {
         if let leader, choices.chance(permille: 500), nodes[leader].machine.pausedUntil <= world.now
         {
@@ -43,7 +43,7 @@ extension RaftCluster {
             })
     }
 
-    /// A client's patience has ended.
+    /// Times out a client's operation.
     mutating func giveUp(_ client: Int, _ ticket: UInt64) {
         guard clients.open.removeValue(forKey: ticket) != nil else { return }
         world.schedule(.client(client), after: choices.within(RaftClients.thinkTime))
@@ -60,13 +60,13 @@ extension RaftCluster {
     private mutating func finish(_ ticket: UInt64, isAnswered: Bool) {
         guard let operation = clients.open.removeValue(forKey: ticket) else { return }
         if isAnswered, isAtPeace { clients.answeredInPeace += 1 }
-        // Who was refused waits a little: an election takes its time.
+        // A rejected client backs off briefly, to allow time for an election.
         let pause = isAnswered ? 0 : choices.within(0...50_000_000)
         world.schedule(
             .client(operation.client), after: pause + choices.within(RaftClients.thinkTime))
     }
 
-    /// A server tells what became of a proposal.
+    /// Handles a server's answer to a proposal.
     mutating func answered(
         _ ticket: UInt64, _ outcome: RaftInstance.ProposalOutcome, on index: Int
     ) throws(Finding) {
@@ -114,12 +114,12 @@ extension RaftCluster {
         }
     }
 
-    /// Remembers that a server said of `ticket` that it will not take effect.
+    /// Records a server's claim that `ticket` will never take effect.
     private mutating func refuse(_ ticket: UInt64) throws(Finding) {
         clients.refused.insert(ticket)
     }
 
-    /// Looks at an entry when the first server applies it.
+    /// Records an entry when the first server applies it.
     mutating func noteCommitted(_ entry: RaftInstance.Entry) {
         world.coverage.add(.commits)
         switch entry.payload {
@@ -129,7 +129,7 @@ extension RaftCluster {
         }
     }
 
-    /// A read may be answered.
+    /// Answers and checks a read that is ready.
     mutating func readReady(
         _ ticket: UInt64, _ place: UInt64, on index: Int
     ) throws(Finding) {
@@ -147,7 +147,7 @@ extension RaftCluster {
         finish(ticket, isAnswered: true)
     }
 
-    /// A read cannot be answered.
+    /// Handles a read that the server could not answer.
     mutating func readFailed(_ ticket: UInt64, on index: Int) {
         guard operation(ticket, on: index) != nil else { return }
         world.coverage.add(.readsRefused)

@@ -1,10 +1,10 @@
-// What servers write, and what the observer knows to be safe on their disks.
+// The servers' disk writes, and the observer's record of what is durable.
 
 import Primitives
 import Raft
 
 extension RaftCluster {
-    /// Hands `persistence` to the disk; the number of its last write.
+    /// Writes `persistence` to the disk and returns the number of its last write.
     mutating func write(_ persistence: RaftInstance.Persistence, on index: Int) -> Int {
         let written = damaged(persistence)
         var writes = nodes[index].files.writes(written)
@@ -16,7 +16,7 @@ extension RaftCluster {
         return number
     }
 
-    /// Returns the part of a write that a planted bug leaves.
+    /// Returns a write as modified by the planted bug, if any.
     private mutating func damaged(
         _ persistence: RaftInstance.Persistence
     ) -> RaftInstance.Persistence {
@@ -33,7 +33,7 @@ extension RaftCluster {
         return persistence
     }
 
-    /// Follows the log that a server has just asked to have on disk.
+    /// Updates the observer's log with the entries that a server has asked to persist.
     mutating func noteLog(
         _ persistence: RaftInstance.Persistence, on index: Int, leads: Bool
     ) throws(Finding) {
@@ -54,7 +54,7 @@ extension RaftCluster {
         }
     }
 
-    /// Notes that `persistence` survives whatever comes.
+    /// Records that `persistence` is now durable.
     mutating func noteDurable(_ persistence: RaftInstance.Persistence, on index: Int) {
         if let hardState = persistence.hardState { nodes[index].durable = hardState }
         if let snapshot = persistence.snapshot, let mark = ledger.committedMark(snapshot.index),
@@ -69,9 +69,9 @@ extension RaftCluster {
         }
     }
 
-    /// "Committed" means that a majority has it on disk (section 5.3).
+    /// Checks that a majority of voters has each committed entry on disk (section 5.3).
     ///
-    /// While members change, the majority before the change is enough: one voter fewer.
+    /// During a membership change the previous majority, with one voter fewer, is enough.
     func judgeDurability(_ index: Int) throws(Finding) {
         guard let configuration = nodes[index].instance?.configuration else { return }
         let mark = ledger.committedMark(ledger.commitIndex)
@@ -88,7 +88,7 @@ extension RaftCluster {
         }
     }
 
-    /// Starts a process from what its disk gives back; a disk that lies is refused and replaced.
+    /// Starts a process from its disk; a corrupt disk is rejected and replaced.
     mutating func startProcess(on index: Int) throws(Finding) {
         let state: RaftInstance.PersistedState
         do throws(RaftFiles.Corruption) {
@@ -166,7 +166,7 @@ extension RaftCluster {
 }
 
 extension RaftInstance.PersistedState {
-    /// The entries that count beside the snapshot.
+    /// The entries that follow the snapshot and are consistent with it.
     var followingEntries: [RaftInstance.Entry] {
         guard let first = entries.first, first.index <= snapshot.index else { return entries }
         let offset = Int(snapshot.index - first.index)

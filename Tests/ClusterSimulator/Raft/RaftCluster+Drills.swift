@@ -1,15 +1,15 @@
-// Drills: single faults in an otherwise healthy cluster, with what must come of each (dissertation
-// 6.2, 9.6; Howard and Abraham, "Raft does not guarantee liveness in the face of network faults").
+// Drills: single faults in an otherwise healthy cluster, each with its expected outcome
+// (dissertation 6.2, 9.6; Howard and Abraham, "Raft does not guarantee liveness in the face of
+// network faults").
 
 import Primitives
 import Raft
 
 extension RaftCluster {
-    /// The time in which a cluster of undisturbed clocks and links has to settle: some split
-    /// elections.
+    /// The time that a cluster without faults may take to settle, allowing for a few split votes.
     static let settlingTime: Int64 = 5_000_000_000
 
-    /// All drills, one after the other.
+    /// Runs all drills in sequence.
     mutating func drill() throws(Finding) {
         guard options.nodes > 2 else { return }
         try memberReturns()
@@ -19,10 +19,11 @@ extension RaftCluster {
         try changeMembersInTrouble()
     }
 
-    /// A member that was cut off comes back and changes nothing: that is what pre-votes are for.
+    /// Checks that a member returning from a partition does not depose the leader, thanks to
+    /// pre-votes.
     ///
-    /// While clients write, its log is behind, which alone costs it their votes; so once more
-    /// without them.
+    /// While clients write, the member's outdated log alone would cost it the votes, so the drill
+    /// is repeated without clients.
     mutating func memberReturns() throws(Finding) {
         let before = try leadership()
         let others = nodes.indices.filter { $0 != before.leader && isVoter($0, of: before.leader) }
@@ -41,13 +42,14 @@ extension RaftCluster {
         }
     }
 
-    /// A leader without a majority steps down within an election time-out, and another one leads.
+    /// Checks that a leader without a majority steps down within an election timeout and is
+    /// replaced.
     private mutating func leaderIsCutOff() throws(Finding) {
         let before = try leadership()
         let others = nodes.indices.filter { $0 != before.leader }
         world.note("drill: leader \(nodes[before.leader].id) is cut off")
         setCut(of: [before.leader], from: others, by: 1)
-        // The shortest election time-out on a clock 1 % slow, and a tick.
+        // The shortest election timeout on a clock that is 1% slow, plus a tick.
         try run(until: world.now + 320_000_000)
         guard !nodes[before.leader].leads else {
             throw Finding("check-quorum", "\(nodes[before.leader].id) leads without a majority")
@@ -62,7 +64,8 @@ extension RaftCluster {
         try run(until: world.now + 1_000_000_000)
     }
 
-    /// Voters 1 to n - 2 see each other, the last two one of them each: it must settle.
+    /// Checks that the cluster settles when two voters can each reach only one of the other, fully
+    /// connected voters.
     private mutating func partialPartitionSettles() throws(Finding) {
         let leader = try leadership().leader
         let voters = nodes.indices.filter { isVoter($0, of: leader) }.shuffled(using: &choices)
@@ -88,14 +91,14 @@ extension RaftCluster {
         try run(until: world.now + Self.settlingTime)
     }
 
-    /// A leader that hands over is followed by the one it named, at once.
+    /// Checks that a leadership transfer promptly makes the named voter the leader.
     private mutating func leaderSends() throws(Finding) {
         let before = try leadership()
         let others = nodes.indices.filter { $0 != before.leader && isVoter($0, of: before.leader) }
         guard let heir = choices.pick(others) else { return }
         world.note("drill: \(nodes[before.leader].id) hands over to \(nodes[heir].id)")
         try step(.transferLeadership(to: nodes[heir].id), on: before.leader)
-        // Well below an election time-out: nobody waits for one.
+        // Well below an election timeout, since a transfer must not wait for one.
         try run(until: world.now + 150_000_000)
         guard try leadership().leader == heir else {
             throw Finding("leadership transfer", "\(nodes[heir].id) does not lead")
@@ -120,7 +123,7 @@ extension RaftCluster {
         nodes[leader].instance?.configuration.voters.contains(nodes[index].id) ?? false
     }
 
-    /// Cuts the links between two groups, or mends them.
+    /// Cuts or restores the links between two groups.
     mutating func setCut(of some: [Int], from others: [Int], by change: Int) {
         for one in some {
             for other in others {

@@ -1,9 +1,9 @@
-// What the world does to the servers.
+// Injects faults into the servers.
 
 import Primitives
 import Raft
 
-/// Something that has begun and will end.
+/// A fault in progress that has to be ended later.
 enum Trouble {
     case network(NetworkTrouble)
     case slowDisk(machine: Int)
@@ -83,7 +83,7 @@ extension RaftCluster {
         troubles.append(trouble)
     }
 
-    /// Ends what began as number `number`.
+    /// Ends the disturbance with this number.
     mutating func relieve(_ number: Int) {
         switch troubles[number] {
         case .network(let trouble): trouble.end(&world)
@@ -93,7 +93,7 @@ extension RaftCluster {
         troubles[number] = nil
     }
 
-    /// A running server; in one of three cases the leader.
+    /// Picks a running server, favouring the leader one time in three.
     private mutating func victim() -> Int? {
         if let leader, havoc.chance(permille: 330) { return leader }
         return havoc.pick(nodes.indices.filter { nodes[$0].machine.isUp })
@@ -127,7 +127,7 @@ extension RaftCluster {
         replaceDisk(of: index)
     }
 
-    /// Damages a file of a server that is down; it must refuse to start from it.
+    /// Stops a server and corrupts one of its files; the server must then refuse to start from it.
     private mutating func flipBit(_ index: Int, lasting: Int64) {
         guard canLoseDisk(of: index) else { return }
         stop(index, losingPower: false, forHowLong: lasting / 2)

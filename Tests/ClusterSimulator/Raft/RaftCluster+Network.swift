@@ -1,10 +1,10 @@
-// What servers say, checked against what they have on disk.
+// Checks the servers' messages against what they have on disk.
 
 import Primitives
 import Raft
 
 extension RaftCluster {
-    /// Sends a message, after a look at what it promises.
+    /// Checks a message's claims and sends it.
     mutating func send(
         _ said: RaftInstance.Message, from index: Int, to receiver: NodeID
     ) throws(Finding) {
@@ -26,7 +26,7 @@ extension RaftCluster {
         switch message.body {
         case .preVoteRequest, .preVoteResponse, .heartbeat, .heartbeatResponse, .proposal,
             .proposalResponse, .readRequest, .readResponse:
-            return  // These claim nothing of what is on disk.
+            return  // These claim nothing about the disk.
         case .voteResponse(granted: true):
             try judgeVote(for: receiver, message.term, of: index)
         case .voteRequest:
@@ -52,7 +52,7 @@ extension RaftCluster {
     ) throws(Finding) {
         let id = nodes[index].id
         let durable = nodes[index].durable
-        // A later term on disk says nothing of the vote in this one; the ledger does.
+        // If the disk has a later term, only the ledger can check this term's vote.
         guard durable.term > term || (durable.term == term && durable.vote == candidate) else {
             throw Finding(
                 "a vote is on disk before it is given", "\(id) votes for \(candidate) in \(term)")
@@ -60,7 +60,7 @@ extension RaftCluster {
         try ledger.voted(id, for: candidate, term: term)
     }
 
-    /// The message as its receiver decodes it, in runs that encode what is sent.
+    /// Returns the message after encoding and decoding it, in runs that test the wire format.
     private mutating func overTheWire(
         _ message: RaftInstance.Message
     ) throws(Finding) -> RaftInstance.Message {

@@ -1,4 +1,4 @@
-// The shell: what carries a server's effects out, in the order that the contract demands.
+// The shell, which carries out a server's effects in the order that `RaftInstance` requires.
 
 import Primitives
 import Raft
@@ -164,7 +164,7 @@ extension RaftCluster {
 }
 
 extension RaftInstance.Entry {
-    /// The command's bytes, or nil when it is none.
+    /// The command's bytes, or nil if the entry is not a command.
     var command: [UInt8]? {
         if case .command(let bytes) = payload { return bytes }
         return nil

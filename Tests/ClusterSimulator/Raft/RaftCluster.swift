@@ -1,23 +1,22 @@
-// A cluster of Raft servers in a world that wishes them ill.
+// A simulated cluster of Raft servers under fault injection.
 
 import Primitives
 import Raft
 
-/// All servers, their world, their clients, and the observers that judge them.
+/// The servers, their world, their clients and the observers that check them.
 ///
-/// Files `RaftCluster+X.swift` hold what is done by the shell, by the world, by clients and by the
-/// operator.
+/// The `RaftCluster+X.swift` files implement the shell, the faults, the clients and the operator.
 struct RaftCluster {
-    /// A process looks at its clock this often, in nanoseconds of its own clock.
+    /// The interval between a process's ticks, in nanoseconds of its own clock.
     static let tickInterval: Int64 = 10_000_000
-    /// Machines beside those that found the cluster: they begin empty and join later.
+    /// The number of machines besides the founders, which start empty and join later.
     static let spareMachines = 2
 
     let options: SimulationOptions
     let settings: RaftInstance.Settings
     /// Bytes that pad each command and each snapshot, so that logs and chunks have some size.
     let padding: (command: Int, snapshot: Int)
-    /// After so many bytes the log goes on in another file.
+    /// The size in bytes after which the log continues in a new file.
     let segmentLimit: Int
     /// True if every message is encoded and decoded on its way.
     let passesWire: Bool
@@ -31,7 +30,7 @@ struct RaftCluster {
     var clients = RaftClients()
     var steward = RaftSteward()
 
-    /// Streams of chance: for the world's doings, for disks, for clients and for seeds of servers.
+    /// Separate random streams for faults, disks, clients and the servers' seeds.
     var havoc: SeededGenerator
     var disks: SeededGenerator
     var choices: SeededGenerator
@@ -39,7 +38,7 @@ struct RaftCluster {
 
     var plan: FaultPlan
     var troubles: [Trouble?] = []
-    /// True once the second phase has begun: nothing is disturbed any more.
+    /// True once the second phase, which has no faults, has begun.
     var isAtPeace = false
 
     init(_ options: SimulationOptions) {
@@ -55,9 +54,9 @@ struct RaftCluster {
         seeds = SeededGenerator(seed: options.seed, purpose: 6)
         let count = options.nodes + Self.spareMachines
         world = World(machines: count, seed: options.seed, isTraced: options.isTraced)
-        // Leases reckon with clocks that drift within a bound; a leap is beyond any.
+        // Leases assume bounded clock drift, which a leap would violate.
         let leases = settings.readsByLease
-        // Servers of Raft speak over streams, to numbers.
+        // Raft servers use streams and numeric addresses, so these faults do not apply.
         let kinds = Disturbance.allCases.filter { kind in
             kind != .datagramBlock && kind != .blindness && (!leases || kind != .clockLeap)
         }
@@ -70,7 +69,7 @@ struct RaftCluster {
         }
     }
 
-    /// Small limits, so that each is met within seconds; different ones for each seed.
+    /// Returns random per-seed limits, small enough that each is reached within seconds.
     private static func drawSettings(_ draw: inout SeededGenerator) -> RaftInstance.Settings {
         var settings = RaftInstance.Settings()
         settings.readsByLease = draw.chance(permille: 500)
@@ -83,7 +82,7 @@ struct RaftCluster {
         return settings
     }
 
-    /// Puts the founders' state on their disks and sets everything going.
+    /// Writes the founders' initial state to their disks and starts the simulation.
     mutating func found() throws(Finding) {
         let founders = nodes[..<options.nodes].map(\.id)
         let state = RaftInstance.PersistedState.founding(
@@ -106,7 +105,7 @@ struct RaftCluster {
         if options.seconds > 0 { scheduleDisturbance() }
     }
 
-    /// Lets true time pass up to `end`.
+    /// Runs the simulation until true time `end`.
     mutating func run(until end: Int64) throws(Finding) {
         while world.now < end, let action = world.next() {
             world.digest.mix(action.summary)
@@ -164,7 +163,7 @@ struct RaftCluster {
         try drain(index)
     }
 
-    /// Puts an event of a paused process off until it goes on; true if that was so.
+    /// Reschedules an event if its process is paused; returns true if so.
     private mutating func postpone(_ action: RaftAction, for index: Int) -> Bool {
         let until = nodes[index].machine.pausedUntil
         guard until > world.now else { return false }

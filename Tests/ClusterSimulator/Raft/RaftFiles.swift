@@ -1,13 +1,13 @@
-// How the simulated shell lays out term, vote, snapshot and log on its virtual disk: the records
-// and rules of the Raft room, on files as the node's own log has them.
+// The layout of term, vote, snapshot and log on the virtual disk. It uses the Raft module's records
+// and rules, with the same files as a real node's log.
 
 import Primitives
 import Raft
 
-/// The files of one server: `vote` and `snapshot` are replaced as a whole, the log is a row of
-/// segments of which only the last one grows.
+/// One server's files: `vote` and `snapshot` are replaced whole, and the log is a sequence of
+/// segments of which only the last grows.
 struct RaftFiles {
-    /// Files that must not be trusted.
+    /// An error for a corrupt file.
     struct Corruption: Error {
         var file: String
         var reason: RaftError?
@@ -15,7 +15,7 @@ struct RaftFiles {
 
     private struct Segment {
         var number: Int
-        /// The highest index that any of its entries had.
+        /// The highest index of any entry ever written to the segment.
         var highestIndex: UInt64
     }
 
@@ -23,7 +23,7 @@ struct RaftFiles {
     static let snapshot = "snapshot"
     private static let prefix = "log-"
 
-    /// A segment of so many bytes is followed by another one.
+    /// The size in bytes after which a new segment begins.
     private let segmentLimit: Int
     private var segments: [Segment] = []
     private var lastBytes = 0
@@ -88,7 +88,7 @@ struct RaftFiles {
 }
 
 extension VirtualDisk.Write {
-    /// True if it replaces a server's snapshot.
+    /// True if the write replaces a server's snapshot.
     var isSnapshot: Bool {
         if case .replace(RaftFiles.snapshot, _) = self { return true }
         return false
@@ -97,11 +97,11 @@ extension VirtualDisk.Write {
 
 // Opening.
 extension RaftFiles {
-    /// The checks that opening makes; all of them but for planted bugs.
+    /// The checks made when opening the files; only planted bugs turn any off.
     struct Care {
-        /// Damage is refused.
+        /// True if corrupt files are rejected.
         var refusesDamage = true
-        /// A record that a crash cut short is removed.
+        /// True if a record torn by a crash is removed.
         var removesTornEnd = true
     }
 

@@ -1,15 +1,15 @@
-// The observer of a Raft cluster: it sees every node at once and forgets nothing.
+// The observer of a Raft cluster, which sees all nodes and keeps their whole history.
 
 import Primitives
 
-/// Everything any node has ever promised, and the properties that promises must keep.
+/// The history of all nodes' votes and log entries, checked against Raft's safety properties.
 ///
 /// Property names follow Figure 3.2 of Ongaro's dissertation (2014). Each check costs O(1) per
-/// entry, so that they run after every event.
+/// entry, so all of them run after every event.
 struct RaftLedger {
     typealias Mark = ShadowLog.Mark
 
-    /// A place in a log as one leader filled it.
+    /// A log position, identified by index and term.
     private struct Place: Hashable {
         var index: UInt64
         var term: UInt64
@@ -23,9 +23,9 @@ struct RaftLedger {
     private var leaders: [UInt64: NodeID] = [:]
     private var votes: [Ballot: NodeID] = [:]
     private var entries: [Place: UInt64] = [:]
-    /// Marks of all committed entries, by index; nothing is ever taken out of it.
+    /// The marks of all committed entries by index; never truncated.
     private var committed = [Mark(term: 0, chain: 0)]
-    /// The term in which each was committed, or a later one; by index, never falling.
+    /// For each index, an upper bound on the term in which it was committed; non-decreasing.
     private var commitTerms: [UInt64] = [0]
     private var states: [UInt64: UInt64] = [:]
 
@@ -50,9 +50,9 @@ struct RaftLedger {
             throw Finding("one leader per term", "\(other) and \(leader) lead term \(term)")
         }
         leaders[term] = leader
-        // Leader Completeness: what was committed in earlier terms; a leader whose last votes come
-        // late may lack what a later one has committed meanwhile. With a base above that, the
-        // snapshot holds it all.
+        // Leader Completeness covers only entries committed in earlier terms: a leader whose votes
+        // arrive late may lack what a later leader has committed. If the log's base is above the
+        // last such entry, the snapshot contains them all.
         guard let last = commitTerms.lastIndex(where: { $0 < term }), log.baseIndex <= last else {
             return
         }
@@ -98,7 +98,7 @@ struct RaftLedger {
         entries[place] = mark.chain
     }
 
-    /// `node` drops what follows `index`.
+    /// Records that `node` drops the entries after `index`.
     mutating func truncated(
         _ node: NodeID, after index: UInt64, leads: Bool, log: inout ShadowLog
     ) throws(Finding) {
@@ -132,7 +132,7 @@ struct RaftLedger {
         }
     }
 
-    /// State Machine Safety again, by what came of it: equal prefixes give equal states.
+    /// State Machine Safety, checked on the results: equal log prefixes give equal states.
     mutating func applied(_ node: NodeID, _ index: UInt64, state: UInt64) throws(Finding) {
         guard index <= commitIndex else {
             throw Finding("apply after commit", "\(node) applies uncommitted entry \(index)")

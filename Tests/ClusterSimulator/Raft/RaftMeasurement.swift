@@ -1,11 +1,11 @@
-// How long a cluster is without a leader after the leader's crash.
+// Measures how long a cluster has no leader after the leader crashes.
 
 import Primitives
 import Raft
 
-/// Times of elections in otherwise undisturbed clusters.
+/// Measures election times in clusters without other faults.
 enum RaftMeasurement {
-    /// One line per cluster size: times from a crash of the leader to the next one.
+    /// Returns one line per cluster size with the times from a leader's crash to the next leader.
     static func lines(seeds: ClosedRange<UInt64>, sizes: [Int]) -> [String] {
         sizes.map { size in
             var times = Quantiles()
@@ -21,7 +21,7 @@ enum RaftMeasurement {
     private static func election(_ seed: UInt64, _ size: Int) -> Int64? {
         var cluster = RaftCluster(SimulationOptions(seed: seed, nodes: size, seconds: 0))
         do throws(Finding) {
-            // The operator changes no members and hands no leadership over.
+            // Keep the operator from changing members or transferring leadership.
             cluster.isAtPeace = true
             try cluster.found()
             try cluster.run(until: 3_000_000_000 + cluster.choices.within(0...500_000_000))

@@ -3,7 +3,7 @@
 import Primitives
 import Raft
 
-/// A server, what its shell has yet to do, and what the observer knows of its disk.
+/// A server, its pending effects, and the observer's record of its disk.
 struct RaftNode {
     /// A proposal that is in the leader's log and waits to be applied.
     struct WaitingWrite {
@@ -15,27 +15,27 @@ struct RaftNode {
     var id: NodeID
     var machine: Machine
     var files: RaftFiles
-    /// The process's protocol value; nil while it is down.
+    /// The process's Raft state; nil while the server is down.
     var instance: RaftInstance?
     var registers = Registers()
 
     /// Effects that wait for the disk, in order.
     var queue: [RaftInstance.Effect] = []
-    /// The number of effects in ``queue`` that are carried out.
+    /// The number of effects in ``queue`` that have been carried out.
     var queueHead = 0
     /// The write that is being synced.
     var syncing: RaftInstance.Persistence?
     var waitingWrites: [WaitingWrite] = []
 
-    /// The log as the process has it.
+    /// The log in the process's memory.
     var log = ShadowLog()
-    /// The log as its disk surely has it.
+    /// The log that is known to be durable.
     var durableLog = ShadowLog()
-    /// Term and vote as its disk surely has them.
+    /// The term and vote that are known to be durable.
     var durable = RaftInstance.HardState()
-    /// The voters it counted on when its process ended.
+    /// The voters in the server's configuration when its process ended.
     var lastVoters: [NodeID] = []
-    /// The highest term and commit index seen in this life.
+    /// The highest term and commit index seen in the current process.
     var highestTerm: UInt64 = 0
     var highestCommit: UInt64 = 0
 
@@ -57,7 +57,7 @@ struct RaftNode {
         var lastIndex: UInt64 = 0
     }
 
-    /// A look at the process; the instance itself is not copied for it.
+    /// A summary of the process's state, read without copying the instance.
     var glance: Glance {
         guard let term = instance?.term, let commitIndex = instance?.commitIndex,
             let lastIndex = instance?.lastIndex
@@ -66,7 +66,7 @@ struct RaftNode {
             isUp: true, leads: leads, term: term, commitIndex: commitIndex, lastIndex: lastIndex)
     }
 
-    /// Takes the next effect, unless the disk holds it up.
+    /// Removes and returns the next effect, unless a sync is in progress.
     mutating func nextEffect() -> RaftInstance.Effect? {
         guard syncing == nil, queueHead < queue.count else { return nil }
         let effect = queue[queueHead]
@@ -81,7 +81,7 @@ struct RaftNode {
         return effect
     }
 
-    /// Forgets what a process knows when it ends.
+    /// Discards the in-memory state when a process ends.
     mutating func forgetProcess() {
         lastVoters = instance?.configuration.voters ?? lastVoters
         instance = nil

@@ -1,4 +1,4 @@
-// One run of a Raft cluster: chaos, then peace, then judgement.
+// One run of a Raft cluster: a phase with faults, a recovery phase, then the final checks.
 
 import Primitives
 import Raft
@@ -7,10 +7,10 @@ import Raft
 enum RaftSimulation {
     /// After the last disturbance a cluster must have recovered within this time.
     static let recovery: Int64 = 10_000_000_000
-    /// After that clients stop, and within this time all servers hold the same.
+    /// The time within which all servers must converge after the clients stop.
     static let settling: Int64 = 2_000_000_000
 
-    /// Runs the seed to its end, or to the first property that does not hold.
+    /// Runs the seed to completion or to the first violation.
     static func run(_ options: SimulationOptions) -> SimulationReport {
         var cluster = RaftCluster(options)
         var violation: Violation?
@@ -20,7 +20,7 @@ enum RaftSimulation {
             try cluster.makePeace()
             try cluster.run(until: cluster.world.now + recovery)
             try cluster.judgeRecovery()
-            // Clocks that keep to no bound keep to no deadline, either.
+            // The drills' deadlines do not hold with unbounded clock drift.
             if !cluster.has(.driftBeyondBound) { try cluster.drill() }
             cluster.clients.areStopped = true
             try cluster.run(until: cluster.world.now + settling)
@@ -42,7 +42,7 @@ enum RaftSimulation {
 }
 
 extension RaftCluster {
-    /// In peace there is one leader, clients are served, and the members are those that are wanted.
+    /// Checks that a recovered cluster has a leader, serves clients and has the desired members.
     func judgeRecovery() throws(Finding) {
         guard let leader, let configuration = nodes[leader].instance?.configuration else {
             throw Finding("a healed cluster has a leader", "there is none")
@@ -60,7 +60,7 @@ extension RaftCluster {
         }
     }
 
-    /// In silence all members come to hold the same.
+    /// Checks that all members reach the same state once the clients have stopped.
     func judgeAgreement() throws(Finding) {
         guard let leader, let configuration = nodes[leader].instance?.configuration else {
             throw Finding("a healed cluster keeps its leader", "there is none")

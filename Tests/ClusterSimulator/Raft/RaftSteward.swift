@@ -1,34 +1,34 @@
-// The operator of the simulated cluster: replaces what is lost, and changes members for no reason.
+// The simulated operator, which replaces lost servers and makes random membership changes.
 
 import Primitives
 import Raft
 
-/// The operator's knowledge and wishes.
+/// The operator's state and goals.
 struct RaftSteward {
-    /// The interval between the operator's looks, in nanoseconds.
+    /// The interval between operator actions, in nanoseconds.
     static let interval: Int64 = 150_000_000
 
-    /// Voters wanted in the long run.
+    /// The desired number of voters.
     var wantedVoters = 0
-    /// Voters by the newest committed configuration.
+    /// The voters in the newest committed configuration.
     var committedVoters: [NodeID] = []
     var committedLearners: [NodeID] = []
-    /// Identities whose disks are gone: they never come back.
+    /// The identities whose disks were lost, which never return.
     var lost: [NodeID] = []
-    /// The logs of those disks.
+    /// The logs that were on the lost disks.
     var lostLogs: [NodeID: ShadowLog] = [:]
     /// A server whose file has been damaged while it was down.
     var damaged: NodeID?
     /// The next identity, for a machine with a new disk.
     var nextIdentity: UInt64 = 100
-    /// True if it leaves the members alone, for a drill.
+    /// True while the operator makes no changes, during a drill.
     var rests = false
-    /// Tickets of its proposals lie above those of all clients.
+    /// The operator's next ticket, above all client tickets.
     var nextTicket: UInt64 = 1 << 40
 }
 
 extension RaftCluster {
-    /// The operator looks after the members, once.
+    /// Performs one round of operator actions.
     mutating func operate() throws(Finding) {
         world.schedule(.operate, after: RaftSteward.interval)
         guard !steward.rests, let leader, let configuration = nodes[leader].instance?.configuration
@@ -44,7 +44,7 @@ extension RaftCluster {
         try propose(change, on: leader)
     }
 
-    /// Asks a server for a change of members.
+    /// Proposes a membership change on a server.
     mutating func propose(
         _ change: RaftInstance.MembershipChange, on index: Int
     ) throws(Finding) {
@@ -53,7 +53,7 @@ extension RaftCluster {
         try step(.propose(.change(change), ticket: steward.nextTicket), on: index)
     }
 
-    /// Chooses the most urgent change: away with the lost, up with the learners, in with the new.
+    /// Chooses the most urgent change: remove lost servers, promote learners, then add new servers.
     private mutating func nextChange(
         _ configuration: RaftInstance.Configuration, leader: NodeID
     ) -> RaftInstance.MembershipChange? {
@@ -68,7 +68,7 @@ extension RaftCluster {
         if wants || choices.chance(permille: 100), let index = choices.pick(outside) {
             return .addLearner(nodes[index].id)
         }
-        // Nobody is sent away while a disk is gone that has not shown it yet.
+        // Remove no server while a disk has damage that is not yet detected.
         guard !isAtPeace, steward.damaged == nil, choices.chance(permille: 80) else { return nil }
         if choices.chance(permille: 300), let learner = choices.pick(configuration.learners) {
             return choices.chance(permille: 500) ? .remove(learner) : .promote(learner)
@@ -91,15 +91,15 @@ extension RaftCluster {
         steward.committedLearners = configuration.learners
     }
 
-    /// Returns true if the cluster can bear that the disk of this machine is lost for good.
+    /// Returns true if the cluster can tolerate losing this machine's disk permanently.
     ///
-    /// One lost disk at a time, until the members no longer count on it: consensus promises to
-    /// survive the loss of a minority.
+    /// Consensus only survives the loss of a minority, so no second disk is lost while any member
+    /// still depends on the first.
     func canLoseDisk(of index: Int) -> Bool {
         guard steward.damaged == nil else { return false }
         let configurations = nodes.map { $0.instance?.configuration.voters ?? $0.lastVoters }
         return (configurations + [steward.committedVoters]).allSatisfy { voters in
-            // A server that knows of no members counts on nobody.
+            // A server without a configuration depends on no disk.
             voters.isEmpty
                 || (voters.count > 2 && !voters.contains { steward.lost.contains($0) })
         }

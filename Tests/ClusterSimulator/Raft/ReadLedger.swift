@@ -1,18 +1,18 @@
-// Linearizability of what clients saw, judged against the one order that the log gives.
+// Checks that client operations are linearizable in the order of the log.
 
-/// The order of all client operations, and whether each answer fits real time.
+/// Checks that the log order of client operations is consistent with real time.
 ///
 /// Writes take effect in log order, so a history is linearizable (Herlihy and Wing, TOPLAS 1990)
-/// exactly when no operation is placed before one that had been answered when it began: a read that
-/// saw the state after entry `i` is placed there.
+/// exactly when no operation is placed before one that had been answered when it began. A read that
+/// saw the state after entry `i` is placed at `i`.
 struct ReadLedger {
-    /// The highest place of an answered operation.
+    /// The highest log index of any answered operation.
     private(set) var answered: UInt64 = 0
 
-    /// Returns the index that an operation which begins now must not be placed before.
+    /// Returns the lowest log index at which an operation starting now may be placed.
     func floor() -> UInt64 { answered }
 
-    /// A write that began above `floor` was answered as entry `index`.
+    /// Checks a write that started at `floor` and was answered as entry `index`.
     mutating func wrote(_ index: UInt64, floor: UInt64) throws(Finding) {
         guard index > floor else {
             throw Finding("linearizable writes", "entry \(index) began after \(floor) was answered")
@@ -20,7 +20,7 @@ struct ReadLedger {
         answered = max(answered, index)
     }
 
-    /// A read that began above `floor` was answered from the state after entry `index`.
+    /// Checks a read that started at `floor` and saw the state after entry `index`.
     mutating func read(_ index: UInt64, floor: UInt64, how: String) throws(Finding) {
         guard index >= floor else {
             throw Finding(

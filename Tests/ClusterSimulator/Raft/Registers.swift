@@ -2,12 +2,12 @@
 
 /// Registers that commands overwrite, and a hash over all commands so far.
 struct Registers: Equatable {
-    /// Registers: few, so that operations meet.
+    /// The number of registers, kept small so that operations conflict.
     static let count = 8
 
-    /// One command: which register gets which value.
+    /// A command that writes a value to a register.
     struct Command: Equatable {
-        /// Unique in the run, and the value that is written.
+        /// The value to write, which is unique within the run.
         var number: UInt64
         var register: Int
 
@@ -49,18 +49,18 @@ struct Registers: Equatable {
         }
     }
 
-    /// The state before the first entry that comes after `index`.
+    /// Creates the initial state, with `index` as the last applied entry.
     init(foundedAt index: UInt64 = 0) {
         appliedIndex = index
     }
 }
 
-/// `number` in eight bytes, lowest first.
+/// Encodes `number` as eight little-endian bytes.
 func littleEndian(_ number: UInt64) -> [UInt8] {
     (0..<8).map { UInt8(truncatingIfNeeded: number &>> (8 * UInt64($0))) }
 }
 
-/// The number in up to eight bytes, lowest first.
+/// Decodes up to eight little-endian bytes.
 func word(_ bytes: ArraySlice<UInt8>) -> UInt64 {
     bytes.reversed().reduce(0) { $0 &<< 8 | UInt64($1) }
 }

@@ -1,11 +1,11 @@
-// A log as the observer remembers it: per entry its term, and a hash over all entries up to it.
+// The observer's form of a log: each entry's term and a hash of all entries up to it.
 
 /// The observer's copy of one node's log.
 ///
 /// Entry `i`'s chain hash covers entries 1 to `i`, so equal hashes mean equal logs up to there: the
 /// Log Matching Property (Ongaro, dissertation, Figure 3.2) becomes one comparison.
 struct ShadowLog {
-    /// One entry, and everything before it.
+    /// An entry's term and the hash of the log up to and including it.
     struct Mark: Equatable {
         var term: UInt64
         var chain: UInt64
@@ -23,7 +23,7 @@ struct ShadowLog {
         index >= baseIndex && index <= lastIndex ? marks[Int(index - baseIndex)] : nil
     }
 
-    /// Adds an entry behind the last one.
+    /// Appends an entry.
     mutating func append(term: UInt64, payloadHash: UInt64) -> Mark {
         var digest = TraceDigest()
         digest.mix(marks[marks.count - 1].chain)
@@ -48,7 +48,7 @@ struct ShadowLog {
         baseIndex = index
     }
 
-    /// Becomes the log that consists of a snapshot up to `index`.
+    /// Resets the log to just a snapshot that ends at `index`.
     mutating func restart(at index: UInt64, _ mark: Mark) {
         baseIndex = index
         marks = [mark]

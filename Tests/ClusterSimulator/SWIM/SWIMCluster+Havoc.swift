@@ -1,10 +1,10 @@
-// What the world does to the members.
+// Injects faults into the members.
 
 import Primitives
 import SWIM
 
 extension SWIMCluster {
-    /// Begins the first phase.
+    /// Starts the phase with faults.
     mutating func makeWar() {
         isAtPeace = false
         scheduleDisturbance()
@@ -49,7 +49,7 @@ extension SWIMCluster {
         }
     }
 
-    /// Ends what began as number `number`.
+    /// Ends the disturbance with this number.
     mutating func relieve(_ number: Int) {
         troubles[number]?.end(&world)
         troubles[number] = nil
@@ -81,7 +81,7 @@ extension SWIMCluster {
         try startProcess(on: index)
     }
 
-    /// Ends all disturbances; who is down starts again, but for one that may stay away for good.
+    /// Ends all disturbances and restarts the stopped members, except possibly one that stays down.
     mutating func makePeace() throws(Finding) {
         isAtPeace = true
         world.note("world: peace")

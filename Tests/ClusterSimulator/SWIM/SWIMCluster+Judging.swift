@@ -1,10 +1,10 @@
-// What must hold of messages and beliefs, after every event.
+// The invariants of messages and membership views, checked after every event.
 
 import Primitives
 import SWIM
 
 extension SWIMCluster {
-    /// Sends a message, after a look at it.
+    /// Checks a message and sends it.
     mutating func send(
         _ said: SWIMInstance.Message, from index: Int, to address: SWIMInstance.Address,
         isDatagram: Bool
@@ -37,7 +37,7 @@ extension SWIMCluster {
             from: index, to: receiver, arrival: .arrive(packet), isDatagram: isDatagram)
     }
 
-    /// Plants the bug that a question which never left is answered.
+    /// Plants the bug in which a ping request that was never sent gets an answer.
     private mutating func inventAnswer(
         to question: SWIMInstance.Message, from sender: Int, for index: Int
     ) {
@@ -83,7 +83,7 @@ extension SWIMCluster {
         }
     }
 
-    /// A member is seen otherwise than before.
+    /// Checks a change in one member's view of another.
     mutating func changed(
         _ member: SWIMInstance.Member, seenBy index: Int
     ) throws(Finding) {
@@ -91,7 +91,7 @@ extension SWIMCluster {
         let before = nodes[index].beliefs[target]
         world.note(
             "\(nodes[index].id) sees \(member.id) \(member.status) in \(member.incarnation)")
-        // By the paper's own order, not by the room's: that might be what is wrong.
+        // Use the paper's ordering, because the module's own ordering is under test.
         if let before, Self.rank(member.precedence) < Self.rank(before) {
             throw Finding(
                 "beliefs never fall", "\(nodes[index].id) of \(member.id): \(before) to \(member)")
@@ -137,7 +137,7 @@ extension SWIMCluster {
         }
     }
 
-    /// No member that runs is held for suspect or dead by another one.
+    /// Checks that no running member is considered suspect or dead by another.
     func judgeNobodyAccused() throws(Finding) {
         for index in nodes.indices where nodes[index].instance != nil {
             for target in nodes.indices where nodes[target].instance != nil {
@@ -152,7 +152,7 @@ extension SWIMCluster {
         }
     }
 
-    /// All that run see each other alive, and the others dead or gone.
+    /// Checks that all running members see each other as alive and all others as dead or gone.
     func judgeOneView() throws(Finding) {
         for index in nodes.indices where nodes[index].instance != nil {
             for target in nodes.indices where target != index {

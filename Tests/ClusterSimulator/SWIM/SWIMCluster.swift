@@ -1,27 +1,27 @@
-// A cluster of SWIM members in a world that wishes them ill.
+// A simulated cluster of SWIM members under fault injection.
 
 import Primitives
 import SWIM
 
-/// All members, their world, and what is judged after every event.
+/// The members, their world and the state needed to check them after every event.
 struct SWIMCluster {
-    /// A process looks at its clock this often, in nanoseconds of its own clock.
+    /// The interval between a process's ticks, in nanoseconds of its own clock.
     static let tickInterval: Int64 = 10_000_000
-    /// The disturbances for membership; it has no disk that matters.
+    /// The faults used here; disk faults do not affect membership.
     static let disturbances: [Disturbance] = [
         .datagramBlock, .blindness, .partition, .oneWayPartition, .isolation, .partialPartition,
         .clog, .loss, .duplication,
         .reordering, .kill, .pause, .drift, .clockLeap,
     ]
 
-    /// Counts since counting began, for drills.
+    /// The counters that drills check, since their last reset.
     struct Tally {
         var suspicions = 0
-        /// Verdicts of death, by machine of the dead.
+        /// The number of times each machine was declared dead.
         var deaths: [Int]
-        /// Changes of rings, by machine of the member that came or went.
+        /// The number of times each machine entered or left a ring.
         var ringChanges: [Int]
-        /// Claims that anybody holds for dead, each once however many members do.
+        /// The incarnations declared dead, counted once however many members agree.
         private var deadClaims: Set<DeadClaim> = []
 
         private struct DeadClaim: Hashable {
@@ -39,8 +39,7 @@ struct SWIMCluster {
             deadClaims.insert(DeadClaim(machine: machine, incarnation: incarnation))
         }
 
-        /// Counts how often one of the first `count` machines was declared dead: a verdict that
-        /// others take over is one.
+        /// Returns the number of distinct death declarations about the first `count` machines.
         func falseVerdicts(amongFirst count: Int) -> Int {
             deadClaims.count { $0.machine < count }
         }
@@ -48,10 +47,10 @@ struct SWIMCluster {
 
     let options: SimulationOptions
     let settings = SWIMInstance.Settings()
-    /// True if closed links are told to the members.
+    /// True if members are notified of closed links.
     var tellsLinks: Bool
     var passesWire: Bool
-    /// The zone of all members: a long word in some runs, so that datagrams get full.
+    /// The zone of all members, which is long in some runs so that datagrams fill up.
     var zone: String
     /// True if the bytes of messages are counted, and their number.
     var countsBytes = false
@@ -67,7 +66,7 @@ struct SWIMCluster {
     var plan: FaultPlan
     var troubles: [NetworkTrouble?] = []
     var isAtPeace = true
-    /// The member that finds nobody, in a drill: it alone may doubt others.
+    /// The member that cannot resolve names in a drill; only it may suspect others.
     var blindMember: Int?
 
     init(_ options: SimulationOptions) {
@@ -103,7 +102,7 @@ struct SWIMCluster {
     /// Starts a process; it joins through all others.
     mutating func startProcess(on index: Int) throws(Finding) {
         let now = nodes[index].machine.clock.local(at: world.now)
-        // Sometimes what was stored is lost: then it has to find out what is said about it.
+        // Sometimes the stored incarnation is lost and must be relearned from gossip.
         let incarnation = havoc.chance(permille: 300) ? 1 : nodes[index].stored + 1
         do throws(SWIMError) {
             nodes[index].instance = try SWIMInstance(
@@ -122,7 +121,7 @@ struct SWIMCluster {
         try step(.join(addresses), on: index)
     }
 
-    /// Lets true time pass up to `end`.
+    /// Runs the simulation until true time `end`.
     mutating func run(until end: Int64) throws(Finding) {
         while world.now < end, let action = world.next() {
             world.digest.mix(action.summary)
@@ -130,7 +129,7 @@ struct SWIMCluster {
         }
     }
 
-    /// Lets true time pass for `milliseconds`.
+    /// Runs the simulation for `milliseconds` of true time.
     mutating func run(milliseconds: Int64) throws(Finding) {
         try run(until: world.now + milliseconds * 1_000_000)
     }
@@ -139,7 +138,7 @@ struct SWIMCluster {
         switch action {
         case .tick(let index, let life):
             guard nodes[index].machine.life == life, nodes[index].machine.isUp else { return }
-            // What came while a process stood still is read before it looks at the clock.
+            // A paused process reads the messages that arrived before it handles its tick.
             let until = nodes[index].machine.pausedUntil
             guard until <= world.now else {
                 return world.schedule(action, after: until - world.now + 1)
@@ -155,7 +154,7 @@ struct SWIMCluster {
             guard until <= world.now else {
                 return world.schedule(action, after: until - world.now)
             }
-            // Its answer needs no name.
+            // The source address is numeric, so answering needs no name resolution.
             let source = SWIMInstance.Address("numbers-\(packet.sender):21211")
             try step(.received(packet.message, from: source), on: packet.receiver)
         case .linkClosed(let index, let life, let member):
@@ -168,7 +167,7 @@ struct SWIMCluster {
         }
     }
 
-    /// Gives a member an input, judges it and carries out what it asks for.
+    /// Gives a member an input, then checks and carries out its effects.
     mutating func step(_ input: SWIMInstance.Input, on index: Int) throws(Finding) {
         guard nodes[index].instance != nil else { return }
         let now = nodes[index].machine.clock.local(at: world.now)

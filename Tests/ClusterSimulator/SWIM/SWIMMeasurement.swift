@@ -1,15 +1,15 @@
-// How soon a crash is seen and known to all, what membership costs, and how often it is wrong.
+// Measures crash detection and dissemination times, membership traffic and false positives.
 
 import Primitives
 import SWIM
 
-/// Times, traffic and mistakes of clusters of several sizes.
+/// Measures detection times, traffic and false positives for several cluster sizes.
 ///
-/// Each seed's cluster is gathered once; every measurement begins with a copy of it.
+/// Each seed's cluster is formed once, and every measurement starts from a copy of it.
 struct SWIMMeasurement {
-    /// Members, from which on troubles are measured for 20 s instead of a minute.
+    /// The cluster size from which faults are measured for 20 s instead of a minute.
     static let largeSize = 500
-    /// Members that stand still again and again: for 2 s of every 2.3 s, or for 8 s of every 8.3 s.
+    /// Members that pause repeatedly: for 2 s of every 2.3 s, or for 8 s of every 8.3 s.
     private struct Pauses {
         var count: Int
         var pause: Int64
@@ -18,14 +18,14 @@ struct SWIMMeasurement {
 
     private let size: Int
     private let seeds: ClosedRange<UInt64>
-    /// The length of troubles, in milliseconds.
+    /// The duration of a fault, in milliseconds.
     private let troubleTime: Int64
     private var crashes = Crashes()
     private var crashesWithLinks = Crashes()
     private var losses: [(permille: Int, mistakes: Mistakes)]
     private var slow: [(pauses: Pauses, mistakes: Mistakes)]
 
-    /// Says lines for each cluster size, as they are known.
+    /// Prints the results for each cluster size as they become available.
     static func run(seeds: ClosedRange<UInt64>, sizes: [Int], _ say: (String) -> Void) {
         for size in sizes {
             var measurement = SWIMMeasurement(seeds: seeds, size: size)
@@ -71,11 +71,11 @@ struct SWIMMeasurement {
     private static func gathered(_ seed: UInt64, _ size: Int) throws(Finding) -> SWIMCluster {
         var cluster = SWIMCluster(SimulationOptions(seed: seed, nodes: size, seconds: 0))
         cluster.zone = "zone-1"
-        // Tests show that encoding changes nothing; here it only costs time.
+        // Other tests cover encoding, and here it would only cost time.
         cluster.passesWire = false
         for index in cluster.nodes.indices { try cluster.startProcess(on: index) }
         try cluster.run(milliseconds: 45_000)
-        // That a thousand members have come is still being told then.
+        // With a thousand members, the joins are still being gossiped at this point.
         while cluster.nodes.contains(where: { $0.instance?.newsCount != 0 }) {
             try cluster.run(milliseconds: 1_000)
         }
@@ -90,12 +90,12 @@ struct SWIMMeasurement {
         losses[index].mistakes.add(cluster, healthy: size, milliseconds: troubleTime)
     }
 
-    /// The last members are slow: rings are looked at as the first one sees them.
+    /// Measures a cluster whose last members are slow, using the first member's view of the ring.
     private mutating func pause(_ index: Int, _ start: SWIMCluster) {
         var cluster = start
         let pauses = slow[index].pauses
         let healthy = size - pauses.count
-        // Whole periods, a little more than the time.
+        // Round up to whole periods.
         let rounds = (troubleTime + pauses.period - 1) / pauses.period
         for _ in 0..<rounds {
             for index in healthy..<size {
@@ -110,7 +110,7 @@ struct SWIMMeasurement {
 }
 
 extension SWIMMeasurement {
-    /// The outcome of one crash in each cluster, and the cost of the peace before it.
+    /// The results of one crash per cluster, and the steady-state traffic before it.
     private struct Crashes {
         private var first = Quantiles()
         private var all = Quantiles()
@@ -157,7 +157,7 @@ extension SWIMMeasurement {
         }
     }
 
-    /// Verdicts against members that run, and what became of those that are slow.
+    /// False death declarations about healthy members, and ring changes caused by slow ones.
     private struct Mistakes {
         private var wronged = 0
         private var verdicts = 0
@@ -166,7 +166,7 @@ extension SWIMMeasurement {
         private var memberMilliseconds: Int64 = 0
         private var mostRingChanges = 0
 
-        /// Counts a minute's mistakes about the first `healthy` members.
+        /// Adds one run's false positives about the first `healthy` members.
         mutating func add(_ cluster: SWIMCluster, healthy: Int, milliseconds: Int64) {
             let tally = cluster.tally
             suspicions += tally.suspicions
@@ -184,7 +184,7 @@ extension SWIMMeasurement {
                 + " a slow member changed a healthy one's ring \(mostRingChanges) times at most"
         }
 
-        /// Verdicts per hour, with two decimals.
+        /// Returns the false death declarations per hour, with two decimals.
         private func rate(_ milliseconds: Int64) -> String {
             let hundredths = Int64(verdicts) * 360_000_000 / max(1, milliseconds)
             let fraction = String(hundredths % 100)

@@ -1,9 +1,9 @@
-// One member of the simulated cluster: its machine, its process and what others saw of it.
+// One member of the simulated cluster: its machine, its process and its view of the others.
 
 import Primitives
 import SWIM
 
-/// A message on its way; an object, so that the queue moves a pointer.
+/// A message in flight; a class, so that the event queue only moves a pointer.
 final class SWIMPacket {
     let sender: Int
     let receiver: Int
@@ -16,7 +16,7 @@ final class SWIMPacket {
     }
 }
 
-/// Something that happens at one moment.
+/// A scheduled simulation event.
 enum SWIMAction {
     case tick(machine: Int, life: UInt64)
     case arrive(SWIMPacket)
@@ -27,7 +27,7 @@ enum SWIMAction {
 }
 
 extension SWIMAction {
-    /// The number that enters the digest beside the time.
+    /// The value mixed into the trace digest along with the event's time.
     var summary: UInt64 {
         switch self {
         case .tick(let machine, _): 1 &<< 32 | UInt64(machine)
@@ -64,15 +64,15 @@ struct SWIMNode {
     let id: NodeID
     var machine: Machine
     var instance: SWIMInstance?
-    /// The incarnation that it stored of its own.
+    /// The incarnation that the member has persisted.
     var stored: UInt64 = 0
-    /// The highest incarnation it ever claimed, in any life.
+    /// The highest incarnation that any of the member's processes has claimed.
     var highestClaim: UInt64 = 0
-    /// Its last belief about each other member, by machine; nil for those it does not know.
+    /// The member's last view of each other member, by machine; nil for unknown members.
     var beliefs: [SWIMInstance.Precedence?]
     /// True for each other member that it keeps in its ring: live and not on trial.
     var ring: [Bool]
-    /// True if it is meant to stay down.
+    /// True if the member is meant to stay down.
     var isGone = false
 
     init(id: NodeID, machine: Machine, count: Int) {
@@ -82,7 +82,7 @@ struct SWIMNode {
         ring = Array(repeating: false, count: count)
     }
 
-    /// Forgets what a process knows when it ends.
+    /// Discards the in-memory state when a process ends.
     mutating func forgetProcess() {
         instance = nil
         beliefs = Array(repeating: nil, count: beliefs.count)

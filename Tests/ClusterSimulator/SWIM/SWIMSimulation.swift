@@ -1,17 +1,16 @@
-// One run of a SWIM cluster: calm, chaos, peace, and a drill.
+// One run of a SWIM cluster: startup, a phase with faults, recovery and a drill.
 
 import Primitives
 import SWIM
 
 /// Runs a seed of a SWIM cluster.
 enum SWIMSimulation {
-    /// After the last disturbance no live member is held for suspect or dead beyond this time.
+    /// The time after the last fault by which no live member may be considered suspect or dead.
     static let recoveryMilliseconds: Int64 = 10_000
-    /// After that each member has exchanged all it knows with another one: an interval of
-    /// push-pulls and a little.
+    /// The further time in which every member completes a push-pull: one interval plus a margin.
     static let exchangeMilliseconds: Int64 = 35_000
 
-    /// Runs the seed to its end, or to the first property that does not hold.
+    /// Runs the seed to completion or to the first violation.
     static func run(_ options: SimulationOptions) -> SimulationReport {
         var cluster = SWIMCluster(options)
         var violation: Violation?
@@ -38,7 +37,7 @@ enum SWIMSimulation {
 }
 
 extension SWIMCluster {
-    /// All start, find each other, and are left alone for a while: nobody may be suspected.
+    /// Starts all members and checks that they find each other and raise no suspicion.
     mutating func gather() throws(Finding) {
         for index in nodes.indices { try startProcess(on: index) }
         try run(milliseconds: 5_000)
@@ -50,10 +49,10 @@ extension SWIMCluster {
         }
     }
 
-    /// One of the drills, by the seed.
+    /// Runs one of the drills, chosen by the seed.
     mutating func drill() throws(Finding) {
         tally = Tally(count: nodes.count)
-        // Tempers cool first: slow members trust themselves less for some time.
+        // First let the members' local health multipliers recover.
         try run(milliseconds: 5_000)
         let up = nodes.indices.filter { nodes[$0].instance != nil }.shuffled(using: &havoc)
         guard up.count > 2 else { return }
@@ -71,8 +70,8 @@ extension SWIMCluster {
         }
     }
 
-    /// Completeness: round-robin probing bounds the first suspicion by 2n - 1 periods (DSN 2002,
-    /// section 4.3), then comes the longest suspicion, then gossip.
+    /// Checks that crashes are detected within 2n - 1 probe periods (DSN 2002, section 4.3) plus
+    /// the longest suspicion and the time for gossip.
     private mutating func crash(_ victims: [Int]) throws(Finding) {
         world.note("drill: \(victims.map { nodes[$0].id }) crash")
         for index in victims {
@@ -103,7 +102,7 @@ extension SWIMCluster {
         }
     }
 
-    /// Cuts one direction: probes that don't come through directly come through relays.
+    /// Checks that probes get through via relays when one direction of a link is cut.
     private mutating func cutOneWay(from one: Int, to other: Int) throws(Finding) {
         world.note("drill: \(nodes[one].id) does not reach \(nodes[other].id)")
         world.network[from: one, to: other].cuts += 1
@@ -116,7 +115,7 @@ extension SWIMCluster {
         }
     }
 
-    /// Streams alone are enough: nobody is doubted, and a crash is known in time.
+    /// Checks that streams alone suffice: no member is suspected, and a crash is detected in time.
     private mutating func blockDatagrams(_ up: [Int]) throws(Finding) {
         world.note("drill: no datagram passes")
         world.network.changeAll { $0.datagramCuts += 1 }
@@ -127,7 +126,7 @@ extension SWIMCluster {
         try crash([up[0]])
     }
 
-    /// One that reaches nobody, and is heard, makes nobody doubt the others.
+    /// Checks that a member that cannot resolve names does not make others suspect each other.
     private mutating func blind(_ index: Int) throws(Finding) {
         world.note("drill: \(nodes[index].id) finds nobody")
         world.network.blind(index, by: 1)
@@ -139,7 +138,8 @@ extension SWIMCluster {
         try judgeNobodyAccused()
     }
 
-    /// Slow members declare no healthy one dead (Lifeguard): 2 s of every 2.3 s they stand still.
+    /// Checks that members pausing for 2 s of every 2.3 s declare no healthy member dead
+    /// (Lifeguard).
     private mutating func pause(_ slow: [Int]) throws(Finding) {
         world.note("drill: \(slow.map { nodes[$0].id }) stand still again and again")
         for _ in 0..<10 {
@@ -154,7 +154,7 @@ extension SWIMCluster {
         }
     }
 
-    /// With every tenth packet lost nobody is declared dead: relays and refutations see to it.
+    /// Checks that with 10% packet loss, relays and refutations keep all members alive.
     private mutating func losePackets() throws(Finding) {
         world.note("drill: 10 % of all packets are lost")
         world.network.changeAll { $0.lossPermille = 100 }
@@ -165,7 +165,7 @@ extension SWIMCluster {
         }
     }
 
-    /// A member that comes and goes changes the ring twice at most.
+    /// Checks that a flapping member changes the ring at most twice.
     private mutating func flap(_ index: Int) throws(Finding) {
         world.note("drill: \(nodes[index].id) comes and goes")
         for _ in 0..<7 {

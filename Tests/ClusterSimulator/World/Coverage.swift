@@ -1,13 +1,13 @@
-// What a run has really met: a fault that never happened proves nothing.
+// Records which events a run exercised, since a fault that never happened proves nothing.
 
-/// Counts of each event worth meeting.
+/// The number of occurrences of each coverage event.
 public struct Coverage: Equatable, Sendable {
     private var counts = Array(repeating: UInt64(0), count: CoverageEvent.allCases.count)
 
-    /// Nothing met yet.
+    /// Creates empty coverage.
     public init() {}
 
-    /// The number of times that `event` was met.
+    /// The number of times that `event` occurred.
     public subscript(event: CoverageEvent) -> UInt64 { counts[event.rawValue] }
 
     /// Counts `event`.
@@ -15,7 +15,7 @@ public struct Coverage: Equatable, Sendable {
         counts[event.rawValue] += count
     }
 
-    /// Adds what another run met.
+    /// Adds another run's counts.
     public mutating func merge(_ other: Coverage) {
         for index in counts.indices { counts[index] += other.counts[index] }
     }

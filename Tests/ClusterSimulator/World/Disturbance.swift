@@ -1,23 +1,23 @@
-// What is done to a cluster to break it.
+// The faults that the simulator injects.
 
 import Primitives
 
-/// A kind of fault that the world inflicts; the protocols must bear each of them.
+/// A kind of injected fault, all of which the protocols must tolerate.
 public enum Disturbance: String, CaseIterable, Sendable {
     /// Two groups of nodes that do not reach each other.
     case partition
     /// One group does not reach the other, but hears it.
     case oneWayPartition
-    /// One node reaches nobody and is reached by nobody.
+    /// One node is cut off from all others in both directions.
     case isolation
     /// Nodes 1, 2 and 3 see each other; the fourth sees only 2, the fifth only 3 (Howard and
     /// Abraham, "Raft does not guarantee liveness in the face of network faults", 2020).
     case partialPartition
-    /// Datagrams between some nodes are lost, streams pass: a firewall rule that was forgotten.
+    /// Datagrams between some nodes are lost but streams pass, as with a missing firewall rule.
     case datagramBlock
-    /// A node cannot resolve the others' names: it answers, and reaches nobody by itself.
+    /// A node cannot resolve the others' names, so it can answer but cannot initiate contact.
     case blindness
-    /// Some links hold everything back and let it go at once.
+    /// Some links hold back all packets and then release them at once.
     case clog
     /// Packets are lost, on every link.
     case loss
@@ -33,7 +33,7 @@ public enum Disturbance: String, CaseIterable, Sendable {
     case blackout
     /// A machine comes back with an empty disk and a new identity.
     case wipe
-    /// A process stands still and then goes on, as after SIGSTOP.
+    /// A process pauses and later resumes, as with SIGSTOP.
     case pause
     /// A disk takes 10 to 1,000 times its usual time.
     case slowDisk
@@ -41,26 +41,26 @@ public enum Disturbance: String, CaseIterable, Sendable {
     case syncError
     /// A bit of a stored file is inverted while its machine is down.
     case bitFlip
-    /// A clock runs at another speed, within the bound that leases reckon with.
+    /// A clock changes speed, within the drift bound that leases assume.
     case drift
-    /// A clock leaps ahead by up to some seconds.
+    /// A clock jumps ahead by up to several seconds.
     case clockLeap
 }
 
-/// The frequency of each disturbance: drawn from the seed, so that each seed has a weather of its
-/// own ("swarm testing", Groce et al., ISSTA 2012), but none is ever left out.
+/// The frequency of each fault, drawn from the seed so that each seed has its own mix ("swarm
+/// testing", Groce et al., ISSTA 2012), but with no fault left out.
 struct FaultPlan {
-    /// Rounds of weights: a kind is between once and this many times as likely as another.
+    /// The maximum weight of a fault kind; the minimum is 1.
     static let weightLimit = 8
-    /// The mean pause between two disturbances lies in this range, in nanoseconds.
+    /// The range of the mean pause between two disturbances, in nanoseconds.
     static let meanGap: ClosedRange<Int64> = 250_000_000...1_200_000_000
-    /// A disturbance lasts at most this long: 8 s, longer than any time-out of the protocols.
+    /// The longest disturbance: 8 s, longer than any protocol timeout.
     static let longest: Int64 = 8_000_000_000
 
     private var random: SeededGenerator
     private var wheel: [Disturbance] = []
     private let gap: Int64
-    /// Each kind comes once before chance decides, so that no seed is spared one.
+    /// The kinds still to occur once before random selection starts, so that every seed has all.
     private var firstRound: [Disturbance]
 
     init(
@@ -81,7 +81,7 @@ struct FaultPlan {
     mutating func next() -> (kind: Disturbance, after: Int64, lasting: Int64)? {
         let wait = random.within(0...2 * gap)
         guard let drawn = firstRound.popLast() ?? random.pick(wheel) else { return nil }
-        // Mostly short: two draws, the smaller one counts.
+        // Take the smaller of two draws to favour short durations.
         let lasting = min(
             random.within(20_000_000...Self.longest), random.within(20_000_000...Self.longest))
         return (drawn, wait, lasting)

@@ -1,8 +1,8 @@
-// What happens next: the heart of the simulation, and the only order of events there is.
+// The event queue, which alone determines the order of events in a simulation.
 
-/// Actions ordered by time, and by when they were scheduled where times are equal.
+/// A queue of actions ordered by time, with ties broken by scheduling order.
 ///
-/// The heap holds plain numbers; the actions lie beside it and are not moved while it is sorted.
+/// The heap holds only numbers. The actions are stored separately and do not move during sifting.
 struct EventQueue<Action> {
     private struct Entry {
         var time: Int64
@@ -19,7 +19,7 @@ struct EventQueue<Action> {
     private var freeSlots: [Int] = []
     private var scheduled: UInt64 = 0
 
-    /// Actions that wait for their time.
+    /// The number of scheduled actions.
     var count: Int { heap.count }
 
     /// Adds `action` for `time`, in nanoseconds of true time.

@@ -1,6 +1,6 @@
-// A property that an observer saw broken, before the run adds when it was.
+// A property violation found by an observer; the run later adds the time.
 
-/// The report of an observer.
+/// A violated property and the details of the violation.
 struct Finding: Error, Equatable {
     var property: String
     var detail: String

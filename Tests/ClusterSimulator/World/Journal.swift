@@ -1,11 +1,11 @@
-// The readable side of a run: its last lines, kept only when somebody wants to read them.
+// The human-readable trace of a run, kept only on request.
 
 /// The last lines of a run.
 struct Journal {
-    /// Lines kept: some simulated seconds of five nodes.
+    /// The number of lines kept, enough for a few simulated seconds with five nodes.
     static let lineLimit = 20_000
 
-    /// True if lines are kept at all; without it a line is not even put together.
+    /// True if tracing is on; otherwise lines are not even formatted.
     let isOn: Bool
     private var kept: [String] = []
     private var oldest = 0
@@ -14,7 +14,7 @@ struct Journal {
         self.isOn = isOn
     }
 
-    /// Adds a line, with true time in milliseconds before it.
+    /// Adds a line, prefixed with the true time in milliseconds.
     mutating func note(_ line: @autoclosure () -> String, at now: Int64) {
         guard isOn else { return }
         let text = "\(Self.milliseconds(now)) \(line())"

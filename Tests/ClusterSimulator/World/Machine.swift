@@ -2,32 +2,33 @@
 
 import Primitives
 
-/// A machine: its clock, its disk, and what is wrong with it at the moment.
+/// A machine's clock, disk and current faults.
 struct Machine {
-    /// A sync of an undisturbed disk takes between these, in nanoseconds: a fast SSD to a slow one.
+    /// The duration of a normal sync in nanoseconds, ranging from a fast SSD to a slow one.
     static let syncTime: ClosedRange<Int64> = 100_000...4_000_000
-    /// Clocks drift by up to 1 %: the bound that leases reckon with.
+    /// The maximum clock drift, 1%, which is the bound that leases assume.
     static let driftBoundPPM: Int64 = 10_000
 
     var clock: NodeClock
     var disk = VirtualDisk()
     /// True while a process runs.
     var isUp = true
-    /// Rises when a process ends: what was meant for it does not reach a later one.
+    /// The boot ID, which increases when a process ends so that its events cannot reach the next
+    /// one.
     var life: UInt64 = 1
-    /// True time until which the process stands still, and since when.
+    /// The end and start of the process's pause, in true time.
     var pausedUntil: Int64 = 0
     private(set) var pausedFrom: Int64 = 0
-    /// The amount by which the disk is slower than usual.
+    /// The factor by which the disk is slower than usual.
     var diskFactor: Int64 = 1
-    /// The next sync fails.
+    /// True if the next sync will fail.
     var failsNextSync = false
 
     init(clock: NodeClock) {
         self.clock = clock
     }
 
-    /// Has the process stand still.
+    /// Pauses the process.
     mutating func pause(from now: Int64, until end: Int64) {
         if pausedUntil <= now { pausedFrom = now }
         pausedUntil = end
@@ -47,14 +48,14 @@ struct Machine {
         return disk.losePower(&random)
     }
 
-    /// Starts the next process, with a clock that begins anywhere and drifts within the bound.
+    /// Starts the next process, with a random clock offset and drift.
     mutating func start(at now: Int64, _ random: inout SeededGenerator) {
         precondition(!isUp, "a machine that is up cannot be started")
         isUp = true
         clock = Self.anyClock(at: now, &random)
     }
 
-    /// A clock that shows anything up to ten seconds and drifts within the bound.
+    /// Returns a clock with a random offset of up to ten seconds and a drift within the bound.
     static func anyClock(at now: Int64, _ random: inout SeededGenerator) -> NodeClock {
         NodeClock(
             offset: random.within(0...10_000_000_000),

@@ -1,36 +1,36 @@
-// Disturbances of the network: how each begins, and what ends it.
+// Starts and ends network faults.
 
 import Primitives
 
-/// One disturbance of the network that is under way.
+/// A network fault in progress.
 struct NetworkTrouble {
-    /// Machines that may be hit, and those that chance should favour.
+    /// The machines that a fault may hit.
     struct Targets {
         /// Machines that take part.
         var machines: [Int]
-        /// The one whose trouble is most instructive: the leader, if there is one.
+        /// The machine to hit more often than others, which is the leader if there is one.
         var focus: Int?
     }
 
-    /// The longest time by which one packet may fall behind others, drawn from these: a few round
-    /// trips, a heartbeat, an election time-out, longer than a leader's lease.
+    /// The choices for a late packet's maximum delay: a few round trips, a heartbeat, an election
+    /// timeout, and longer than a leader's lease.
     static let lateness: [Int64] = [5_000_000, 50_000_000, 500_000_000, 2_000_000_000]
 
     private var cuts: [(from: Int, to: Int)] = []
     /// True if streams still pass.
     private var isForDatagrams = false
-    /// The machine that resolves no name.
+    /// The machine that cannot resolve names.
     private var blind: Int?
     private var calms: Disturbance?
 
-    /// Begins `kind`; nil when it is not the network's, or there are too few machines.
+    /// Starts a fault; fails if `kind` is not a network fault or there are too few machines.
     init?<Action>(
         _ kind: Disturbance, _ targets: Targets, lasting: Int64, world: inout World<Action>,
         _ random: inout SeededGenerator
     ) {
         guard targets.machines.count > 1 else { return nil }
         let order = targets.machines.shuffled(using: &random)
-        // Half of the time the focus comes first, which makes it the lonely one.
+        // Half of the time, put the focus first so that it is the one cut off.
         var first = order
         if let focus = targets.focus, random.chance(permille: 500),
             let position = first.firstIndex(of: focus)
@@ -53,7 +53,7 @@ struct NetworkTrouble {
             guard cutPartially(order) else { return nil }
             world.coverage.add(.partialPartitions)
         case .datagramBlock:
-            // All of them, or those between two sides, or those from one side to the other.
+            // Block all datagrams, or those between two groups in one or both directions.
             let isForAll = random.chance(permille: 500)
             let sides = isForAll ? (order, order) : (Array(first[..<split]), Array(first[split...]))
             cut(sides.0, sides.1, bothWays: !isForAll && random.chance(permille: 500))
@@ -84,7 +84,7 @@ struct NetworkTrouble {
         }
     }
 
-    /// Takes the disturbance back.
+    /// Ends the fault.
     func end<Action>(_ world: inout World<Action>) {
         change(&world, by: -1)
         if let blind { world.network.blind(blind, by: -1) }
@@ -107,7 +107,8 @@ struct NetworkTrouble {
         }
     }
 
-    /// The last two see one of the others each; of three or four machines, two lose each other.
+    /// Leaves two machines with one link each, or cuts a single link if there are only three or
+    /// four.
     private mutating func cutPartially(_ order: [Int]) -> Bool {
         guard order.count > 2 else { return false }
         guard order.count > 4 else {

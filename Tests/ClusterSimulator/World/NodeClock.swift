@@ -1,4 +1,4 @@
-// A node's own idea of time: it starts somewhere, runs too fast or too slow, and may leap ahead.
+// A node's local clock, which has an arbitrary origin, drifts and may jump ahead.
 
 import Primitives
 
@@ -29,16 +29,16 @@ struct NodeClock {
         max(1, local * 1_000_000 / (1_000_000 + driftPPM))
     }
 
-    /// Runs at another speed from `now` on.
+    /// Changes the clock's drift from `now` on.
     mutating func setDrift(ppm: Int64, at now: Int64) {
         localAnchor = local(at: now).nanoseconds
         trueAnchor = now
         driftPPM = ppm
     }
 
-    /// Leaps ahead, as a monotonic clock does over a suspended machine.
+    /// Jumps ahead, as a monotonic clock does when its machine was suspended.
     ///
-    /// - Precondition: `distance` is not negative: the clock promises not to run backwards.
+    /// - Precondition: `distance` is not negative, because the clock never runs backwards.
     mutating func leap(by distance: Int64, at now: Int64) {
         precondition(distance >= 0, "a monotonic clock cannot leap by \(distance)")
         localAnchor = local(at: now).nanoseconds + distance

@@ -1,8 +1,8 @@
-// Bugs on purpose: a simulator that does not find them proves nothing.
+// Deliberate bugs, which show that the simulator's checks can find real ones.
 
-/// A bug that is planted at the border between a protocol and its shell.
+/// A bug planted at the boundary between a protocol and its shell.
 ///
-/// Bugs inside the protocols are patches of a copy of their sources: `scripts/mutants`.
+/// Bugs inside the protocols are patched into a copy of their sources by `scripts/mutants`.
 public enum PlantedBug: String, CaseIterable, Sendable {
     // Raft: what the shell does with the disk.
     /// The vote is not written with the term.
@@ -13,15 +13,15 @@ public enum PlantedBug: String, CaseIterable, Sendable {
     case entriesNotPersisted
     /// Written bytes are not synced.
     case syncForgotten
-    /// Messages do not wait for what has to be on disk before them.
+    /// Messages are sent before the writes they depend on are durable.
     case sendsOvertakeDisk
     /// The log is cut before the snapshot that replaces it is written.
     case logCutBeforeSnapshot
-    /// A snapshot's members are those of the cluster's beginning.
+    /// A snapshot records the founding members instead of the current ones.
     case snapshotForgetsMembers
-    /// New records are written behind a torn one.
+    /// New records are appended after a torn one.
     case tornEndIsKept
-    /// Damage in the middle of a log is taken for a torn end.
+    /// Corruption in the middle of a log is treated as a torn tail.
     case damageIsCutOff
     /// A machine with a new disk keeps its identity.
     case newDiskKeepsIdentity
@@ -35,13 +35,13 @@ public enum PlantedBug: String, CaseIterable, Sendable {
     case answerIgnoresTerm
     /// A snapshot from the leader is not given to the state machine.
     case restoreIgnored
-    /// A process starts with an empty state machine behind its snapshot.
+    /// A process starts with an empty state machine instead of loading its snapshot.
     case startsWithoutSnapshot
     /// A snapshot does not hold what has been applied.
     case snapshotIsStale
 
-    // Raft: what is said.
-    /// A vote is given to whoever asks.
+    // Raft: messages.
+    /// Every candidate gets the vote.
     case votesForEverybody
     /// A follower acknowledges one entry more than it has.
     case acknowledgesTooMuch
@@ -49,11 +49,11 @@ public enum PlantedBug: String, CaseIterable, Sendable {
     case entryChangesOnTheWay
 
     // Raft: time.
-    /// Clocks drift by up to 30 %, far beyond what leases reckon with.
+    /// Clocks drift by up to 30%, far beyond the bound that leases assume.
     case driftBeyondBound
 
     // SWIM.
-    /// News does not ride on pings and gossip.
+    /// Membership updates are not piggybacked on pings and gossip.
     case newsNotSpread
     /// An accusation names a higher incarnation than the accused has claimed.
     case accusationsOutrank
@@ -63,21 +63,22 @@ public enum PlantedBug: String, CaseIterable, Sendable {
     case goodbyeNotSaid
     /// A member that does not answer by datagram is not asked over a stream.
     case streamPingsNotSent
-    /// A relay that was never reached is taken to have said that it is well, and the target silent:
-    /// so a member that finds nobody accuses everybody.
+    /// A relay that was never reached appears to report the target as silent, so a member that
+    /// cannot resolve names suspects all others.
     case relaysSpeakUnasked
 
     // Whole nodes: what loops do with lease and table.
-    /// A loop serves on when its lease has run out.
+    /// A loop keeps serving after its lease has expired.
     case noServeLease
-    /// A new owner serves at once, though the former one may not know yet.
+    /// A new owner serves immediately, although the previous owner may not know of the change yet.
     case settledIgnored
-    /// A request is executed where it arrives, whatever the tables of the two nodes say.
+    /// A request is executed wherever it arrives, regardless of the two nodes' tables.
     ///
-    /// To look at requests of a newer table, and to refuse by the own one, would break nothing: who
-    /// owns a key by an older table and has a lease owns it alone, as no change is settled before.
+    /// Merely checking newer-table requests against the local table would break nothing: a node
+    /// with a lease is still the sole owner under its older table, because the change cannot have
+    /// settled yet.
     case epochIgnored
-    /// Items below their arc's bound are served.
+    /// Items below their arc's minimum version are served.
     case minVersionIgnored
     /// Shards mint versions in a new epoch while a loop still uses the old table.
     case adoptTooEarly
@@ -85,48 +86,48 @@ public enum PlantedBug: String, CaseIterable, Sendable {
     case installedTooEarly
 
     // Whole nodes: what loops do with requests for other members.
-    /// A request is executed, however late it comes.
+    /// A request is executed even after its deadline.
     case forwardAfterDeadline
 
-    // Whole nodes: flushes of prefixes.
-    /// Of flushes that overlap only the last counts.
+    // Whole nodes: prefix flushes.
+    /// Only the last of several overlapping flushes takes effect.
     case laterFlushHidesEarlier
-    /// Copies of what was flushed are not recalled.
+    /// Copies of flushed items are not recalled.
     case copiesOutliveFlushes
 
     // Whole nodes: what the network does.
-    /// As for membership alone: nodes need datagrams.
+    /// Nodes depend on datagrams, like `streamPingsNotSent` in the membership simulation.
     case datagramsNeeded
-    /// Messages of another cluster are taken for those of its own.
+    /// Messages from another cluster are treated as coming from the node's own.
     case strangersBelieved
 
     // Whole nodes: locks.
-    /// A node says itself that a lock is renewed, and does not ask the leader.
+    /// A node confirms a lock renewal without asking the leader.
     case renewalsNotAsked
-    /// A client that has waited for a lock counts its time from the answer, however late that is.
+    /// A client that waited for a lock counts the lock's duration from when the answer arrived.
     case timeFromAnswer
-    /// A write is stored, however old its token is.
+    /// A write is stored even if its fencing token is stale.
     case fencesIgnored
 
     // Near nodes.
-    /// A program judges leases by the time of its last read.
+    /// A program checks leases against the time of its previous read.
     case nearTimeIsCached
-    /// An order is answered before the copy in memory has ended.
+    /// An invalidation is acknowledged before the copy is removed from shared memory.
     case nearObeysFirst
-    /// A process answers orders that are meant for its predecessor, whose memory is still read.
+    /// A process acknowledges invalidations for the previous process, whose memory is still in use.
     case nearObeysForFormerLife
-    /// It says that its predecessor's copies are gone.
+    /// A process claims that the previous process's copies are gone.
     case nearForgetsForFormerLife
-    /// A process begins with its predecessor's memory.
+    /// A process reuses the previous process's shared memory.
     case nearMemoryIsReused
-    /// The end of a session is confirmed before it has come in memory.
+    /// A recall is acknowledged before the session has ended in shared memory.
     case nearForgottenFirst
-    /// A copy counts as one of the present session, whichever it was fetched in.
+    /// A copy is assigned to the current session instead of the one it was fetched in.
     case nearCopyIsOfToday
 }
 
 extension PlantedBug {
-    /// The simulation in which it is planted.
+    /// The simulation that the bug applies to.
     public var isIn: SimulatedProtocol {
         switch self {
         case .newsNotSpread, .accusationsOutrank, .pingsNotAnswered, .goodbyeNotSaid,

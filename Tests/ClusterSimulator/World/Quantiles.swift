@@ -1,6 +1,6 @@
-// Figures of many runs.
+// Quantiles over many runs.
 
-/// Milliseconds that were measured, one per run.
+/// A set of measurements in milliseconds, one per run.
 struct Quantiles {
     private var values: [Int64] = []
 
@@ -8,7 +8,7 @@ struct Quantiles {
         values.append(milliseconds)
     }
 
-    /// The lowest value that `percent` of all do not exceed (nearest rank); 0 without any.
+    /// Returns the nearest-rank percentile, or 0 if there are no values.
     func at(_ percent: Int) -> Int64 {
         let sorted = values.sorted()
         guard !sorted.isEmpty else { return 0 }

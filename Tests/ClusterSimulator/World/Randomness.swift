@@ -1,5 +1,5 @@
-// Draws from the one seed. Each part of the world has a stream of its own, so that switching one
-// fault off does not change what the others draw.
+// Random draws from the run's seed. Each part of the world has its own stream, so that turning off
+// one fault does not change the draws of the others.
 
 import Primitives
 
@@ -10,14 +10,14 @@ extension SeededGenerator {
         self.init(seed: mixer.next())
     }
 
-    /// A number from 0 up to, and without, `bound`.
+    /// Returns a random number in `0..<bound`.
     mutating func below(_ bound: Int) -> Int {
         precondition(bound > 0, "cannot draw below \(bound)")
         // The bias is at most bound / 2^64: no test here could see it.
         return Int(truncatingIfNeeded: next().multipliedFullWidth(by: UInt64(bound)).high)
     }
 
-    /// A number of the closed range.
+    /// Returns a random number in the range.
     mutating func within(_ range: ClosedRange<Int64>) -> Int64 {
         range.lowerBound + Int64(below(Int(range.upperBound - range.lowerBound) + 1))
     }

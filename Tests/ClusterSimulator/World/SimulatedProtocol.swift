@@ -1,4 +1,4 @@
-// The door to the simulator.
+// The simulator's entry point.
 
 /// The protocol that is simulated.
 public enum SimulatedProtocol: String, CaseIterable, Sendable {
@@ -8,10 +8,10 @@ public enum SimulatedProtocol: String, CaseIterable, Sendable {
     case swim
     /// Whole nodes: both planes, and clients.
     case cluster
-    /// Programs that read a node's memory, and what keeps it true.
+    /// Programs that read a near node's shared memory, and the invalidation of their copies.
     case near
 
-    /// Runs one seed from its beginning to its end, or to the first property that does not hold.
+    /// Runs one seed to completion or to the first violation.
     public func run(_ options: SimulationOptions) -> SimulationReport {
         switch self {
         case .raft: RaftSimulation.run(options)
@@ -21,10 +21,9 @@ public enum SimulatedProtocol: String, CaseIterable, Sendable {
         }
     }
 
-    /// Measures instead of judging, for each cluster size: elections, detection of crashes, or how
-    /// soon whole clusters come to rest.
+    /// Measures election, crash detection or recovery times for each cluster size.
     ///
-    /// Says each line as soon as it is known: large clusters take their time.
+    /// Each line is reported as soon as it is ready, because large clusters are slow.
     public func measure(
         seeds: ClosedRange<UInt64>, sizes: [Int], _ say: (String) -> Void
     ) {
@@ -36,7 +35,7 @@ public enum SimulatedProtocol: String, CaseIterable, Sendable {
         }
     }
 
-    /// The events that a set of seeds must have met, each at least once.
+    /// The events that a set of seeds must cover at least once each.
     public var expectedCoverage: [CoverageEvent] {
         switch self {
         case .raft: CoverageEvent.world + CoverageEvent.raft
@@ -46,7 +45,7 @@ public enum SimulatedProtocol: String, CaseIterable, Sendable {
         }
     }
 
-    /// The bugs that can be planted in it.
+    /// The bugs that can be planted in this simulation.
     public var bugs: [PlantedBug] {
         PlantedBug.allCases.filter { $0.isIn == self }
     }

@@ -1,4 +1,4 @@
-// What a run is asked for, and what it tells.
+// The options and results of a simulation run.
 
 /// The settings of a simulation.
 public struct SimulationOptions: Sendable {
@@ -6,14 +6,14 @@ public struct SimulationOptions: Sendable {
     public var seed: UInt64
     /// Nodes at the beginning.
     public var nodes: Int
-    /// Simulated seconds of disturbances, before the cluster is left in peace.
+    /// Simulated seconds of faults before the recovery phase.
     public var seconds: Int
     /// The bug to plant, or none.
     public var bug: PlantedBug?
     /// True if a readable journal is kept.
     public var isTraced: Bool
 
-    /// Asks for one run.
+    /// Creates the options for one run.
     public init(
         seed: UInt64, nodes: Int = 5, seconds: Int = 60, bug: PlantedBug? = nil,
         isTraced: Bool = false
@@ -32,47 +32,47 @@ public struct Violation: Error, Equatable, Sendable {
     public var property: String
     /// The state that was seen instead.
     public var detail: String
-    /// The number of events before it.
+    /// The number of events before the violation.
     public var tick: UInt64
     /// True time of the run, in milliseconds.
     public var milliseconds: Int64
 }
 
 extension Violation: CustomStringConvertible {
-    /// One line: when, what, and how it was noticed.
+    /// A one-line description with the time, the property and the details.
     public var description: String {
         "tick \(tick), \(milliseconds) ms: \(property): \(detail)"
     }
 }
 
-/// The time that a cluster took to come to rest.
+/// The time that a cluster took to stabilize.
 struct Rest: Sendable {
     var property: String
     var milliseconds: Int64
-    /// The condition that it waited for last.
+    /// The last condition that was still unmet.
     var last: String?
 }
 
 /// The result of one run.
 public struct SimulationReport: Sendable {
-    /// The seed it ran.
+    /// The seed of the run.
     public var seed: UInt64
-    /// A hash over all its events.
+    /// A hash of all events in the run.
     public var digest: UInt64
-    /// Events that happened.
+    /// The number of events in the run.
     public var ticks: UInt64
-    /// The events that it met.
+    /// The coverage events that occurred.
     public var coverage: Coverage
     /// The first property that did not hold, if any.
     public var violation: Violation?
     /// The last lines of the journal, if one was kept.
     public var journal: [String]
-    /// The time that it took to come to rest, each time.
+    /// The stabilization times, one for each wait in the run.
     var rests: [Rest] = []
 }
 
 extension Violation {
-    /// Two runs of one seed differ.
+    /// Returns the violation for two runs of one seed that differ.
     public static func notReplayable(_ first: UInt64, _ second: UInt64) -> Violation {
         Violation(
             property: "a seed can be replayed",

@@ -1,10 +1,10 @@
-// One number for a whole run: two runs that differ anywhere differ here.
+// A digest of a whole run, used to detect any difference between two runs.
 
-/// A 64-bit hash over all events of a run, in order; no hash seed of the process enters it.
+/// A 64-bit hash of a run's events in order, independent of the process's hash seed.
 struct TraceDigest: Equatable {
     private(set) var value: UInt64
 
-    /// Goes on from `value`; by default from nothing.
+    /// Creates a digest with the given starting value.
     init(value: UInt64 = 0xCBF2_9CE4_8422_2325) {
         self.value = value
     }

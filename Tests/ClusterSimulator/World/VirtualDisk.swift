@@ -1,23 +1,23 @@
-// A disk that keeps only what was synced, and of the rest what chance leaves of it.
+// A simulated disk that keeps synced writes and a random part of the unsynced ones.
 
 import Primitives
 
-/// A machine's files, and the writes that have not reached them for good.
+/// A machine's files and its writes that are not yet durable.
 ///
-/// A process that is killed loses nothing: the kernel still holds its writes. A machine that loses
-/// power keeps a prefix of the writes since the last sync, and the first lost one may be torn at
-/// any byte (Pillai et al., OSDI 2014, on what file systems promise).
+/// A process that is killed loses nothing, because the kernel still holds its writes. A machine
+/// that loses power keeps a prefix of the writes since the last sync, and the first lost write may
+/// be torn at any byte (Pillai et al., OSDI 2014, on what file systems promise).
 struct VirtualDisk {
     /// One change of one file.
     enum Write: Equatable {
         case append(String, [UInt8])
-        /// A new file beside the old one, synced and renamed over it: all or nothing.
+        /// An atomic replacement: a new file is written, synced and renamed over the old one.
         case replace(String, [UInt8])
         case truncate(String, count: Int)
         case remove(String)
     }
 
-    /// The damage of a loss of power.
+    /// The data lost in a power failure.
     struct Loss: Equatable {
         var lostWrites = 0
         var tornBytes = 0
@@ -36,7 +36,7 @@ struct VirtualDisk {
     /// Returns the bytes that the running process reads in `name`, or nil if there is no such file.
     func contents(of name: String) -> [UInt8]? { visible[name] }
 
-    /// Hands a write to the kernel; the number it returns is what ``sync(through:)`` takes.
+    /// Hands a write to the kernel and returns its number for ``sync(through:)``.
     mutating func write(_ write: Write) -> Int {
         pending.append(write)
         return durableWrites + pending.count
@@ -51,12 +51,12 @@ struct VirtualDisk {
         durableWrites += count
     }
 
-    /// Makes all writes durable: in time the kernel writes what a killed process left to it.
+    /// Makes all writes durable, as the kernel eventually does after a process is killed.
     mutating func flush() {
         sync(through: durableWrites + pending.count)
     }
 
-    /// Loses the power: what was not synced survives up to a point that `random` draws.
+    /// Simulates a power failure, in which a random prefix of the unsynced writes survives.
     mutating func losePower(_ random: inout SeededGenerator) -> Loss {
         guard !pending.isEmpty else { return Loss() }
         let kept = random.below(pending.count + 1)
@@ -73,8 +73,7 @@ struct VirtualDisk {
         return loss
     }
 
-    /// Returns the rest of a write that did not finish: cut at any byte, or as long as it should be
-    /// with some sectors that never reached the disk.
+    /// Returns a torn write, either truncated at a random byte or with some sectors zeroed.
     private static func tear(
         _ bytes: [UInt8], behind start: Int, _ random: inout SeededGenerator
     ) -> [UInt8] {
@@ -91,7 +90,7 @@ struct VirtualDisk {
         return left
     }
 
-    /// Forgets everything: another disk in the same machine.
+    /// Erases everything, as if the disk were replaced.
     mutating func wipe() {
         files.removeAll()
         pending.removeAll()

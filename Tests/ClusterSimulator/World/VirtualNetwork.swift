@@ -1,4 +1,4 @@
-// Packets between machines: lost, doubled, late, out of order, or held back in a clogged link.
+// The simulated network, which loses, duplicates, delays, reorders and holds back packets.
 
 import Primitives
 
@@ -12,11 +12,11 @@ enum PacketFate: Equatable {
 
 /// One direction between two machines.
 struct Link {
-    /// Nothing passes.
+    /// The number of active faults that block all packets.
     var cuts = 0
-    /// No datagram passes, as a firewall lets streams through alone.
+    /// The number of active faults that block only datagrams, like a firewall that allows streams.
     var datagramCuts = 0
-    /// Lost packets of 1,000.
+    /// Packets lost per 1,000.
     var lossPermille = 0
     /// Packets of 1,000 that arrive twice.
     var duplicatePermille = 0
@@ -24,21 +24,20 @@ struct Link {
     var latePermille = 0
     /// The longest delay of a late packet, in nanoseconds.
     var lateBy: Int64 = 0
-    /// Everything takes so much longer, in nanoseconds.
+    /// The extra delay of every packet, in nanoseconds.
     var slowness: Int64 = 0
-    /// Packets that are sent before this time arrive just after it, all at once (FoundationDB
-    /// "clogs" so).
+    /// Packets sent before this time all arrive just after it, like FoundationDB's "clogging".
     var cloggedUntil: Int64 = 0
 }
 
 /// Every link between `count` machines.
 struct VirtualNetwork {
-    /// The way of a packet through an undisturbed local network: 100 to 600 us.
+    /// The delay of a packet on a healthy local network: 100 to 600 us.
     static let usualDelay: ClosedRange<Int64> = 100_000...600_000
 
     let count: Int
     private var links: [Link]
-    /// The number of troubles that keep each machine from finding others by their names.
+    /// The number of active faults that break each machine's name resolution.
     private(set) var blindness: [Int]
     private var random: SeededGenerator
 
@@ -64,18 +63,17 @@ struct VirtualNetwork {
         }
     }
 
-    /// Keeps a machine from resolving names once more, or once less.
+    /// Adds or removes a fault in a machine's name resolution.
     mutating func blind(_ machine: Int, by change: Int) { blindness[machine] += change }
 
-    /// Returns true if a machine finds the node behind an address: its own resolver has to work for
-    /// names.
+    /// Returns true if a machine can resolve an address, which for a name needs a working resolver.
     ///
-    /// Where a datagram came from is known in numbers, so that its answer needs none.
+    /// A datagram's source address is numeric, so answering it needs no resolver.
     func finds(_ address: String, from sender: Int) -> Bool {
         blindness[sender] == 0 || !address.hasPrefix("machine-")
     }
 
-    /// Draws what becomes of a packet sent now.
+    /// Decides at random what happens to a packet sent now.
     mutating func fate(
         from sender: Int, to receiver: Int, at now: Int64, isDatagram: Bool = false
     ) -> PacketFate {

@@ -1,4 +1,4 @@
-// What all nodes of a run share: true time, the network, the order of events, and the record.
+// The state that all nodes of a run share: true time, the network, the event queue and the trace.
 
 import Primitives
 
@@ -10,7 +10,7 @@ struct World<Action> {
     var journal: Journal
     var digest = TraceDigest()
     var coverage = Coverage()
-    /// Events taken so far: the tick that a failure names.
+    /// The number of events processed so far, which failures report as the tick.
     private(set) var tick: UInt64 = 0
     private var queue = EventQueue<Action>()
 

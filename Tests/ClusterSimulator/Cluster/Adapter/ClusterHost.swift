@@ -1,4 +1,4 @@
-// A simulated node, as one loop's router sees it.
+// The simulated node's interface for one loop's router.
 
 import Coherence
 import DataPlane
@@ -6,16 +6,16 @@ import Placement
 import Primitives
 import Routing
 
-/// Gives a router the memory of its process, and keeps what it tells until the world takes it.
+/// Gives a router access to its process's state and queues its events for the simulator.
 final class ClusterHost: RouterHost {
     let memory: ClusterMemory
     let loop, loops: Int
     let copiesHotKeys = true
     var lease = ServeLease()
-    /// The machine's clock; each look finds it later by `pace` nanoseconds, as work takes time.
+    /// The machine's clock, which advances by `pace` nanoseconds per read to model work.
     var clock = (time: Instant(nanoseconds: 0), pace: Int64(0))
     var news: [RouterNews] = []
-    /// For the observer: what was executed, and the owners whose read leases have grown.
+    /// For the observer: the executed commands, and the owners whose read leases were extended.
     var executions: [ClusterExecution] = []
     var lessors: [NodeID] = []
 

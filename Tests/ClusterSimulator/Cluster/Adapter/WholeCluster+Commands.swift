@@ -1,5 +1,5 @@
-// The stand-in for a node's `DataLoop`: it executes commands on its own keys, and gives all
-// others to its router, which decides about them.
+// The simulator's version of `DataLoop`: executes commands for the node's own keys and passes all
+// others to the router.
 
 import Coherence
 import DataPlane
@@ -9,7 +9,7 @@ import Primitives
 import Routing
 
 extension WholeCluster {
-    /// Takes a command of a client, or one key of its line.
+    /// Serves a client's command, or one key of a multi-key retrieval.
     mutating func serve(
         _ operation: ClusterOperation, _ connection: ClusterConnection, _ loop: ClusterLoop
     ) throws(Finding) {
@@ -23,7 +23,7 @@ extension WholeCluster {
         loop.reply.bytes.append(ReplyText.end)
     }
 
-    /// Takes a frame that another node has sent unasked.
+    /// Serves a request or message frame from another node.
     mutating func serve(_ frame: ClusterFrame, _ loop: ClusterLoop) throws(Finding) {
         let peer = loop.peer(of: frame)
         guard !peer.isPaused else { return peer.waiting.append(frame) }
@@ -69,7 +69,7 @@ extension WholeCluster {
         try judge(frame, answer: Array(loop.reply.bytes.unsafeBytes[start...]), loop)
     }
 
-    /// Executes a command, or has the router deal with it; returns true in the first case.
+    /// Executes or routes a command; returns true if it was executed locally.
     private mutating func execute(
         _ operation: ClusterOperation, isPart: Bool, _ end: ClusterEnd,
         _ frame: ClusterFrame?, _ loop: ClusterLoop
@@ -115,7 +115,7 @@ extension WholeCluster {
         return false
     }
 
-    /// Executes a command on a key of this node's, unless it has to wait.
+    /// Executes a command on a key that this node owns, unless the command must wait.
     private mutating func execute(
         _ operation: ClusterOperation, _ notBefore: Version, isPart: Bool, _ end: ClusterEnd,
         _ frame: ClusterFrame?, _ loop: ClusterLoop
@@ -141,7 +141,7 @@ extension WholeCluster {
             operation.queued(key), in: &shard.shard, at: moment, reply: &loop.reply
         ).result
         if shard.shard.fills.hasNews { loop.router.collectFills(from: &shard.shard, for: number) }
-        // Here no client outruns a hand-off: now and then one is taken to.
+        // Simulated clients never outrun a hand-off, so throttle one at random instead.
         if !isAtPeace, !operation.isPlainRead, delays.chance(permille: 20) {
             loop.router.slowDown(number)
         }

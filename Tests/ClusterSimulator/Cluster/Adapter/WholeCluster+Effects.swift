@@ -1,11 +1,11 @@
-// The stand-in for a node's `PeerTraffic`: it carries out the effects of a router, and gives it the
-// bytes of links.
+// The simulator's version of `PeerTraffic`: carries out a router's effects and feeds it the bytes
+// received on links.
 
 import Primitives
 import Routing
 
 extension WholeCluster {
-    /// Answers have come from a member.
+    /// Passes a member's answer frames to the router.
     mutating func take(_ answer: ClusterAnswer, _ loop: ClusterLoop) throws(Finding) {
         let (link, heardAt) = (answer.link, clock(of: loop.address.machine))
         guard answer.connection == link.connection else { return }
@@ -21,7 +21,7 @@ extension WholeCluster {
         }
     }
 
-    /// Passes a router's news on, and carries out its effects.
+    /// Delivers a router's events and carries out its effects.
     mutating func carryOut(_ loop: ClusterLoop) throws(Finding) {
         try takeNews(of: loop)
         while let effect = loop.router.nextEffect() {
@@ -42,7 +42,7 @@ extension WholeCluster {
         }
     }
 
-    /// Sends the replies of a connection that are next.
+    /// Sends the replies that are ready at the front of a connection's queue.
     private mutating func sendReplies(
         _ number: ConnectionNumber, _ loop: ClusterLoop
     ) throws(Finding) {
@@ -64,7 +64,7 @@ extension WholeCluster {
         if loop.router.mayResume(number) { resume(number, loop) }
     }
 
-    /// Ends a connection whose command has failed and wants no answer.
+    /// Closes a connection whose `noreply` command has failed.
     mutating func cutOff(_ connection: ClusterConnection, _ loop: ClusterLoop) throws(Finding) {
         loop.compose(for: nil)
         try sendReplies(connection.number, loop)
