@@ -10,6 +10,7 @@ import pytest
 from blackbox import forwarded
 from blackbox.certificates import Authority, tls_options
 from blackbox.servers import LOGIN, Server, kiln_binary, kind_under_test
+from blackbox.timing import IDLE, LOADED, Timing
 
 #: What `make test` gives a server: small, one loop.
 DEFAULT_FLAGS = ("-m", "64", "-t", "1")
@@ -25,6 +26,12 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 
 def pytest_report_header(config: pytest.Config) -> str:
     return f"server under test: {kind_under_test()}{', over TLS and with a login' * forwarded.is_asked_for()}"
+
+
+@pytest.fixture(params=[LOADED, pytest.param(IDLE, marks=pytest.mark.timed)], ids=str)
+def timing(request: pytest.FixtureRequest) -> Timing:
+    """Runs a test twice: for its behaviour on any machine, and for its latencies on an idle one."""
+    return request.param
 
 
 @pytest.fixture(scope="session")

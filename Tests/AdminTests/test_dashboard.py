@@ -12,6 +12,7 @@ import pytest
 
 from blackbox.cluster import Cluster
 from blackbox.servers import LOGIN, Server
+from blackbox.timing import Timing
 from blackbox.waiting import wait_until
 from browser import Page
 from pages import api, get
@@ -73,20 +74,19 @@ def test_it_tells_which_keys_move(trio: Cluster, page: Page) -> None:
     wait_until(lambda: text(page, "#moves") == "No keys are moving.", "it goes on")
 
 
-@pytest.mark.timed
-def test_it_updates_live_and_shows_a_hot_key_at_once(trio: Cluster, page: Page) -> None:
+def test_it_updates_live_and_shows_a_hot_key_at_once(trio: Cluster, page: Page, timing: Timing) -> None:
     key = "celebrity"
     with crowd(trio, key):
         owner = trio.nodes[trio.owner(key)]
 
         def is_hot() -> bool:
-            answer = owner.verb(f"why {key}")
+            answer = owner.why(key)
             return answer["state"] == "hot"
 
         wait_until(is_hot, "the key is promoted")
         promoted = time.monotonic()
         wait_until(lambda: key_rows(page).get(key) == "hot", "the page shows it", 10)
-        assert time.monotonic() - promoted < 2
+        assert time.monotonic() - promoted < timing.pick(idle=2, loaded=10)
         assert "hot" in (text(page, "#more") or "")
         # Rates move from second to second.
         shown = {text(page, "#charts figure b")}
@@ -101,7 +101,8 @@ def test_it_updates_live_and_shows_a_hot_key_at_once(trio: Cluster, page: Page) 
                 "Input.dispatchKeyEvent", type=kind, key="Enter", code="Enter", text="\r", windowsVirtualKeyCode=13
             )
         wait_until(lambda: "Heat" in (text(page, ".why") or ""), "the details are there")
-        time.sleep(2.5)
+        before = page.run(points)
+        wait_until(lambda: page.run(points) >= before + 3, "the page has been updated three times")
         assert "Heat" in (text(page, ".why") or "")
         assert page.run("document.activeElement.tagName") == "BUTTON", "the keyboard's place is kept"
 

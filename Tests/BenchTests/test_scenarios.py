@@ -9,10 +9,9 @@ from bench import bench, end_of, start, wait_for_reads
 from blackbox.cluster import Cluster
 from blackbox.pausing import pause, resume
 from blackbox.servers import Server
+from blackbox.timing import Timing
 from blackbox.waiting import wait_until
 from scripted_server import Cache, ScriptedServer
-
-pytestmark = pytest.mark.timed
 
 
 @pytest.fixture(scope="module", params=["under test", "memcached"])
@@ -61,7 +60,7 @@ def test_verify_finds_a_cas_that_is_not_compared() -> None:
     assert "cas succeeded against write" in done.output
 
 
-def test_verify_outlives_lost_connections() -> None:
+def test_verify_outlives_lost_connections(timing: Timing) -> None:
     """A write without an answer may have happened: no violation, and the check goes on."""
 
     class Dropping(Cache):
@@ -88,7 +87,8 @@ def test_verify_outlives_lost_connections() -> None:
     acknowledged = done.report["writes"] + done.report["conditional_writes"]
     taken = done.report["write_latency"]
     assert taken["count"] == acknowledged
-    assert 0 < taken["p50_ns"] <= taken["p99_ns"] <= taken["p99_9_ns"] <= taken["longest_ns"] < 3e9
+    assert 0 < taken["p50_ns"] <= taken["p99_ns"] <= taken["p99_9_ns"] <= taken["longest_ns"]
+    assert taken["longest_ns"] < timing.pick(idle=3e9, loaded=20e9)
     assert done.report["refusal_latency"]["count"] == done.report["unknown_writes"]
 
 
@@ -124,7 +124,7 @@ def test_a_flash_crowd_has_three_phases(any_server: Server) -> None:
     assert all(run["requests"] > 100 for run in done.report["runs"])
 
 
-def test_the_crowd_goes_to_one_server() -> None:
+def test_the_crowd_goes_to_one_server(timing: Timing) -> None:
     """With client-side ketama the crowd's key has one owner: the imbalance shows it."""
     running = [Server("memcached", "-m", "64", "-t", "1") for _ in range(3)]
     try:
@@ -142,9 +142,10 @@ def test_the_crowd_goes_to_one_server() -> None:
     before, during, after = (run["imbalance"] for run in done.report["runs"])
     assert before < 1.5 and after < 1.5
     assert during > 2.2
-    assert done.report["balance"]["verdict"] == "unbalanced"
+    assert done.report["balance"]["verdict"] in timing.pick(idle=["unbalanced"], loaded=["unbalanced", "unknown"])
     assert done.report["balance"]["seconds_to_balance"] is None
-    assert done.report["balance"]["during"] > 2.2
+    if done.report["balance"]["verdict"] == "unbalanced":
+        assert done.report["balance"]["during"] > 2.2
 
 
 def test_a_server_that_hangs_leaves_the_balance_unknown() -> None:
@@ -164,14 +165,17 @@ def test_a_server_that_hangs_leaves_the_balance_unknown() -> None:
     assert done.report["balance"]["verdict"] == "unknown"
 
 
-def test_kiln_balances_a_crowd() -> None:
+def test_kiln_balances_a_crowd(timing: Timing) -> None:
     """At a fixed rate: at full speed a node's share of 100 ms depends on how the nodes share the cores."""
     with Cluster([1, 1, 1], disks=False) as cluster:
         done = bench("hotspot", "--server", ",".join(node.name for node in cluster.nodes), "--phases", "1,6,1",
                      "--key-count", "1000", "--load", "--clients", "30", "--share", "90", "--ratio", "0:1",
                      "--rate", "20000", "-o", "json", "--quiet")  # fmt: skip
-        assert done.report["balance"]["verdict"] == "balanced", done.report["balance"]
-        assert 0 < done.report["balance"]["seconds_to_balance"] < 6
+        copy_reads = [int(node.statistics("cluster")["cluster_copy_reads"]) for node in cluster.nodes]
+        assert sum(count > 100 for count in copy_reads) >= 2, "the other two nodes answer from copies"
+        if timing.is_idle:
+            assert done.report["balance"]["verdict"] == "balanced", done.report["balance"]
+            assert 0 < done.report["balance"]["seconds_to_balance"] < 6
 
 
 def test_ctrl_c_ends_a_scenario_with_its_results(any_server: Server) -> None:
@@ -185,7 +189,7 @@ def test_ctrl_c_ends_a_scenario_with_its_results(any_server: Server) -> None:
 # MARK: resize and kill-node
 
 
-def test_a_node_joins_and_leaves_under_load() -> None:
+def test_a_node_joins_and_leaves_under_load(timing: Timing) -> None:
     """The misses of a phase are filled, so that the origin's load is what the change has cost."""
     done = bench("resize", "-o", "json", "--quiet", "--nodes", "2", "--phases", "1,3,1,3,1", "--warmup", "0",
                  "--key-count", "500", "--clients", "4", "--rate", "1000", "--memory", "64")  # fmt: skip
@@ -193,7 +197,8 @@ def test_a_node_joins_and_leaves_under_load() -> None:
     runs = {run["phase"]: run for run in done.report["runs"]}
     assert list(runs) == ["before", "joining", "joined", "leaving", "after"]
     assert runs["before"]["hit_ratio"] == 1 and runs["before"]["misses_per_s"] == 0
-    assert all(run["hit_ratio"] > 0.5 and run["requests"] > 500 for run in runs.values()), runs
+    least = timing.pick(idle=500, loaded=0)
+    assert all(run["hit_ratio"] > 0.5 and run["requests"] > least for run in runs.values()), runs
     assert sum(second["keys_read"] - second["hits"] for second in runs["before"]["per_second"]) == 0
 
 

@@ -9,6 +9,7 @@ import pytest
 
 from blackbox.pausing import pause, resume
 from blackbox.servers import Server, kind_under_test
+from blackbox.timing import Timing
 from blackbox.wire import Connection
 
 pytestmark = pytest.mark.skipif(kind_under_test() == "memcached", reason="its leases have no end")
@@ -56,8 +57,7 @@ def node(request: pytest.FixtureRequest, start_server: Callable[..., Server]) ->
     return start_server("-m", "64", "-t", request.param, "--fill-wait", "page:=20000")
 
 
-@pytest.mark.timed
-def test_losers_get_the_value_when_it_is_stored(node: Server) -> None:
+def test_losers_get_the_value_when_it_is_stored(node: Server, timing: Timing) -> None:
     with node.connect() as winner:
         assert winner.ask_line(b"mg k N30 c L60000\r\n").endswith(b" W")
         with readers(node, 20, b"mg k v N30 P20000\r\n") as waiting:
@@ -66,11 +66,10 @@ def test_losers_get_the_value_when_it_is_stored(node: Server) -> None:
             assert winner.ask_line(b"ms k 5\r\nvalue\r\n") == b"HD"
             stored = time.monotonic()
     assert {reader.reply for reader in waiting} == {b"VA 5\r\nvalue\r\n"}
-    assert max(reader.answered for reader in waiting) - stored < 0.5
+    assert max(reader.answered for reader in waiting) - stored < timing.pick(idle=0.5, loaded=10)
 
 
-@pytest.mark.timed
-def test_the_next_one_fills_when_the_winner_is_gone(node: Server) -> None:
+def test_the_next_one_fills_when_the_winner_is_gone(node: Server, timing: Timing) -> None:
     winner = node.connect()
     assert winner.ask_line(b"mg k N30 L60000\r\n") == b"HD W"
     with readers(node, 5, b"mg k v N30 L60000 P3000\r\n") as waiting:
@@ -80,10 +79,11 @@ def test_the_next_one_fills_when_the_winner_is_gone(node: Server) -> None:
     replies = sorted(reader.reply for reader in waiting)
     assert replies == [b"VA 0 W\r\n\r\n"] + [b"VA 0 Z\r\n\r\n"] * 4
     first = next(reader for reader in waiting if b"W" in reader.reply)
-    assert first.answered - gone < 0.5
+    assert first.answered - gone < timing.pick(idle=0.5, loaded=2.5)
 
 
 @pytest.mark.timed
+@pytest.mark.sample
 def test_whoever_has_waited_long_enough_is_told_so(node: Server) -> None:
     with node.connect() as winner, node.connect() as loser:
         assert winner.ask_line(b"mg k N30 L60000\r\n") == b"HD W"
@@ -96,19 +96,17 @@ def test_whoever_has_waited_long_enough_is_told_so(node: Server) -> None:
         assert loser.read_until(b"MN\r\n") == b"EN kother\r\nMN\r\n"
 
 
-@pytest.mark.timed
-def test_a_hanging_winner_is_succeeded(node: Server) -> None:
+def test_a_hanging_winner_is_succeeded(node: Server, timing: Timing) -> None:
     with node.connect() as winner, node.connect() as next_one:
         assert winner.ask_line(b"mg k N30 c L300\r\n").endswith(b" W")
         begin = time.monotonic()
         assert next_one.ask_line(b"mg k v N30 P5000\r\n") == b"VA 0 W"
-        assert time.monotonic() - begin < 2
+        assert time.monotonic() - begin < timing.pick(idle=2, loaded=4.5)
         next_one.read_line()
         assert winner.ask_line(b"ms k 3 C1\r\nold\r\n") == b"EX"
 
 
-@pytest.mark.timed
-def test_classic_clients_of_a_prefix_wait_for_the_first(node: Server) -> None:
+def test_classic_clients_of_a_prefix_wait_for_the_first(node: Server, timing: Timing) -> None:
     with node.connect() as first:
         assert first.ask(b"get page:1\r\n", b"END\r\n") == b"END\r\n"
         with readers(node, 10, b"gets page:1\r\n", b"END\r\n") as waiting:
@@ -128,18 +126,17 @@ def test_classic_clients_of_a_prefix_wait_for_the_first(node: Server) -> None:
             assert first.ask(b"get page:4\r\n", b"END\r\n") == b"END\r\n"
             other.send(b"get page:4\r\nset page:4 0 0 1\r\nx\r\n")
             assert other.read_until(b"STORED\r\n") == b"END\r\nSTORED\r\n"
-        assert time.monotonic() - begin < 1
+        assert time.monotonic() - begin < timing.pick(idle=1, loaded=10)
 
 
-@pytest.mark.timed
-def test_who_is_sending_the_value_does_not_wait_for_it(node: Server) -> None:
+def test_who_is_sending_the_value_does_not_wait_for_it(node: Server, timing: Timing) -> None:
     """The beginning of a command behind the `get` is enough."""
     with node.connect() as first:
         assert first.ask(b"get page:5\r\n", b"END\r\n") == b"END\r\n"
         begin = time.monotonic()
         first.send(b"get page:5\r\nset page:5 0 0 3\r\nx")
         assert first.read_until(b"END\r\n") == b"END\r\n"
-        assert time.monotonic() - begin < 1
+        assert time.monotonic() - begin < timing.pick(idle=1, loaded=10)
         assert first.ask_line(b"yz\r\n") == b"STORED"
 
 

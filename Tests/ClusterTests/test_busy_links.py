@@ -2,18 +2,18 @@
 
 import time
 
-import pytest
-
 from blackbox.cluster import Cluster
 from blackbox.pausing import pause, resume
+from blackbox.timing import Timing
 from blackbox.waiting import wait_until
 from test_hot_copies import ask, copy_reads, read, store
 from test_limits_between_nodes import owned_by
 from test_pinned_keys import pin
 
+UNKNOWN = b"SERVER_ERROR outcome unknown"
 
-@pytest.mark.timed
-def test_a_write_that_waits_for_a_copy_keeps_no_other_request() -> None:
+
+def test_a_write_that_waits_for_a_copy_keeps_no_other_request(timing: Timing) -> None:
     """Its owner answers thousands of others meanwhile."""
     with Cluster([1, 1, 1]) as cluster:
         home, owner, holder = cluster.nodes
@@ -37,10 +37,13 @@ def test_a_write_that_waits_for_a_copy_keeps_no_other_request() -> None:
                     writer.send(b"set %b 0 0 3\r\nnew\r\n" % hot)
                     reader.send(b"mg %b v\r\n" % other * 20_000 + b"mn\r\n")
                     replies = reader.read_until(b"MN\r\n")
-                    assert writer.read_line() == b"STORED"
+                    answer = writer.read_line()
                     taken = time.monotonic() - begin
                 finally:
                     resume(holder.process)
+            if answer == UNKNOWN and not timing.is_idle:
+                return 0  # The owner missed its second, which also fails the reads on that link.
+            assert answer == b"STORED"
             assert replies == b"VA 1\r\nx\r\n" * 20_000 + b"MN\r\n"
             return taken
 
@@ -48,8 +51,7 @@ def test_a_write_that_waits_for_a_copy_keeps_no_other_request() -> None:
         assert any(waiting_seconds() > 0.2 for _ in range(8)), "no write had to wait"
 
 
-@pytest.mark.timed
-def test_copies_of_large_values_close_no_link() -> None:
+def test_copies_of_large_values_close_no_link(timing: Timing) -> None:
     """The value has to cross the link within a request's time-out."""
     with Cluster([1, 1], "-I", "32m", "-m", "1024") as cluster:
         home, owner = cluster.nodes
@@ -63,7 +65,8 @@ def test_copies_of_large_values_close_no_link() -> None:
             while time.monotonic() < end:
                 # The link is busy for a moment: a read may take too long, and is a miss then.
                 assert reader.get(hot) in (None, b"x" * size)
-                assert writer.set(other, b"v") == b"STORED"
+                assert writer.set(other, b"v") in timing.pick(idle=[b"STORED"], loaded=[b"STORED", UNKNOWN])
+            wait_until(lambda: writer.set(other, b"v") == b"STORED", "the link carries writes")
         assert "does not read its replies" not in owner.log()
         assert "hung up" not in home.log()
         assert "it closed the connection" not in home.log()
@@ -90,8 +93,7 @@ def test_clients_that_pipeline_wait_for_each_other() -> None:
             client.close()
 
 
-@pytest.mark.timed
-def test_questions_that_take_long_cost_no_lease() -> None:
+def test_questions_that_take_long_cost_no_lease(timing: Timing) -> None:
     """Each is answered in a turn of its own."""
     with Cluster([1, 1, 1]) as cluster:
         node = cluster.nodes[2]
@@ -101,8 +103,13 @@ def test_questions_that_take_long_cost_no_lease() -> None:
         for _ in range(300):
             with node.connect() as connection:
                 connection.send(f"kiln rebalance plan {words}\r\n".encode())
+
+        def has_lease() -> bool:
+            return int(node.statistics("cluster")["cluster_serve_lease_ms"]) > 0
+
         end = time.monotonic() + 5
         while time.monotonic() < end:
-            assert int(node.statistics("cluster")["cluster_serve_lease_ms"]) > 0
+            # Under load a renewal may be late, but never so late that the node is removed.
+            wait_until(has_lease, "it has a lease", timing.pick(idle=0, loaded=5))
             assert ask(node, b"mg k\r\n") == b"EN\r\n"
         assert node.verb("members")["epoch"] == epoch

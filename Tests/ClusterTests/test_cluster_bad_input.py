@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from blackbox.cluster import Cluster, Node, run_kiln
+from blackbox.timing import Timing
 from blackbox.waiting import wait_until
 
 PEER = ("--peer-listen", "127.0.0.1:0", "-p", "0")
@@ -149,8 +150,7 @@ def small_disk(tmp_path: Path):  # noqa: ANN201
     subprocess.run(["umount", "-l", str(tmp_path)], check=True)
 
 
-@pytest.mark.timed  # An election refuses some of the flushes.
-def test_a_full_disk_costs_a_node_its_vote_and_nobody_the_service(small_disk: Path) -> None:
+def test_a_full_disk_costs_a_node_its_vote_and_nobody_the_service(small_disk: Path, timing: Timing) -> None:
     with Cluster([1, 1, 1]) as cluster:
         flags = ("--node-name", "small", *PEER, "--data-dir", str(small_disk / "data"))
         with Node(*flags, "--join", cluster.nodes[0].peer) as node:
@@ -164,8 +164,13 @@ def test_a_full_disk_costs_a_node_its_vote_and_nobody_the_service(small_disk: Pa
                     pass
             # Each flush is an entry of the log: so many need another page.
             with cluster.nodes[0].connect() as connection:
-                connection.send(b"flush_all\r\n" * 250)
-                assert {connection.read_line() for _ in range(250)} == {b"OK"}
+
+                def are_flushed() -> bool:
+                    connection.send(b"flush_all\r\n" * 250)
+                    return {connection.read_line() for _ in range(250)} == {b"OK"}
+
+                # Load can cause an election, which refuses some of the flushes.
+                wait_until(are_flushed, "250 flushes in a row succeed", timing.pick(idle=0, loaded=60))
             wait_until(lambda: "has no say in what the cluster decides" in node.log(), "it says so")
             with node.connect() as connection:
                 assert connection.ask_line(b"set k 0 0 1\r\nx\r\n") == b"STORED"

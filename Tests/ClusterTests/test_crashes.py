@@ -7,9 +7,8 @@ import time
 import pytest
 
 from blackbox.servers import Server
+from blackbox.timing import Timing
 from blackbox.wire import ServerClosed
-
-pytestmark = pytest.mark.timed
 
 MEBIBYTE = 1 << 20
 
@@ -22,7 +21,7 @@ class PlainServer(Server):
 
 
 @pytest.mark.parametrize("number", [signal.SIGILL, signal.SIGSEGV, signal.SIGABRT], ids=lambda number: number.name)
-def test_a_crashed_node_hangs_up_at_once(number: signal.Signals) -> None:
+def test_a_crashed_node_hangs_up_at_once(number: signal.Signals, timing: Timing) -> None:
     """Its clients and the other nodes know within 0.2 s, also when it holds 200 MB."""
     with PlainServer("kiln", "-m", "256", "-t", "2") as server, server.connect() as connection:
         for index in range(200):
@@ -31,4 +30,6 @@ def test_a_crashed_node_hangs_up_at_once(number: signal.Signals) -> None:
         os.kill(server.process.pid, number)
         with pytest.raises((ServerClosed, ConnectionError)):
             connection.read_line()
-        assert time.monotonic() - start < 0.2
+        assert time.monotonic() - start < timing.pick(idle=0.2, loaded=10)
+        assert server.process.wait(20) == -number
+        assert "Backtracing" not in server.log()

@@ -68,6 +68,6 @@ def test_format_1_opens(nodes: list[StoredNode]) -> None:
     found = wait_until(members, lambda: f"three members: {[node.log()[-1500:] for node in nodes]}", 60)
     assert [found[f"n{number}"]["client"] for number in (1, 2, 3)] == [f"127.0.0.1:{17110 + n}" for n in (1, 2, 3)]
     for node in nodes:
-        wait_until(lambda n=node: n.verb("why celebrity")["pinned_copies"], "the pin is known")
+        wait_until(lambda n=node: n.why("celebrity")["pinned_copies"], "the pin is known")
         weights = {member["name"]: member["set_weight"] for member in node.verb("members")["members"]}
         assert weights == {"n1": None, "n2": None, "n3": 50}

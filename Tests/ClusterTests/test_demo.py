@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from blackbox.network import with_own_ports
 from blackbox.servers import kiln_binary
 from blackbox.waiting import wait_until
 
@@ -42,11 +43,10 @@ def read_until(terminal: int, text: bytes) -> bytes:
     return shown
 
 
-@pytest.mark.timed  # Another test could take the port of the node that comes back.
 def test_it_stays_for_a_person_and_keeps_what_they_type_from_the_shell() -> None:
     terminal, inner = os.openpty()
     script = '"$0" demo --seconds 1; read -r -t 1 line; echo "left: <$line>"; echo the end'
-    command = ["setsid", "--ctty", "bash", "-c", script, kiln_binary()]
+    command = [*with_own_ports(), "setsid", "--ctty", "bash", "-c", script, kiln_binary()]
     with subprocess.Popen(command, stdin=inner, stdout=inner, stderr=inner) as shell:
         os.close(inner)
         try:

@@ -1,15 +1,15 @@
 """Nodes die, hang and leave: what clients see, and for how long."""
 
+import signal
 import time
 
 import pytest
 
-from bench import end_of, start
+from bench import end_of, start, wait_for_reads
 from blackbox.cluster import Cluster, run_kiln
 from blackbox.pausing import pause, resume
+from blackbox.timing import IDLE, LOADED, Timing
 from blackbox.waiting import wait_until
-
-pytestmark = pytest.mark.timed
 
 KEYS = [f"probe-{number}" for number in range(200)]
 
@@ -35,8 +35,16 @@ def three():  # noqa: ANN201
         yield cluster
 
 
-@pytest.mark.parametrize("victim", ["leader", "follower"])
-def test_a_killed_nodes_keys_have_a_new_owner_in_time(three: Cluster, victim: str) -> None:
+@pytest.mark.parametrize(
+    ("victim", "timing"),
+    [
+        ("leader", LOADED),
+        pytest.param("leader", IDLE, marks=pytest.mark.timed),
+        pytest.param("follower", IDLE, marks=[pytest.mark.timed, pytest.mark.sample]),
+    ],
+    ids=str,
+)
+def test_a_killed_nodes_keys_have_a_new_owner_in_time(three: Cluster, victim: str, timing: Timing) -> None:
     leader = three.leader()
     number = leader if victim == "leader" else (leader + 1) % 3
     asked = (number + 1) % 3
@@ -50,20 +58,24 @@ def test_a_killed_nodes_keys_have_a_new_owner_in_time(three: Cluster, victim: st
     take_over_seconds(three, asked)
     taken = time.monotonic() - start
     # 1.82 s of lease and 1 s to 3 s of suspicion run side by side; the rest is this machine's.
-    assert taken < 6, f"{taken:.2f} s"
+    assert taken < timing.pick(idle=6, loaded=20), f"{taken:.2f} s"
     three.restart(number)
     three.await_ring(3)
     assert refused(three, number) == []
 
 
 def test_verify_finds_nothing_stale_while_nodes_die_and_return(three: Cluster) -> None:
-    check = start("verify", "--server", three.nodes[1].name, "--time", "10", "--quiet", "-o", "json")
-    for number in (0, 2):
-        time.sleep(1.0)  # The load goes on for a while before each death.
-        three.nodes[number].kill()
-        wait_until(lambda: not refused(three, 1), "the keys have a new owner")
-        three.restart(number)
-        three.await_ring(3)
+    check = start("verify", "--server", three.nodes[1].name, "--time", "120", "--quiet", "-o", "json")
+    try:
+        for number in (0, 2):
+            wait_for_reads(three.nodes[1], 5_000)
+            three.nodes[number].kill()
+            wait_until(lambda: not refused(three, 1), "the keys have a new owner")
+            three.restart(number)
+            three.await_ring(3)
+        wait_for_reads(three.nodes[1], 5_000)
+    finally:
+        check.send_signal(signal.SIGINT)
     done = end_of(check)
     assert done.status == 0, done.output[-2000:] + done.complaint[-2000:]
 
@@ -98,12 +110,12 @@ def test_a_stopped_node_is_taken_out_and_comes_back(three: Cluster) -> None:
         assert connection.ask_line(b"set back 0 0 1\r\nx\r\n") == b"STORED"
 
 
-def test_a_node_that_is_asked_to_stop_leaves_first(three: Cluster) -> None:
+def test_a_node_that_is_asked_to_stop_leaves_first(three: Cluster, timing: Timing) -> None:
     number = three.leader()
     asked = (number + 1) % 3
     start = time.monotonic()
     assert three.nodes[number].stop() == 0
-    assert time.monotonic() - start < 8
+    assert time.monotonic() - start < timing.pick(idle=8, loaded=20)
     assert refused(three, asked) == []
     members = {m["name"]: m for m in three.nodes[asked].verb("members")["members"]}
     assert members[f"n{number}"]["state"] == "left"

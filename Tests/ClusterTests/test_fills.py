@@ -6,6 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from blackbox.cluster import Cluster
+from blackbox.timing import Timing
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
 from test_hot_copies import ask, copy_reads, read, store, value
@@ -23,9 +24,8 @@ def key_of(cluster: Cluster, owner: int, name: str) -> str:
     return next(key for key, node in cluster.owners([f"{name}{i}" for i in range(64)]).items() if node == owner)
 
 
-@pytest.mark.timed
-def test_losers_wait_at_their_own_nodes(cluster: Cluster) -> None:
-    key = key_of(cluster, 0, "wait")
+def test_losers_wait_at_their_own_nodes(cluster: Cluster, timing: Timing) -> None:
+    key = key_of(cluster, 0, f"wait-{timing}")
     winner = cluster.nodes[1].connect()
     assert winner.ask_line(f"mg {key} N30 L60000\r\n".encode()) == b"HD W"
     losers = [node.connect() for node in cluster.nodes for _ in range(5)]
@@ -38,12 +38,13 @@ def test_losers_wait_at_their_own_nodes(cluster: Cluster) -> None:
     for loser in losers:
         assert loser.read_line() == b"VA 5"
         assert loser.read_line() == b"value"
-    assert time.monotonic() - stored < 1
+    assert time.monotonic() - stored < timing.pick(idle=1, loaded=10)
     for connection in [winner, *losers]:
         connection.close()
 
 
 @pytest.mark.timed
+@pytest.mark.sample
 @pytest.mark.parametrize("home", [0, 1], ids=["through the owner", "through another node"])
 def test_a_lease_ends_with_its_client(cluster: Cluster, home: int) -> None:
     key = key_of(cluster, 0, f"gone{home}-")

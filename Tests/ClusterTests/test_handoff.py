@@ -8,6 +8,7 @@ import pytest
 from blackbox.cluster import Cluster, Node, run_kiln
 from blackbox.faults import add, await_balance, go_through
 from blackbox.judging import judging_clients
+from blackbox.timing import Timing
 from blackbox.wire import Connection, ServerClosed
 
 
@@ -81,8 +82,7 @@ class HastyClient(threading.Thread):
                 self.trouble.append(f"{key!r} was set to {value!r}: {found}, {meta}")
 
 
-@pytest.mark.timed
-def test_reads_right_behind_writes_that_want_no_answer_get_theirs() -> None:
+def test_reads_right_behind_writes_that_want_no_answer_get_theirs(timing: Timing) -> None:
     with Cluster([1, 1, 1], threads=2) as cluster:
         await_balance(cluster)
         clients = [HastyClient(node, number) for number, node in enumerate(cluster.nodes * 2)]
@@ -97,7 +97,7 @@ def test_reads_right_behind_writes_that_want_no_answer_get_theirs() -> None:
             client.join()
         assert [client.trouble[:3] for client in clients] == [[]] * len(clients)
         read = sum(client.rounds * len(client.keys) for client in clients)
-        assert sum(client.misses for client in clients) < read / 20
+        assert sum(client.misses for client in clients) < read / timing.pick(idle=20, loaded=4)
 
 
 def test_a_large_value_that_comes_while_its_key_moves_is_stored() -> None:

@@ -19,8 +19,8 @@ def test_prefixes_decide() -> None:
         store(cluster.nodes[0], b"secret", key)
         with crowd(cluster, key):
             for node in cluster.nodes:
-                wait_until(lambda n=node: n.verb(f"why {key}")["state"] == "never", "it is hot and never copied")
-            why = cluster.nodes[0].verb(f"why {key}")
+                wait_until(lambda n=node: n.why(key)["state"] == "never", "it is hot and never copied")
+            why = cluster.nodes[0].why(key)
             assert why["policy"] == "never"
             assert why["policy_prefix"] == "private:"
             assert why["because"].startswith("never copied, by the policy for private:*: heat")
@@ -36,16 +36,16 @@ def test_prefixes_decide() -> None:
         store(cluster.nodes[0], b"known", key)
         with crowd(cluster, key):
             await_copies(cluster, cluster.owner(key))
-            assert cluster.nodes[0].verb(f"why {key}")["policy"] == "auto"
+            assert cluster.nodes[0].why(key)["policy"] == "auto"
         key = "public:notice"
         store(cluster.nodes[0], b"known", key)
         with crowd(cluster, key):
             await_copies(cluster, cluster.owner(key))
-            why = cluster.nodes[1].verb(f"why {key}")
+            why = cluster.nodes[1].why(key)
             assert (why["policy"], why["policy_prefix"]) == ("always", "public:")
             assert "always copied by the policy for public:*" in why["because"]
-        assert cluster.nodes[0].verb("why other")["policy"] == "auto"
-        assert cluster.nodes[0].verb("why other")["policy_prefix"] is None
+        assert cluster.nodes[0].why("other")["policy"] == "auto"
+        assert cluster.nodes[0].why("other")["policy_prefix"] is None
 
 
 def serve(*flags: str) -> subprocess.CompletedProcess[str]:

@@ -8,6 +8,7 @@ import pytest
 
 from blackbox.cluster import Cluster, Node, run_kiln
 from blackbox.pausing import pause, resume
+from blackbox.timing import Timing
 from blackbox.waiting import wait_until
 from test_hot_copies import KEY, ask, await_copies, crowd, store
 
@@ -64,7 +65,7 @@ def test_why_comes_from_the_owner_whoever_is_asked(trio: Cluster) -> None:
         await_copies(trio, owner)
         for node in trio.nodes:
             why = wait_until(
-                lambda n=node: (a := n.verb(f"why {KEY}"))["benefit"] > 0 and a, "the benefit is known"
+                lambda n=node: (a := n.why(KEY))["benefit"] > 0 and a, "the benefit is known"
             )
             assert why["state"] == "hot"
             assert why["owner"] == trio.nodes[owner].name
@@ -116,20 +117,19 @@ def test_a_key_that_is_written_often_is_not_copied_and_says_why(trio: Cluster) -
                     connection.send(b"".join(b"set %s 0 0 1\r\n1\r\n" % key.encode() for _ in range(400)))
                     for _ in range(400):
                         assert connection.read_until(b"\r\n") == b"STORED\r\n"
-            return trio.nodes[0].verb(f"why {key}")["state"] == "write-hot"
+            return trio.nodes[0].why(key)["state"] == "write-hot"
 
         wait_until(written, "the key is write-hot")
-        why = trio.nodes[1].verb(f"why {key}")
+        why = trio.nodes[1].why(key)
         while why["state"] != "write-hot":
             written()
-            why = trio.nodes[1].verb(f"why {key}")
+            why = trio.nodes[1].why(key)
         assert why["copies"] == 1
         assert "writes" in why["because"]
         assert why["decisions"][0]["action"] == "hold-back"
 
 
-@pytest.mark.timed  # Within a second or two it is no member any more.
-def test_a_silent_node_is_named_and_not_waited_for() -> None:
+def test_a_silent_node_is_named_and_not_waited_for(timing: Timing) -> None:
     with Cluster([1, 1, 1]) as cluster:
         store(cluster.nodes[0], b"hello")
         owner = cluster.owner(KEY)
@@ -148,18 +148,27 @@ def test_a_silent_node_is_named_and_not_waited_for() -> None:
                 resume(quiet.process)
                 cluster.await_ring(3)
 
-        with silence():
-            done = run_kiln("hotkeys", "--server", node.name, "-o", "json", timeout=5)
-        assert json.loads(done.stdout)["silent"] == [quiet.name]
-        with silence():
-            table = run_kiln("hotkeys", "--server", node.name, timeout=5).stdout
-        assert f"no answer from {quiet.name}" in table
-        with silence():
-            top = node.verb("top")
-        assert [n["state"] for n in top["nodes"] if n["name"] == quiet.name] == ["silent"]
+        def is_in_json() -> bool:
+            with silence():
+                done = run_kiln("hotkeys", "--server", node.name, "-o", "json", timeout=seconds)
+            return json.loads(done.stdout)["silent"] == [quiet.name]
+
+        def is_in_table() -> bool:
+            with silence():
+                table = run_kiln("hotkeys", "--server", node.name, timeout=seconds).stdout
+            return f"no answer from {quiet.name}" in table
+
+        def is_in_top() -> bool:
+            with silence():
+                top = node.verb("top")
+            return [n["state"] for n in top["nodes"] if n["name"] == quiet.name] == ["silent"]
+
+        seconds = timing.pick(idle=5, loaded=20)
+        for is_named in (is_in_json, is_in_table, is_in_top):
+            # Under load, the node may have been removed before the question arrives.
+            wait_until(is_named, is_named.__name__, timing.pick(idle=0, loaded=30))
 
 
-@pytest.mark.timed  # As above.
 def test_a_key_whose_owner_is_silent_has_no_why() -> None:
     with Cluster([1, 1, 1]) as cluster:
         owner = cluster.owner(KEY)

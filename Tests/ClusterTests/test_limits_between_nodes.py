@@ -9,6 +9,7 @@ import pytest
 
 from blackbox.cluster import Cluster, Node
 from blackbox.pausing import pause, resume
+from blackbox.timing import Timing
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection, ServerClosed
 
@@ -133,7 +134,6 @@ def test_clients_that_read_nothing_cost_a_share_of_memory() -> None:
             wait_until(lambda: connection.get(keys[0]) == b"x" * 1_000_000, "others are served")
 
 
-@pytest.mark.timed
 def test_a_client_gets_however_many_large_values_it_asks_for_at_once() -> None:
     """Another node would send them faster than the client reads: no more are asked for than may be kept."""
     with Cluster([1, 1], "--hot-keys", "off") as cluster:
@@ -179,8 +179,7 @@ def test_other_nodes_reach_one_whose_clients_have_taken_all_files() -> None:
             client.close()
 
 
-@pytest.mark.timed
-def test_many_middling_values_at_once_close_no_link() -> None:
+def test_many_middling_values_at_once_close_no_link(timing: Timing) -> None:
     """An owner that has stood still finds the questions of many clients, and answers all of them at once."""
     with Cluster([1, 1], "--hot-keys", "off") as cluster:
         home, owner = cluster.nodes
@@ -195,9 +194,10 @@ def test_many_middling_values_at_once_close_no_link() -> None:
         time.sleep(0.2)  # They are on their way.
         resume(owner.process)
         answer = b"VALUE %b 0 16000\r\n%b\r\nEND\r\n" % (key, value)
-        for client in clients:
-            for _ in range(40):
-                assert client.read_exactly(len(answer)) == answer
+        replies = {client.read_until(b"END\r\n") for client in clients for _ in range(40)}
+        # Under load, a read that has waited for a second is a miss.
+        assert replies <= timing.pick(idle={answer}, loaded={answer, b"END\r\n"})
+        wait_until(lambda: clients[0].get(key) == value, "the link carries reads")
         assert "does not read its replies" not in owner.log()
 
 

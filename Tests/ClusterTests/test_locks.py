@@ -9,10 +9,9 @@ import pytest
 
 from blackbox.cluster import Cluster, Node
 from blackbox.servers import Server
+from blackbox.timing import Timing
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
-
-pytestmark = pytest.mark.timed
 
 
 @pytest.fixture(scope="module")
@@ -21,6 +20,15 @@ def trio() -> Iterator[Cluster]:
         yield cluster
         for node in cluster.nodes:
             assert node.is_running(), f"a node died: {node.log()[-2000:]}"
+
+
+@pytest.fixture(scope="module", autouse=True)
+def resting() -> Iterator[tuple[list[Connection], float]]:
+    """Connections that stay idle while the other tests run, and the time of their last reply."""
+    with Cluster([1]) as cluster, cluster.nodes[0].connect() as locker, cluster.nodes[0].connect() as flusher:
+        assert locker.ask_line(b"ml rest T30\r\n")[:2] == b"HD"
+        assert flusher.ask_line(b"flush_all\r\n") == b"OK"
+        yield [locker, flusher], time.monotonic()
 
 
 @pytest.fixture
@@ -93,7 +101,7 @@ def test_one_holder_at_a_time_through_any_node(trio: Cluster) -> None:
     assert counter["most"] == 1
 
 
-def test_who_came_first_is_first_and_only_its_connection_waits(trio: Cluster) -> None:
+def test_who_came_first_is_first_and_only_its_connection_waits(trio: Cluster, timing: Timing) -> None:
     with trio.nodes[0].connect() as holder:
         held = token(say(holder, "ml queue T30"))
         waiters = [begin(trio.nodes[n % 3], "ml queue T30 W20000", "queue", trio.nodes[0]) for n in range(6)]
@@ -104,7 +112,7 @@ def test_who_came_first_is_first_and_only_its_connection_waits(trio: Cluster) ->
             assert say(holder, f"mu queue C{held}") == "HD"
             start = time.monotonic()
             following = token(waiter.read_line().decode())
-            assert time.monotonic() - start < 0.5
+            assert time.monotonic() - start < timing.pick(idle=0.5, loaded=10)
             assert following > held
             held, holder_before = following, held
             assert say(holder, f"mu queue C{holder_before}") == "EX"
@@ -114,35 +122,38 @@ def test_who_came_first_is_first_and_only_its_connection_waits(trio: Cluster) ->
         waiter.close()
 
 
-def test_a_wait_ends_in_time(trio: Cluster) -> None:
+def test_a_wait_ends_in_time(trio: Cluster, timing: Timing) -> None:
     with trio.nodes[0].connect() as holder, trio.nodes[1].connect() as other:
         held = token(say(holder, "ml timed T30"))
         start = time.monotonic()
         assert say(other, "ml timed T5 W400") == "NS"
-        assert 0.35 < time.monotonic() - start < 1.5
+        assert 0.35 < time.monotonic() - start < timing.pick(idle=1.5, loaded=10)
         wait_until(lambda: waiting(trio.nodes[0], "timed") == 0, "nobody waits")
         assert say(holder, f"mu timed C{held}") == "HD"
 
 
-def test_a_lock_ends_without_renewal_and_lasts_with_it(trio: Cluster) -> None:
+def test_a_lock_ends_without_renewal_and_lasts_with_it(trio: Cluster, timing: Timing) -> None:
     with trio.nodes[0].connect() as holder, trio.nodes[1].connect() as other:
-        held = token(say(holder, "ml short T1"))
-        waiter = begin(trio.nodes[2], "ml short T1 W20000", "short", trio.nodes[0])
+        seconds = timing.pick(idle=1, loaded=3)
+        held = token(say(holder, f"ml short T{seconds}"))
+        waiter = begin(trio.nodes[2], f"ml short T{seconds} W20000", "short", trio.nodes[0])
         for number in range(6):
-            time.sleep(0.4)  # Less than its time, and six of them are more.
-            assert token(say([holder, other][number % 2], f"ml short C{held} T1")) == held
+            time.sleep(timing.pick(idle=0.4, loaded=0.6))  # Less than its time, and six of them are more.
+            renewed = time.monotonic()
+            assert token(say([holder, other][number % 2], f"ml short C{held} T{seconds}")) == held
         start = time.monotonic()
         following = token(waiter.read_line().decode())
-        assert 0.8 < time.monotonic() - start < 2.0
+        assert time.monotonic() - timing.pick(idle=start, loaded=renewed) > 0.8 * seconds
+        assert time.monotonic() - start < timing.pick(idle=2.0, loaded=12)
         assert say(holder, f"ml short C{held} T1") == "EX"
         assert say(waiter, f"mu short C{following}") == "HD"
         assert say(holder, f"ml short C{held} T1") == "NF"
         waiter.close()
 
 
-def test_a_closed_connection_gives_up_its_place_and_its_lock_in_time(trio: Cluster) -> None:
+def test_a_closed_connection_gives_up_its_place_and_its_lock_in_time(trio: Cluster, timing: Timing) -> None:
     holder = trio.nodes[0].connect()
-    token(say(holder, "ml gone T2"))
+    token(say(holder, f"ml gone T{timing.pick(idle=2, loaded=4)}"))
     absent = begin(trio.nodes[1], "ml gone T60 W30000", "gone", trio.nodes[0])
     patient = begin(trio.nodes[2], "ml gone T60 W30000", "gone", trio.nodes[0])
     absent.close()
@@ -150,7 +161,7 @@ def test_a_closed_connection_gives_up_its_place_and_its_lock_in_time(trio: Clust
     holder.close()
     start = time.monotonic()
     held = token(patient.read_line().decode())
-    assert time.monotonic() - start < 3.0
+    assert time.monotonic() - start < timing.pick(idle=3.0, loaded=20)
     assert say(patient, f"mu gone C{held}") == "HD"
     patient.close()
 
@@ -200,7 +211,7 @@ def test_what_makes_no_sense_is_refused(trio: Cluster) -> None:
         assert say(connection, "mu x C5") == "NF"
 
 
-def test_a_killed_leader_costs_nobody_its_lock_or_its_place(mortal: Cluster) -> None:
+def test_a_killed_leader_costs_nobody_its_lock_or_its_place(mortal: Cluster, timing: Timing) -> None:
     a, b = followers(mortal)
     with a.connect() as holder:
         held = token(say(holder, "ml solid T5"))
@@ -212,10 +223,12 @@ def test_a_killed_leader_costs_nobody_its_lock_or_its_place(mortal: Cluster) -> 
         assert say(holder, f"mu solid C{held}") == "HD"
         start = time.monotonic()
         assert token(waiter.read_line().decode()) > held
-        assert time.monotonic() - start < 1.0
+        assert time.monotonic() - start < timing.pick(idle=1.0, loaded=4)
         waiter.close()
 
 
+@pytest.mark.timed
+@pytest.mark.sample
 def test_a_killed_nodes_lock_ends(mortal: Cluster) -> None:
     victim, other = followers(mortal)
     with victim.connect() as holder:
@@ -242,7 +255,7 @@ def test_a_killed_nodes_waiters_are_passed_over(mortal: Cluster) -> None:
         waiter.close()
 
 
-def test_a_minority_refuses(mortal: Cluster) -> None:
+def test_a_minority_refuses(mortal: Cluster, timing: Timing) -> None:
     with mortal.nodes[0].connect() as connection:
         held = token(say(connection, "ml last T60"))
         for node in mortal.nodes[1:]:
@@ -254,7 +267,7 @@ def test_a_minority_refuses(mortal: Cluster) -> None:
         )
         assert say(connection, f"mu last C{held}") == "SERVER_ERROR no leader"
         assert say(connection, f"ml last C{held}") == "SERVER_ERROR no leader"
-        assert time.monotonic() - start < 10
+        assert time.monotonic() - start < timing.pick(idle=10, loaded=30)
         for number in (1, 2):
             mortal.restart(number)
         mortal.await_ring(3)
@@ -284,15 +297,9 @@ def test_a_node_that_is_alone_says_what_locks_need() -> None:
         assert "--data-dir" in answer
 
 
-def test_a_connection_that_was_answered_may_rest() -> None:
+def test_a_connection_that_was_answered_may_rest(resting: tuple[list[Connection], float]) -> None:
     """The answer of another thread ends a command completely: the next one has not begun."""
-    with Cluster([1]) as cluster:
-        resting = []
-        for request in (b"ml rest T30\r\n", b"flush_all\r\n"):
-            connection = cluster.nodes[0].connect()
-            assert connection.ask_line(request)[:2] in (b"HD", b"OK")
-            resting.append(connection)
-        time.sleep(13)  # A command has ten seconds.
-        for connection in resting:
-            assert connection.ask_line(b"mn\r\n") == b"MN"
-            connection.close()
+    connections, since = resting
+    time.sleep(max(0, since + 13 - time.monotonic()))  # A command has ten seconds.
+    for connection in connections:
+        assert connection.ask_line(b"mn\r\n") == b"MN"

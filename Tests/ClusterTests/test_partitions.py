@@ -11,6 +11,7 @@ from blackbox.cluster import Cluster
 from blackbox.faults import await_balance
 from blackbox.network import NetworkCluster
 from blackbox.servers import kiln_binary
+from blackbox.timing import Timing
 from blackbox.waiting import wait_until
 
 KEYS = [f"probe-{number}" for number in range(100)]
@@ -71,14 +72,13 @@ def sides(cluster: Cluster, leader_is_apart: bool) -> tuple[list[int], list[int]
     return apart, [n for n in range(5) if n not in apart]
 
 
-@pytest.mark.timed
 @pytest.mark.parametrize(
     ("leader_is_apart", "is_one_way"),
     [(True, False), (False, False), (True, True)],
     ids=["leader in the minority", "leader in the majority", "leader that only speaks"],
 )
 def test_a_minority_falls_silent_and_the_majority_takes_over(
-    five_apart: NetworkCluster, leader_is_apart: bool, is_one_way: bool
+    five_apart: NetworkCluster, leader_is_apart: bool, is_one_way: bool, timing: Timing
 ) -> None:
     cluster = five_apart
     apart, rest = sides(cluster, leader_is_apart)
@@ -103,7 +103,7 @@ def test_a_minority_falls_silent_and_the_majority_takes_over(
 
     # The minority serves nothing it owns once its leases are over.
     wait_until(lambda: not any(lease(cluster, n) for n in apart), "the minority's leases end")
-    assert time.monotonic() - start < 4
+    assert time.monotonic() - start < timing.pick(idle=4, loaded=15)
     for number in apart:
         answers = write(cluster, number, "apart")
         assert answers <= REFUSALS, (number, answers)
@@ -112,7 +112,7 @@ def test_a_minority_falls_silent_and_the_majority_takes_over(
     # The majority owns everything.
     for number in rest:
         wait_until(lambda n=number: write(cluster, n, "after") == {b"STORED"}, "all is writable")
-    assert time.monotonic() - start < 10
+    assert time.monotonic() - start < timing.pick(idle=10, loaded=40)
     for number in rest:
         # While an arc changes hands its keys are misses, and never anything older.
         assert set(read(cluster, number).values()) <= {b"after"}

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from blackbox.cluster import Cluster, Node, run_kiln
+from blackbox.timing import Timing
 from blackbox.waiting import wait_until
 from test_hot_copies import ask, copy_reads, read, store, value
 
@@ -53,14 +54,19 @@ def pin(node: Node, key: str, copies: int) -> None:
     wait_until(is_decided, f"{key} is pinned")
 
 
-@pytest.mark.timed
-def test_an_idle_key_has_the_copies_that_its_pin_wants(trio: Cluster) -> None:
-    key = "banner"
+def test_an_idle_key_has_the_copies_that_its_pin_wants(trio: Cluster, timing: Timing) -> None:
+    key = f"banner-{timing}"
     store(trio.nodes[0], b"welcome", key)
     pin(trio.nodes[1], key, 2)
     for node in trio.nodes:
         wait_until(lambda n=node: has_copies(n, key, 2), "it has two copies")
     owner = trio.owner(key)
+
+    def fills_use_the_copy(node: Node) -> bool:
+        before = copy_reads(node)
+        assert ask(node, f"mg {key} v N30\r\n".encode() * 10 + b"mn\r\n", b"MN\r\n").count(b"VA 7\r\n") == 10
+        return copy_reads(node) >= before + 9
+
     for number, node in enumerate(trio.nodes):
         if number != owner:
             # The first read fetches the copy, the others are answered from it.
@@ -70,10 +76,8 @@ def test_an_idle_key_has_the_copies_that_its_pin_wants(trio: Cluster) -> None:
                 "a copy answers",
             )
             # So is one that would fill the key if it were missing.
-            before = copy_reads(node)
-            assert ask(node, f"mg {key} v N30\r\n".encode() * 10 + b"mn\r\n", b"MN\r\n").count(b"VA 7\r\n") == 10
-            assert copy_reads(node) >= before + 9
-        why = node.verb(f"why {key}")
+            wait_until(lambda n=node: fills_use_the_copy(n), "a copy answers them", timing.pick(idle=0, loaded=20))
+        why = node.why(key)
         assert why["pinned_copies"] == 2
         assert "pinned" in why["because"]
         shown = ("hotkeys", "-n", "1000", "--server", node.name)
@@ -91,7 +95,7 @@ def test_an_idle_key_has_the_copies_that_its_pin_wants(trio: Cluster) -> None:
     assert run_kiln("hotkeys", "unpin", key, "--server", trio.nodes[2].name).returncode == 0
     for node in trio.nodes:
         wait_until(lambda n=node: row(n, key) is None, "it is no hot key any more")
-        assert node.verb(f"why {key}")["pinned_copies"] is None
+        assert node.why(key)["pinned_copies"] is None
 
 
 def test_what_cannot_be_pinned_is_refused(trio: Cluster) -> None:
@@ -176,7 +180,7 @@ def test_a_pinned_key_that_is_written_often_says_so(trio: Cluster) -> None:
                 connection.send(b"".join(b"incr %s 1\r\n" % key.encode() for _ in range(300)))
                 for _ in range(300):
                     assert connection.read_until(b"\r\n")[:1].isdigit()
-            return trio.nodes[1].verb(f"why {key}")["state"] == "write-hot"
+            return trio.nodes[1].why(key)["state"] == "write-hot"
 
         wait_until(written, "it is write-hot")
         wait_until(lambda: row(trio.nodes[2], key)["copies"] == [], "it has no copies")
@@ -199,7 +203,6 @@ def test_a_lone_node_has_nobody_to_pin_for() -> None:
         assert answer["pinned_copies"] == 2
 
 
-@pytest.mark.timed
 def test_a_read_is_not_overtaken_by_the_next_write_of_its_connection(trio: Cluster) -> None:
     """Each write ends the copies: a read that is sent to a holder comes back, and the write is ahead by then."""
     key = "ticker"

@@ -4,13 +4,15 @@ import json
 import random
 import socket
 from collections import Counter
+from contextlib import suppress
 from pathlib import Path
 
 import pylibmc
 import pytest
 
-from blackbox.cluster import Cluster, run_kiln
+from blackbox.cluster import Cluster, Node, run_kiln
 from blackbox.servers import Server
+from blackbox.timing import Timing
 from blackbox.waiting import wait_until
 
 COUNT = 100_000
@@ -33,12 +35,25 @@ def batches(keys: list[str]) -> list[list[str]]:
     return [keys[start : start + BATCH] for start in range(0, len(keys), BATCH)]
 
 
-def is_free(port: int) -> bool:
-    try:
-        socket.create_server(("127.0.0.1", port)).close()
-    except OSError:
-        return False
-    return True
+def free_loopback(port: int) -> str | None:
+    """Returns a loopback address on which the port is free. It is never 127.0.0.1, where a user's node may run."""
+    for last in random.sample(range(2, 255), 20):
+        with suppress(OSError), socket.create_server((f"127.0.11.{last}", port)):
+            return f"127.0.11.{last}"
+    return None
+
+
+class FixedPortCluster(Cluster):
+    """Each node with a fixed client port has a loopback address of its own."""
+
+    def launch(self, number: int, flags: list[str]) -> Node:
+        if number not in self.client_ports:
+            return Node(*flags)
+        loopback = free_loopback(self.client_ports[number])
+        if loopback is None:
+            pytest.skip(f"port {self.client_ports[number]} is taken on all addresses")
+        flags[flags.index("--peer-listen") + 1] = f"{loopback}:0"
+        return Node(*flags, loopback=loopback)
 
 
 @pytest.mark.parametrize(
@@ -47,11 +62,9 @@ def is_free(port: int) -> bool:
     ids=["2 nodes", "5 nodes, one on port 11211", "8 nodes"],
 )
 def test_libmemcached_finds_every_owner_by_itself(weights: list[int], port: int | None) -> None:
-    if port and not is_free(port):
-        pytest.skip(f"port {port} is taken")
     ports = {1: port} if port else {}
     keys = [f"user:{number}:profile" for number in range(COUNT)]
-    with Cluster(weights, "--placement", "ketama", disks=False, client_ports=ports) as cluster:
+    with FixedPortCluster(weights, "--placement", "ketama", disks=False, client_ports=ports) as cluster:
         assert not port or cluster.nodes[1].port == port
         servers = [f"{node.name}:{w}" for node, w in zip(cluster.nodes, weights, strict=True)]
         client = pylibmc.Client(servers, behaviors={"ketama_weighted": True})
@@ -69,9 +82,8 @@ def test_libmemcached_finds_every_owner_by_itself(weights: list[int], port: int 
         assert forwarded(cluster) > 0
 
 
-@pytest.mark.timed
 @pytest.mark.parametrize(("nodes", "in_order"), [(2, True), (5, False)])
-def test_ranges_are_cut_and_spread_by_themselves(nodes: int, in_order: bool) -> None:
+def test_ranges_are_cut_and_spread_by_themselves(nodes: int, in_order: bool, timing: Timing) -> None:
     keys = [f"customers/europe/de/{number:08}" for number in range(COUNT)]
     order = keys if in_order else random.Random(nodes).sample(keys, COUNT)
     with Cluster([1] * nodes, "--placement", "range", disks=False) as cluster:
@@ -81,30 +93,31 @@ def test_ranges_are_cut_and_spread_by_themselves(nodes: int, in_order: bool) -> 
         for batch in batches(order):
             assert client.set_multi(dict.fromkeys(batch, "v")) == []
 
-        def shares() -> list[float]:
-            owned = Counter(cluster.owners(keys).values())
-            return [owned[number] * nodes / COUNT for number in range(nodes)]
+        def are_even(some: list[str], margin: float) -> bool:
+            owned = Counter(cluster.owners(some).values())
+            return all(abs(owned[number] * nodes / len(some) - 1) <= margin for number in range(nodes))
 
         def are_spread() -> bool:
-            return all(0.5 <= share <= 1.5 for share in shares()) and not hand_offs(cluster)
+            # Locating all keys takes seconds of CPU time, so every 200th is tried first.
+            return are_even(keys[::200], 0.6) and are_even(keys, 0.5) and not hand_offs(cluster)
 
-        wait_until(are_spread, "ranges are spread", 60)
+        wait_until(are_spread, "ranges are spread", timing.pick(idle=60, loaded=180))
         cluster.await_ring(nodes)  # Between two hand-offs there is none for a moment.
         # All items are found, whatever has moved since they were stored.
-        assert sum(len(client.get_multi(batch)) for batch in batches(keys)) == COUNT
+        found = {key: value for batch in batches(keys) for key, value in client.get_multi(batch).items()}
+        assert len(found) == COUNT or timing.excuses_misses(cluster)
         assert cluster.nodes[0].verb("ring")["arcs"] >= COUNT / 10_000
         # Other nodes say the same, and give the same.
         for node in cluster.nodes:
             reader = pylibmc.Client([node.name])
-            assert reader.get_multi(keys[::100]) == dict.fromkeys(keys[::100], "v")
+            assert reader.get_multi(keys[::100]) == {key: "v" for key in keys[::100] if key in found}
 
 
 def hand_offs(cluster: Cluster) -> list[dict]:
     return cluster.nodes[0].verb("rebalance")["hand_offs"]
 
 
-@pytest.mark.timed  # A source that is silent for half a second after the switch costs its items.
-def test_ranges_move_with_their_items(tmp_path: Path) -> None:
+def test_ranges_move_with_their_items(tmp_path: Path, timing: Timing) -> None:
     """A member is drained, and gets its part back: nothing that is stored is lost."""
     splits = tmp_path / "splits"
     splits.write_text("".join(f"user:{number:02}\n" for number in range(1, 40)))
@@ -119,7 +132,7 @@ def test_ranges_move_with_their_items(tmp_path: Path) -> None:
         def has_all() -> bool:
             found = {key: value for batch in batches(keys) for key, value in client.get_multi(batch).items()}
             assert found.items() <= values.items()
-            return len(found) == len(values)
+            return len(found) == len(values) or timing.excuses_misses(cluster)
 
         def await_all() -> None:
             # Ranges also move by themselves, with misses at the switch. Nobody writes: what is lost stays away.

@@ -11,8 +11,6 @@ from blackbox.waiting import wait_until
 from test_hot_copies import copy_reads, read, store
 from test_pinned_keys import pin
 
-pytestmark = pytest.mark.timed
-
 
 @pytest.fixture
 def trio() -> Iterator[Cluster]:

@@ -7,11 +7,10 @@ import pytest
 
 from blackbox.cluster import Cluster
 from blackbox.pausing import pause, resume
+from blackbox.timing import Timing
 from blackbox.waiting import wait_until
 from test_hot_copies import copy_reads
 from test_pinned_keys import has_copies, pin
-
-pytestmark = pytest.mark.timed  # An owner has a second to answer; who is suspected is not asked at all.
 
 KEYS = [f"key-{number}" for number in range(60)]
 
@@ -67,7 +66,7 @@ def test_replies_come_as_from_one_server(routed: Cluster, seed: int) -> None:
             assert connection.read_exactly(len(wanted)) == wanted
 
 
-def test_reads_keep_coming_while_their_arcs_move(routed: Cluster) -> None:
+def test_reads_keep_coming_while_their_arcs_move(routed: Cluster, timing: Timing) -> None:
     """Whole frames are refused then: each read finds its own way again, and none gets another one's value."""
     router = routed.nodes[2]
     with router.connect() as connection:
@@ -92,7 +91,7 @@ def test_reads_keep_coming_while_their_arcs_move(routed: Cluster) -> None:
                 rounds += 1
             if turn == 0:
                 wait_until(lambda: int(router.statistics("cluster")["cluster_epoch"]) > epoch, "arcs move")
-    assert hits > rounds * len(KEYS) * 0.98
+    assert hits > rounds * len(KEYS) * timing.pick(idle=0.98, loaded=0.5)
 
 
 def test_reads_travel_together_while_copies_of_one_key_end(routed: Cluster) -> None:

@@ -1,31 +1,31 @@
 """One loop of a node stands still while its others go on: what it was sent is not executed too late."""
 
+import select
 import time
 
 import pytest
 
 from blackbox.cluster import Cluster
 from blackbox.threads import loops, stopped
+from blackbox.timing import Timing
+from blackbox.waiting import wait_until
 from blackbox.wire import Connection
-
-pytestmark = pytest.mark.timed
 
 UNKNOWN = b"SERVER_ERROR outcome unknown"
 
 
-def answers(connection: Connection, command: bytes) -> bool:
-    """Returns true if the answer comes at once."""
-    connection.socket.settimeout(0.2)
-    try:
-        connection.ask_line(command)
-    except TimeoutError:
-        return False
-    finally:
-        connection.socket.settimeout(10)
-    return True
+def first_to_answer(connections: list[Connection], command: bytes, seconds: float) -> Connection | None:
+    """Sends a command on each connection; returns one whose reply came in time, and has been read."""
+    for connection in connections:
+        connection.send(command)
+    ready, _, _ = select.select([connection.socket for connection in connections], [], [], seconds)
+    found = next((connection for connection in connections if connection.socket in ready), None)
+    if found:
+        found.read_line()
+    return found
 
 
-def test_a_write_of_unknown_outcome_does_not_undo_the_next_one() -> None:
+def test_a_write_of_unknown_outcome_does_not_undo_the_next_one(timing: Timing) -> None:
     with Cluster([1, 1], threads=2) as cluster:
         home, owner = cluster.nodes
         owners = cluster.owners([f"k{number}" for number in range(50)])
@@ -33,16 +33,23 @@ def test_a_write_of_unknown_outcome_does_not_undo_the_next_one() -> None:
         # Of three connections the first and the third are served by one loop of the home node.
         first, _, second = (home.connect() for _ in range(3))
         direct = [owner.connect() for _ in range(2)]
-        assert all(answers(connection, b"touch none 0\r\n") for connection in [first, second, *direct])
-        for thread in loops(owner.process.pid):
+        for connection in [first, second, *direct]:
+            assert first_to_answer([connection], b"touch none 0\r\n", timing.pick(idle=0.2, loaded=20))
+        for thread in list(loops(owner.process.pid)) * timing.pick(idle=1, loaded=5):
+            wait_until(lambda: first.ask_line(b"delete %s\r\n" % key) == b"NOT_FOUND", "the link is up")
             with stopped(thread):
-                if answers(first, b"mg %s\r\n" % key):
+                if first_to_answer([first], b"mg %s\r\n" % key, 0.2):
                     continue
                 # The request that was not answered just now is given up 0.8 s from here.
                 time.sleep(0.5)
                 second.send(b"set %s 0 0 3\r\nold\r\n" % key)
-                assert second.read_line() == UNKNOWN
-                live = next(connection for connection in direct if answers(connection, b"mn\r\n"))
+                answer = second.read_line()
+                if answer != UNKNOWN and not timing.is_idle:
+                    first.read_line()
+                    continue  # The loop was only slow, or the write came after the link was given up.
+                assert answer == UNKNOWN
+                live = first_to_answer(direct, b"mn\r\n", timing.pick(idle=0.2, loaded=20))
+                assert live, "the other loop answers"
                 assert live.ask_line(b"set %s 0 0 3\r\nnew\r\n" % key) == b"STORED"
             time.sleep(0.3)
             assert live.ask_line(b"mg %s v\r\n" % key) == b"VA 3"

@@ -8,9 +8,8 @@ from contextlib import contextmanager
 import pytest
 
 from blackbox.cluster import Cluster, Node
+from blackbox.timing import Timing
 from blackbox.waiting import wait_until
-
-pytestmark = pytest.mark.timed
 
 COUNT = 120
 
@@ -96,7 +95,7 @@ def test_writes_go_on_while_nodes_join_and_leave() -> None:
 
 
 @pytest.mark.parametrize("leads", [True, False])
-def test_keys_of_the_living_are_not_touched_by_a_death(leads: bool) -> None:
+def test_keys_of_the_living_are_not_touched_by_a_death(leads: bool, timing: Timing) -> None:
     with Cluster([1, 1, 1, 1]) as cluster:
         leader = cluster.leader()
         victim = leader if leads else (leader + 1) % 4
@@ -107,7 +106,7 @@ def test_keys_of_the_living_are_not_touched_by_a_death(leads: bool) -> None:
             cluster.nodes[victim].kill()
             start = time.monotonic()
             wait_until(lambda: not is_placed(rest, f"n{victim}"), "it is out of the ring")
-            assert time.monotonic() - start < 8
+            assert time.monotonic() - start < timing.pick(idle=8, loaded=20)
             cluster.await_ring(3)
         for writer in running:
             assert set(writer.refused) <= lost, writer.refused

@@ -1,10 +1,10 @@
 """A node stands still until others have its keys. It comes back with its memory: of that it serves what nobody changed."""
 
 import pylibmc
-import pytest
 
 from blackbox.cluster import Cluster
 from blackbox.pausing import pause, resume
+from blackbox.timing import Timing, lost_hand_offs
 from blackbox.waiting import wait_until
 
 KEYS = [f"item:{number}" for number in range(6_000)]
@@ -25,8 +25,7 @@ def read(cluster: Cluster, number: int) -> dict[str, str]:
     return {k: v for start in range(0, len(KEYS), 500) for k, v in client.get_multi(KEYS[start : start + 500]).items()}
 
 
-@pytest.mark.timed  # A source that is silent for half a second costs a hand-off its items.
-def test_a_node_that_was_away_keeps_what_nobody_changed() -> None:
+def test_a_node_that_was_away_keeps_what_nobody_changed(timing: Timing) -> None:
     with Cluster([1, 1, 1]) as cluster:
         wait_until(lambda: is_at_rest(cluster), "nothing moves", 60)
         victim = (cluster.leader() + 1) % 3
@@ -38,6 +37,7 @@ def test_a_node_that_was_away_keeps_what_nobody_changed() -> None:
         owners = cluster.owners(KEYS)
         lost = [key for key in KEYS if owners[key] == victim]
         assert len(lost) > 1_000
+        lost_before = lost_hand_offs(cluster)
         process = cluster.nodes[victim].process
         pause(process)
         try:
@@ -55,6 +55,8 @@ def test_a_node_that_was_away_keeps_what_nobody_changed() -> None:
             for key in lost:
                 allowed = {"new"} if key in changed else set() if key in deleted else {f"old {key}"}
                 assert found.get(key) in allowed | {None}, f"{key} is {found.get(key)!r} through n{number}"
+            if timing.excuses_misses(cluster, lost_before):
+                continue
             assert all(found.get(key) == "new" for key in changed)
             untouched = [key for key in lost if key not in changed | deleted]
             kept = sum(key in found for key in untouched)

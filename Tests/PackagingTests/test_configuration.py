@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from blackbox.network import with_own_ports
 from blackbox.servers import Server, kiln_binary
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
@@ -234,9 +235,10 @@ def test_a_key_is_never_printed(tmp_path: Path) -> None:
         assert "c0ffee" not in done.stdout + done.stderr
 
 
-@pytest.mark.timed  # Another test could take the port of the node that comes back.
 def test_the_demonstration_does_not_take_this_machines_settings() -> None:
-    done = run("demo", "--seconds", "1", KILN_JOIN="127.0.0.1:1", KILN_THREADS="none", limit=60)
+    command = [*with_own_ports(), kiln_binary(), "demo", "--seconds", "1"]
+    environment = {**os.environ, "KILN_JOIN": "127.0.0.1:1", "KILN_THREADS": "none"}
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 0, done.stdout[-1000:]
 
 

@@ -7,8 +7,7 @@ import time
 from base64 import b64encode
 from pathlib import Path
 
-import pytest
-
+from bench import wait_for_reads
 from blackbox.cluster import Cluster, Node
 from blackbox.judging import judging_clients
 from blackbox.servers import kiln_binary
@@ -23,7 +22,6 @@ def write(file: Path, *keys: str) -> None:
     new.rename(file)
 
 
-@pytest.mark.timed
 def test_a_key_is_added_used_and_the_old_one_removed(tmp_path: Path) -> None:
     old, new = (b64encode(os.urandom(32)).decode() for _ in range(2))
     file = tmp_path / "cluster.key"
@@ -34,7 +32,7 @@ def test_a_key_is_added_used_and_the_old_one_removed(tmp_path: Path) -> None:
         words = ["bench", "--server", servers, "--time", "8", "--warmup", "0", "--clients", "6", "--rate", "500"]
         words += ["--quiet", "-o", "json"]
         with subprocess.Popen([kiln_binary(), *words], stdout=subprocess.PIPE, text=True) as load:
-            time.sleep(1)
+            wait_for_reads(cluster.nodes[0], 20)
             for step in ([old, new], [new, old], [new]):
                 write(file, *step)
                 for node in cluster.nodes:

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import select
 import signal
 import socket
 import subprocess
@@ -16,6 +17,7 @@ from pymemcache.client.base import Client
 
 from blackbox.certificates import Authority, tls_options
 from blackbox.servers import Server, kiln_binary
+from blackbox.timing import Timing
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
 
@@ -106,20 +108,35 @@ def test_hashed_passwords(guarded: Server) -> None:
         assert connection.read_until(b"END\r\n") == b"STORED\r\nVALUE k 0 1\r\nv\r\nEND\r\n"
 
 
-@pytest.mark.timed
-def test_a_wrong_password_and_an_unknown_user_look_alike(guarded: Server) -> None:
+def test_a_wrong_password_and_an_unknown_user_look_alike(guarded: Server, timing: Timing) -> None:
     """Row 15: neither the answer nor its time tells whether there is such a user."""
+    # Load does not change the server's CPU time. This is the ID that clock_getcpuclockid(3) returns.
+    clock = timing.pick(idle=time.CLOCK_MONOTONIC, loaded=~guarded.process.pid << 3 | 2)
 
     def seconds(login: bytes) -> float:
         with Connection(guarded.address) as connection:
-            start = time.perf_counter()
+            start = time.clock_gettime(clock)
             assert connection.set(b"x", login) == REFUSED
-            return time.perf_counter() - start
+            return time.clock_gettime(clock) - start
 
     # The least is what a busy machine adds nothing to.
     times = [[seconds(login) for login in (b"eve two", b"bob two", b"nobody two")] for _ in range(10)]
     least = [min(column) for column in zip(*times, strict=True)]
     assert max(least) < 1.6 * min(least)
+
+
+def test_a_client_is_answered_while_logins_are_pending(guarded: Server) -> None:
+    waiting = [Connection(guarded.address) for _ in range(30)]
+    sockets = [connection.socket for connection in waiting]
+    with guarded.connect() as other:
+        for number, connection in enumerate(waiting):
+            connection.send(b"set a 0 0 9\r\neve no-%02d\r\n" % number)  # Equal passwords would share one hash.
+        assert select.select(sockets, [], [], 20)[0], "hashing has begun"
+        assert other.ask_line(b"mn\r\n") == b"MN"
+        assert len(select.select(sockets, [], [], 0)[0]) < len(sockets)
+    for connection in waiting:
+        assert connection.read_line() == REFUSED
+        connection.close()
 
 
 @pytest.mark.timed

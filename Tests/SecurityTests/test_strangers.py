@@ -13,6 +13,7 @@ import pytest
 
 from blackbox.certificates import Authority, tls_options
 from blackbox.servers import LOGIN, Server
+from blackbox.timing import Timing
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection, ServerClosed
 from corpus import CASES, Case
@@ -109,16 +110,16 @@ def test_hostile_logins(server: Server, request_bytes: bytes) -> None:
     assert server.peak_resident_bytes() - before < 8 << 20  # Nor was it kept for a moment.
 
 
-@pytest.mark.timed
-def test_a_login_has_five_seconds(server: Server) -> None:
+def test_a_login_has_five_seconds(server: Server, timing: Timing) -> None:
     with stranger(server) as silent:
         start = time.monotonic()
         silent.send(b"set a 0 0 11\r\nbob")
         assert silent.read_to_end() == b""
-        assert 3.5 < time.monotonic() - start < 8
+        assert 3.5 < time.monotonic() - start < timing.pick(idle=8, loaded=15)
 
 
 @pytest.mark.timed
+@pytest.mark.sample
 def test_who_only_opens_connections_keeps_nobody_out(start_server: Callable[..., Server]) -> None:
     server = start_server("-t", "2", "-c", "50")
     crowd = []

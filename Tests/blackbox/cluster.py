@@ -27,16 +27,31 @@ class Node(Server):
 
     @property
     def peer(self) -> str:
-        return f"127.0.0.1:{self.peer_port}"
+        return f"{self.loopback}:{self.peer_port}"
 
     def verb(self, words: str) -> dict:
         """Returns the node's answer to ``kiln <words>``."""
+        head, answer = self._ask(words)
+        assert answer is not None, head
+        return answer
+
+    def why(self, key: str) -> dict:
+        """Returns the answer to ``kiln why``. Waits until the key's owner replies within its half second."""
+
+        def answered() -> dict | None:
+            head, answer = self._ask(f"why {key}")
+            assert answer is not None or head.endswith(b" does not answer"), head
+            return answer
+
+        return wait_until(answered, f"the owner of {key} answers")
+
+    def _ask(self, words: str) -> tuple[bytes, dict | None]:
+        """Returns the first line of the reply, and its JSON unless that line is an error."""
         with self.connect() as connection:
             head = connection.ask_line(f"kiln {words}\r\n".encode())
-            if head.endswith(b" does not answer"):  # A key's owner has half a second; a busy machine may take it, once.
-                head = connection.ask_line(f"kiln {words}\r\n".encode())
-            assert head.startswith(b"VALUE kiln 0 "), head
-            return json.loads(connection.read_until(b"END\r\n").split(b"\r\n")[0])
+            if not head.startswith(b"VALUE kiln 0 "):
+                return head, None
+            return head, json.loads(connection.read_until(b"END\r\n").split(b"\r\n")[0])
 
     def kill(self) -> None:
         """kill -9, and nothing of it is left."""

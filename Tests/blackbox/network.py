@@ -35,6 +35,14 @@ def reason_to_skip() -> str | None:
     return None if filtered.returncode == 0 else f"no nftables: {filtered.stderr.decode().strip()}"
 
 
+def with_own_ports() -> list[str]:
+    """Returns a command prefix that gives a program its own loopback interface, if this user may create one.
+
+    No other test can then take a port that the program closes and opens again.
+    """
+    return [] if reason_to_skip() else ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
+
+
 class Network:
     """A bridge in a namespace of its own, where clients are, and a namespace for each node."""
 

@@ -48,6 +48,8 @@ class Server:
 
     #: The address that its lists and its log have for clients of these tests.
     sees_clients_at = "127.0.0.1"
+    #: The address that it listens on. A test that needs a fixed port chooses another one.
+    loopback = "127.0.0.1"
 
     def __init__(
         self,
@@ -58,7 +60,9 @@ class Server:
         context: ssl.SSLContext | None = None,
         login: bytes = b"",
         descriptors: tuple[int, ...] = (),
+        loopback: str = "127.0.0.1",
     ):
+        self.loopback = loopback
         self.kind = kind
         self.context = context  # For clients that use TLS.
         self.login = login  # `user password`, where clients must say who they are.
@@ -93,11 +97,11 @@ class Server:
 
     @property
     def address(self) -> tuple[str, int]:
-        return ("127.0.0.1", self.port)
+        return (self.loopback, self.port)
 
     @property
     def name(self) -> str:
-        return f"127.0.0.1:{self.port}"
+        return f"{self.loopback}:{self.port}"
 
     @property
     def client_ports(self) -> list[int]:
@@ -177,12 +181,12 @@ class Server:
             server = ["memcached", "-u", "root"] if self.kind == "memcached" else [str(kiln_binary()), "serve"]
             return [*server, "-s", str(self._unix_socket), *self.flags]
         if self.kind == "memcached":
-            return ["memcached", "-l", "127.0.0.1", "-p", "-1", "-U", "0", "-u", "root", *self.flags]
+            return ["memcached", "-l", self.loopback, "-p", "-1", "-U", "0", "-u", "root", *self.flags]
         return [
             str(kiln_binary()),
             "serve",
             "-l",
-            "127.0.0.1",
+            self.loopback,
             "-p",
             "0",
             "--ports-file",
