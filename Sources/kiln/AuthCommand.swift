@@ -2,7 +2,7 @@ import ArgumentParser
 import CacheNode
 import Console
 
-/// `kiln auth`: makes lines for the file of `--auth-file`.
+/// `kiln auth`: creates account lines for `--auth-file`.
 struct AuthCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "auth",

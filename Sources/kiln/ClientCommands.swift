@@ -97,7 +97,8 @@ struct SetCommand: ParsableCommand {
         }
     }
 
-    /// Converts a time to live for the protocol, which takes numbers above 30 days for dates.
+    /// Converts a time to live to an expiry time, because the protocol treats values above 30 days
+    /// as Unix timestamps.
     static func expiryTime(of ttl: Int, at now: Int) -> Int {
         let longest = 30 * 24 * 60 * 60
         return ttl > longest && ttl <= now ? now + ttl : ttl

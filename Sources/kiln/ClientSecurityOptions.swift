@@ -38,7 +38,7 @@ struct ClientSecurityOptions: ParsableArguments {
     @Option(help: ArgumentHelp("File whose first line is the password.", valueName: "path"))
     var passwordFile: String?
 
-    /// The credentials, with all files read.
+    /// The credentials, loaded from the files that the options name.
     var security: ClientSecurity {
         get throws(ConsoleError) {
             var context: TLSContext?

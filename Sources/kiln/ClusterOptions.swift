@@ -20,7 +20,7 @@ extension RingSettings.Kind: ExpressibleByArgument {
 
 extension PeerTLSSettings.Mode: ExpressibleByArgument {}
 
-/// The behaviour of a node without a quorum, for keys that it owns.
+/// How a node serves its own keys while it cannot reach a quorum.
 enum QuorumPolicy: String, CaseIterable, ExpressibleByArgument {
     case refuse
     case serveStale = "serve-stale"
@@ -46,7 +46,7 @@ struct NodeAddressList: ExplainedArgument {
     private static func address(_ text: String) -> NodeAddress? {
         let colons = text.count { $0 == ":" }
         let hasBrackets = text.first == "[" && text.last == "]"
-        // `::1` has no port: the text before its last colon is no address.
+        // `::1` has no port, because the text before its last colon is not an address.
         let start = text[..<(text.lastIndex(of: ":") ?? text.endIndex)]
         let isBare = colons > 1 && text.first != "[" && !isIPv6(start)
         guard colons == 0 || hasBrackets || isBare else { return NodeAddress(text: text) }
@@ -91,7 +91,7 @@ struct HTTPAddress: ExplainedArgument {
     }
 }
 
-/// The settings of a cluster member; a node without any of them is alone.
+/// The cluster options; a node with none of them runs standalone.
 struct ClusterOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
@@ -198,8 +198,9 @@ struct ClusterOptions: ParsableArguments {
                 + " all. (default: 10)", valueName: "seconds"))
     var drainTimeout: Int?
 
-    /// Refuses a key in place of its file's path, without repeating it: other users can read
-    /// command lines.
+    /// Refuses a cluster key given in place of a path, because other users can read command lines.
+    ///
+    /// The message does not repeat the key.
     func validate() throws {
         guard let clusterKeyFile, ClusterKey.isKey(clusterKeyFile) else { return }
         throw ValidationError(
@@ -246,7 +247,7 @@ struct ClusterOptions: ParsableArguments {
             var settings = PeerTLSSettings()
             settings.mode = peerMode ?? .require
             guard hasPeerCertificates else {
-                // A mode alone would silently leave links unencrypted.
+                // Without a key or certificates, the mode would silently leave links unencrypted.
                 guard peerMode == nil || clusterKeyFile != nil else {
                     throw ValidationError(
                         "--peer-tls-mode is about links that are encrypted: give"

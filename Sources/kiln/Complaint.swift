@@ -1,6 +1,6 @@
 import Glibc
 
-/// Writes to standard error, by default one line.
+/// Writes `text` and `end` to standard error.
 func complain(_ text: String, end: String = "\n") {
     var text = text + end
     text.withUTF8 { bytes in _ = write(STDERR_FILENO, bytes.baseAddress, bytes.count) }

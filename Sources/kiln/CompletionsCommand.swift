@@ -1,7 +1,7 @@
 import ArgumentParser
 import Console
 
-/// `kiln completions`: prints the script by which a shell completes kiln's command line.
+/// `kiln completions`: prints a shell completion script.
 struct CompletionsCommand: ParsableCommand {
     /// The supported shells.
     enum Shell: String, ExpressibleByArgument, CaseIterable {

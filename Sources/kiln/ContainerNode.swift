@@ -4,14 +4,14 @@ import Glibc
 internal import NodeTransport
 import TextFiles
 
-/// The node that runs in this container, found by the command line of its first process.
+/// The node in this container, found through the command line of process 1.
 ///
-/// The image defines the health check, which must find the node whatever its options.
+/// The image's health check has fixed arguments, so it must discover the node's addresses.
 struct ContainerNode {
     let configuration: NodeConfiguration
 
-    /// Reads the first process's command line, and the variables, which all processes of a
-    /// container share; returns nil if it is no node.
+    /// Reads the command line of process 1 and the container's environment; returns nil if process
+    /// 1 is not a node.
     init?() {
         let path = "/proc/1/cmdline"
         guard let line = try? TextFile.contents(of: path, limitBytes: Self.lineLimitBytes) else {
@@ -23,11 +23,10 @@ struct ContainerNode {
             environment: ServeStart.variables())
     }
 
-    /// The maximum size of a command line; a longer one is no container's.
+    /// The maximum size of the command line that is read.
     private static let lineLimitBytes = 1 << 20
 
-    /// Finds the node's own words; a small init program may precede them: `/sbin/docker-init --
-    /// /kiln`.
+    /// Parses the node's arguments, which may follow an init program such as `/sbin/docker-init`.
     init?(commandLine: [String], environment: [String: String]) {
         let names = ["kiln", "memcached"]
         let program = commandLine.firstIndex { word in
@@ -62,8 +61,7 @@ struct ContainerNode {
         }
     }
 
-    /// Returns an address as it is reached from the same container; nil if the port is chosen at
-    /// start.
+    /// Returns the address to connect to from inside the container; nil if the port is 0.
     private static func reachable(_ host: String, _ port: Int) -> ServerAddress? {
         guard port > 0 else { return nil }
         switch host {
@@ -73,10 +71,10 @@ struct ContainerNode {
         }
     }
 
-    /// Returns true if the node works, according to its admin pages, or, without any, if it answers
-    /// clients.
+    /// Returns true if the admin pages report a healthy node or, if there are none, the client port
+    /// answers.
     func isHealthy() throws(ConsoleError) -> Bool {
-        // Pages that were not asked for by an option may be missing.
+        // The default admin pages are optional, so a node may run without them.
         let needsPages = configuration.http != .automatic
         if let pages {
             do throws(ConsoleError) {

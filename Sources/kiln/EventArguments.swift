@@ -3,7 +3,7 @@ import Console
 import Glibc
 import NodeControl
 
-/// A kind of events, as in `--kind member`.
+/// An event kind, as in `--kind member`.
 struct EventKind: ExpressibleByArgument {
     let word: String
 

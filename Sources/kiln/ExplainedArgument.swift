@@ -7,7 +7,7 @@ struct WrongValue: Error, Equatable {
     init(_ reason: String) { self.reason = reason }
 }
 
-/// An option's value that can be invalid for several reasons.
+/// An option value whose parser explains why a text is invalid.
 protocol ExplainedArgument: ExpressibleByArgument {
     init(reading text: String) throws(WrongValue)
 }
@@ -26,7 +26,7 @@ extension ExplainedArgument {
     }
 }
 
-/// A value of another room's type, which can be invalid for one reason only.
+/// An option value whose type comes from another module and has a single error message, `rule`.
 protocol RuledArgument: ExplainedArgument {
     static var rule: String { get }
 }

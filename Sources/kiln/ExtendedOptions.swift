@@ -2,7 +2,7 @@ import ArgumentParser
 import CacheNode
 import TLS
 
-/// memcached's `-o` list: options that have an effect here, and the names of the others.
+/// memcached's `-o` list, split into the options that Kiln applies and those it ignores.
 struct ExtendedOptions: ExplainedArgument, Equatable {
     private(set) var idleTimeoutSeconds: Int?
     private(set) var tracksSizes = false
@@ -21,8 +21,8 @@ struct ExtendedOptions: ExplainedArgument, Equatable {
                 }
                 idleTimeoutSeconds = seconds
             case "track_sizes": tracksSizes = true
-            // An error, because a misspelt option would silently switch off the check of
-            // certificates.
+            // This is an error because a misspelled option could silently turn off certificate
+            // verification.
             case _ where name.hasPrefix("ssl_") && !Self.known.contains(name):
                 throw WrongValue(Self.told(name, option))
             default: ignored.append(Self.told(name, option))
@@ -30,7 +30,7 @@ struct ExtendedOptions: ExplainedArgument, Equatable {
         }
     }
 
-    /// Returns an ignored option for the log, with the reason if that may surprise.
+    /// Describes an ignored option for the log, with an explanation where one helps.
     private static func told(_ name: String, _ option: Substring) -> String {
         switch name {
         case "ext_path": return "\(option) (there is no disk cache)"
@@ -70,7 +70,7 @@ struct ExtendedTLSOptions: Equatable {
         "ssl_ciphers", "ssl_keyformat",
     ]
 
-    /// Stores an option if it is one of these; returns false if not.
+    /// Stores an `ssl_*` option that Kiln supports; returns false for any other option.
     mutating func take(_ name: String, _ value: String?) throws(WrongValue) -> Bool {
         guard Self.names.contains(name) else { return false }
         guard let value, !value.isEmpty else { throw WrongValue("\(name)= lacks its value") }

@@ -1,7 +1,7 @@
 import ArgumentParser
 import CacheNode
 
-/// The treatment of keys that many clients miss at once.
+/// The options for keys that many clients miss at once.
 struct FillOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(

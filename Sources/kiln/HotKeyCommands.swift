@@ -11,7 +11,7 @@ struct HotKeysCommand: ParsableCommand {
         defaultSubcommand: HotKeyListCommand.self)
 }
 
-/// `kiln hotkeys pin`: gives a key copies.
+/// `kiln hotkeys pin`: keeps a fixed number of copies of a key.
 struct PinCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "pin",
@@ -44,7 +44,7 @@ struct PinCommand: ParsableCommand {
     }
 }
 
-/// `kiln hotkeys unpin`: leaves a key's copies to its traffic again.
+/// `kiln hotkeys unpin`: removes a key's pin.
 struct UnpinCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "unpin",

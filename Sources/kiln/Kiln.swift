@@ -2,7 +2,7 @@ import ArgumentParser
 import CacheNode
 import Console
 
-/// The only executable: parses the command line and calls the other rooms.
+/// The `kiln` executable, which parses the command line and calls the other modules.
 @main
 struct Kiln: ParsableCommand {
     static let configuration = CommandConfiguration(

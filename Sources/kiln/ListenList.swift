@@ -41,7 +41,8 @@ struct ListenList: ExplainedArgument, Equatable {
 
     // MARK: Prefixes of an address
 
-    /// Reads one of memcached's prefixes; returns false if there is none.
+    /// Consumes one of memcached's address prefixes, such as `notls:`; returns false if there is
+    /// none.
     private static func take(
         prefixOf rest: inout Substring, for address: inout ListenAddress, _ tags: inout [String]
     ) throws(WrongValue) -> Bool {
@@ -77,8 +78,8 @@ struct ListenList: ExplainedArgument, Equatable {
         "ascii": .ascii, "binary": .binary, "negotiating": .auto,
     ]
 
-    /// Reads the name in `proto[name]:` or `tag_name_:` and removes it from `rest`; returns nil if
-    /// that begins with something else.
+    /// Consumes `proto[name]:` or `tag_name_:` and returns the name; nil if `rest` starts with
+    /// something else.
     private static func bracketed(
         _ word: String, _ open: String, _ end: Character, _ rest: inout Substring
     ) throws(WrongValue) -> Substring? {

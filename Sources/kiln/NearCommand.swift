@@ -4,7 +4,7 @@ import Console
 import Glibc
 import Placement
 
-/// `kiln near`: runs a node beside programs, which read keys from its memory.
+/// `kiln near`: runs a node whose memory local programs read directly.
 struct NearCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "near",
@@ -56,7 +56,7 @@ struct NearCommand: ParsableCommand {
     var config: String?
 
     func run() throws {
-        // The same words mean the same to `kiln serve`.
+        // Every option of this command is also an option of `kiln serve`.
         let words = ["serve"] + ServeArguments.ofThisProcess.dropFirst()
         let given = Array(ServeArguments.rewriting(words).dropFirst())
         let arguments = try Self.arguments(given, environment: ServeStart.variables())
@@ -71,10 +71,10 @@ struct NearCommand: ParsableCommand {
         try ServeStart(command: ServeCommand.parse(arguments), arguments: arguments).run()
     }
 
-    /// The socket at which programs look for a node.
+    /// The default socket path, which the client libraries also use.
     static let usualPath = "/run/kiln/near.sock"
 
-    /// Returns the arguments for `kiln serve`: those given, and what nobody has set otherwise.
+    /// Returns the arguments for `kiln serve`, with near-node defaults for all unset options.
     static func arguments(_ given: [String], environment: [String: String]) throws -> [String] {
         let settings = try ServeStart.checked(
             ServeSettings(arguments: given, environment: environment))
@@ -106,13 +106,13 @@ struct NearCommand: ParsableCommand {
         return String(decoding: name.prefix { $0 != 0 }.map(UInt8.init(bitPattern:)), as: UTF8.self)
     }
 
-    /// Makes the socket's folder; where that fails, the node says why it can't listen.
+    /// Creates the socket's directory; a failure is reported later, when the node tries to listen.
     private static func makeFolder(of path: Substring) {
         guard let slash = path.lastIndex(of: "/"), slash > path.startIndex else { return }
         mkdir(String(path[..<slash]), 0o755)
     }
 
-    /// Returns this machine's address on the way to a member, and sends nothing for it.
+    /// Returns the local address that routes to `member`, without sending a packet.
     static func ownAddress(towards member: NodeAddress) -> String? {
         var hints = addrinfo()
         hints.ai_socktype = Int32(SOCK_DGRAM.rawValue)

@@ -17,11 +17,10 @@ struct NodeLog: LogHandler {
     let format: LogFormat
     /// The verbosity of memcached's `-v`, `-vv` and `-vvv`, which may change while the node runs.
     let verbosity: LogVerbosity
-    /// A level that a part of the program has set for itself.
+    /// A level set on this logger, which overrides `verbosity`.
     private var ownLevel: Logger.Level?
 
-    /// Creates a log with the given verbosity; without a `format`, terminals get text and others
-    /// JSON.
+    /// Creates a log; the default `format` is text on a terminal and JSON otherwise.
     init(verbosity: LogVerbosity, format: LogFormat?) {
         self.verbosity = verbosity
         self.format = format ?? (isatty(STDERR_FILENO) == 1 ? .text : .json)
@@ -65,16 +64,16 @@ struct NodeLog: LogHandler {
     /// The number of lines dropped since the last one that was written.
     private static let lost = Mutex(0)
 
-    /// True if standard error accepts a line at once.
+    /// True if standard error is writable without blocking.
     ///
-    /// Threads that serve clients or take part in consensus must not wait for a reader that has
-    /// stopped, such as a suspended terminal or a hanging log collector.
+    /// Event loops and the control thread must not block on a stalled reader, such as a suspended
+    /// terminal or a hung log collector.
     private static var isTaken: Bool {
         var log = pollfd(fd: STDERR_FILENO, events: Int16(POLLOUT), revents: 0)
         return poll(&log, 1, 0) == 1
     }
 
-    /// Returns a line without its end.
+    /// Formats a log line, without the newline.
     ///
     /// Details are sorted, so that equal events give equal lines.
     func line(

@@ -5,17 +5,16 @@ import TextFiles
 
 /// Reads passwords, but never from the command line, which every user of the machine can see.
 enum Password {
-    /// The maximum length of a password; no server accepts so many bytes.
+    /// The maximum length of a typed password, which is more than any server accepts.
     private static let limitBytes = 1_024
-    /// The time-out for the next key press.
+    /// The timeout for the next key press.
     private static let patienceMilliseconds: Int32 = 300_000
     /// Passwords read so far, because some commands read their settings twice.
     private static let known = Mutex<[String?: [UInt8]]>([:])
     /// The maximum size of a password file, which may have more text after the first line.
     private static let fileLimitBytes = 64 << 10
 
-    /// Returns the first line of `file`; without a file that of KILN_PASSWORD; otherwise asks on
-    /// the terminal.
+    /// Returns the password from `file`, from KILN_PASSWORD or from a prompt, in that order.
     ///
     /// - Parameters:
     ///   - file: The option `--password-file`.
@@ -38,7 +37,7 @@ enum Password {
             }
             return Array(line)
         }
-        // Without a terminal the prompt would be invisible, and the command would wait for ever.
+        // Without a terminal, the prompt would be invisible and the command would wait forever.
         guard isatty(STDIN_FILENO) == 1, isatty(STDERR_FILENO) == 1 else {
             throw .noCredentials(
                 reason: "there is no password in KILN_PASSWORD: set it, or give --password-file")
@@ -52,8 +51,8 @@ enum Password {
             guard let line = text.lines.first(where: { !$0.trimmed.isEmpty }) else {
                 throw TextProblem(reason: "there is no password in it")
             }
-            // A warning, as they may be part of the password, and servers refuse a wrong one
-            // without a reason.
+            // Spaces and quotes may be part of the password, so keep them. Warn anyway, because a
+            // server does not say why a login failed.
             let hasMarks = TextFile.bare(line.bytes) != line.bytes
             let doubt =
                 hasMarks
@@ -106,7 +105,7 @@ enum Password {
         var line: [UInt8] = []
         while line.count < limitBytes {
             var terminal = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
-            // After the time-out there is no password.
+            // A timeout counts as an empty password.
             guard poll(&terminal, 1, patienceMilliseconds) != 0 else { return [] }
             var key: UInt8 = 0
             let count = Glibc.read(STDIN_FILENO, &key, 1)

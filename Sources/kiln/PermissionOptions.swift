@@ -1,7 +1,7 @@
 import ArgumentParser
 import CacheNode
 
-/// Commands that clients may use.
+/// The options that enable or disable client commands.
 struct PermissionOptions: ParsableArguments {
     @Flag(
         name: [.customShort("A"), .customLong("enable-shutdown")],

@@ -1,7 +1,7 @@
 import ArgumentParser
 import Console
 
-/// `kiln flush`: deletes all keys that begin alike.
+/// `kiln flush`: deletes all keys with a prefix.
 struct FlushCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "flush",
@@ -42,7 +42,7 @@ struct FlushCommand: ParsableCommand {
     }
 }
 
-/// `kiln usage`: which keys take the memory.
+/// `kiln usage`: shows memory use by key prefix.
 struct UsageCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "usage",

@@ -3,7 +3,7 @@ import TextFiles
 
 /// The file of `--range-splits`: the first keys of new ranges, one per line, in any order.
 struct RangeSplits {
-    /// The maximum size: some thousand keys of at most 250 bytes.
+    /// The maximum file size, enough for thousands of 250-byte keys.
     private static let fileLimitBytes = 16 << 20
 
     /// The keys in order, without duplicates.

@@ -15,7 +15,7 @@ enum OutputFormat: String, ExpressibleByArgument, CaseIterable {
     }
 }
 
-/// The server that a command asks.
+/// The server that a command connects to.
 struct AskedServer: ParsableArguments {
     @Option(
         help: ArgumentHelp(
@@ -29,7 +29,7 @@ struct AskedServer: ParsableArguments {
     }
 }
 
-/// The options common to all commands that ask a server.
+/// The options common to all commands that query a server.
 struct ReadingOptions: ParsableArguments {
     @OptionGroup var server: AskedServer
 
@@ -38,7 +38,7 @@ struct ReadingOptions: ParsableArguments {
 
     @OptionGroup var client: ClientSecurityOptions
 
-    /// Connects to the server, and prints the report that `ask` makes of its answers.
+    /// Connects to the server, calls `ask`, and prints the report that it returns.
     func show<Answer: Report>(
         _ ask: (inout MemcachedClient, ServerAddress) throws(ConsoleError) -> Answer?
     ) throws {

@@ -5,7 +5,7 @@ public import TLS
 extension TLSSettings.ClientCheck: ExpressibleByArgument {}
 extension TLSSettings.Version: ExpressibleByArgument {}
 
-/// The protection of clients' connections.
+/// The TLS and authentication options for client connections.
 struct SecurityOptions: ParsableArguments {
     @Flag(
         name: [.customShort("Z"), .customLong("enable-ssl")],

@@ -1,11 +1,10 @@
 import Glibc
 
-/// Converts memcached's command line for `kiln serve` to a single spelling.
+/// Normalizes a memcached-style command line for `kiln serve`.
 ///
-/// memcached reads its options with `getopt_long`: `-p11211`, `-vvp 11211` and `-p -1` are all
-/// valid there, a value may start with a dash, and spaces before it are ignored, so that `-m 64`
-/// may be one word. This code converts every option to `--long` or `--long=VALUE`, which leaves the
-/// parser no ambiguity.
+/// memcached uses `getopt_long`, which accepts `-p11211`, `-vvp 11211` and `-p -1`. It also ignores
+/// spaces before a value, so `-m 64` may be a single argument. Converting every option to `--long`
+/// or `--long=VALUE` removes these ambiguities before the parser runs.
 enum ServeArguments {
     /// The options of memcached that `kiln serve` knows, by their letters.
     private static let letters: [Character: String] = [
@@ -55,10 +54,10 @@ enum ServeArguments {
             .map { String(decoding: $0, as: UTF8.self) }
     }
 
-    /// Returns `arguments` with everything after `serve` rewritten; other commands stay unchanged.
+    /// Rewrites the arguments of `kiln serve`, and returns those of other commands unchanged.
     ///
-    /// A `program` or a first argument named memcached means `serve`, and so does a first argument
-    /// that is one of its options.
+    /// `serve` is implied if `program` or the first argument is `memcached`, or if the first
+    /// argument is an option of `serve`.
     static func rewriting(_ arguments: [String], program: String? = nil) -> [String] {
         guard var rest = words(arguments, program) else { return arguments }
         var rewritten = ["serve"]
@@ -104,9 +103,9 @@ enum ServeArguments {
         if value?.first == "=" {
             value = value?.dropFirst()
         } else {
-            // Templates leave a space if they have no value.
+            // A template with an empty value leaves a trailing space.
             value = value.map(trimmed).flatMap { $0.isEmpty ? nil : $0 }
-            // No value begins like an option: the parser may not know this one.
+            // A following `--option` is never the value: this option may be an unknown flag.
             if value == nil, takesValue, rest.first?.hasPrefix("--") == false {
                 value = rest.popFirst().map { $0[...] }
             }
@@ -134,7 +133,7 @@ enum ServeArguments {
                 continue
             }
             var value = letters.isEmpty ? rest.popFirst().map { $0[...] } : letters
-            // In a separate word, a path may begin or end with spaces.
+            // A path given as a separate argument keeps its leading and trailing spaces.
             if value?.first?.isWhitespace == true, !letters.isEmpty || !paths.contains(letter) {
                 value = value.map(trimmed)
             }

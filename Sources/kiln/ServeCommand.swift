@@ -203,7 +203,7 @@ extension UsagePrefix: RuledArgument {
     }
 }
 
-/// The treatment of hot keys.
+/// The options for hot keys.
 struct HotKeyOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
@@ -236,7 +236,7 @@ struct HotKeyOptions: ParsableArguments {
     }
 }
 
-/// The behaviour of the process itself.
+/// The options for the process: logging, user, pid file and so on.
 struct ProcessOptions: ParsableArguments {
     @Flag(
         name: [.customShort("v"), .customLong("verbose")],
@@ -309,7 +309,7 @@ struct ProcessOptions: ParsableArguments {
     }
 }
 
-/// memcached's options that have no effect here: they tune its slabs, its hash table, its daemon.
+/// memcached's options that Kiln accepts but ignores, such as those for slabs and daemon mode.
 struct IgnoredOptions: ParsableArguments {
     @Flag(
         name: [.customShort("d"), .customLong("daemon")],

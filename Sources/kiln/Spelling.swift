@@ -1,4 +1,4 @@
-/// Finds the word that a misspelt one stands for.
+/// Suggests corrections for misspelled words.
 enum Spelling {
     /// Returns the word that differs from `given` by one or two typing errors; nil if there is
     /// none.

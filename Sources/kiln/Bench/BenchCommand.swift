@@ -2,7 +2,7 @@ import ArgumentParser
 import Console
 import LoadGenerator
 
-/// `kiln bench`: loads any memcached server, and measures it.
+/// `kiln bench`: generates load on any memcached server and measures it.
 struct BenchCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "bench",
@@ -40,7 +40,7 @@ struct LoadCommand: ParsableCommand {
 
     @OptionGroup var output: BenchOutput
 
-    /// The maximum number of runs of one call.
+    /// The maximum value of `--runs`.
     private static let runLimit = 100
 
     func run() throws {

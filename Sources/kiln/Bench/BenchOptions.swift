@@ -13,7 +13,7 @@ enum FailurePolicy: String, ExpressibleByArgument, CaseIterable {
     case `continue`
 }
 
-/// The servers to load, and the clients.
+/// The options that select the servers and configure the clients.
 struct TargetOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
@@ -188,7 +188,7 @@ struct LoadOptions: ParsableArguments {
         return .seconds(time ?? 10)
     }
 
-    /// Returns the seconds of `--phases`, which take the place of other lengths.
+    /// Parses the durations of `--phases`, in seconds, which replace `--time` and `--requests`.
     func phases(
         _ text: String, count: Int, _ expected: String
     ) throws(LoadError) -> [Double] {

@@ -3,7 +3,7 @@ import Console
 import Glibc
 import LoadGenerator
 
-/// The form in which a benchmark's result is printed, and the progress line before it.
+/// The output options of a benchmark: the result's format and the progress line.
 struct ScenarioOutput: ParsableArguments {
     @Option(name: [.customShort("o"), .customLong("output")], help: "How to print.")
     var output: OutputFormat = .table
@@ -11,10 +11,10 @@ struct ScenarioOutput: ParsableArguments {
     @Flag(help: "Show no progress line.")
     var quiet = false
 
-    /// True if there is a progress line: on a terminal only.
+    /// True if a progress line is shown, which requires a terminal.
     private var showsProgress: Bool { !quiet && isatty(STDERR_FILENO) == 1 }
 
-    /// Returns a function that shows snapshots, with `prefix` before their phase.
+    /// Returns a function that updates the progress line, with `prefix` before the phase name.
     func progress(_ prefix: String = "") -> (ProgressSnapshot) -> Void {
         guard showsProgress else { return { _ in } }
         return { snapshot in
@@ -50,7 +50,7 @@ struct ScenarioOutput: ParsableArguments {
     }
 }
 
-/// The forms and files in which a load's report is written.
+/// The output options of a load benchmark, including its report files.
 struct BenchOutput: ParsableArguments {
     @OptionGroup var screen: ScenarioOutput
 
@@ -74,7 +74,7 @@ struct BenchOutput: ParsableArguments {
             "Compare with the JSON file of an earlier run.", valueName: "file"))
     var compare: String?
 
-    /// Reads the file of `--compare`, so that a bad one is found before the measurement.
+    /// Reads the `--compare` file, so that an invalid file is reported before the run.
     func check() throws {
         _ = try reporting { () throws(ConsoleError) in try earlier() }
     }
@@ -90,7 +90,7 @@ struct BenchOutput: ParsableArguments {
 
     private func show(_ report: BenchReport) throws(ConsoleError) {
         if report.runs.isEmpty { return }
-        // Read before anything is written: the file may be the one that this run replaces.
+        // Read the earlier report first, because this run may overwrite the same file.
         let old = try earlier()
         try screen.output.show(report)
         if let json { try ReportFile.write("\(report.json)\n", to: json) }
@@ -116,8 +116,7 @@ struct BenchOutput: ParsableArguments {
     }
 }
 
-/// Runs `body`; turns a wrong setting or a failed server into one line on standard error and an
-/// exit code.
+/// Runs `body`, and converts a `LoadError` to a line on standard error and an exit code.
 func reportingLoad<Result>(_ body: () throws(LoadError) -> Result) throws -> Result {
     do throws(LoadError) {
         return try body()

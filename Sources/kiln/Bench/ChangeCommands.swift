@@ -86,8 +86,10 @@ struct KillNodeCommand: ParsableCommand {
     }
 }
 
-/// The cluster that a benchmark changes under load: its own, or one that the user's commands
-/// change.
+/// The cluster that a benchmark changes under load.
+///
+/// The benchmark either starts its own nodes or runs the user's commands to change an existing
+/// cluster.
 struct ChangedCluster: ParsableArguments {
     @Option(help: "Nodes to start.")
     var nodes = 3
@@ -103,14 +105,13 @@ struct ChangedCluster: ParsableArguments {
 
     /// A change at the start of a phase.
     struct Change {
-        /// The phase at whose start it happens.
+        /// The name of the phase that begins with this change.
         var phase: String
-        /// The user's command for it.
+        /// The user's shell command that makes the change.
         var command: String?
         /// The option that gives the command.
         var flag: String
-        /// The change to the benchmark's own cluster if there is no command; it gets the initial
-        /// number of nodes.
+        /// Makes the change in the benchmark's own cluster, given the initial number of nodes.
         var act: (LocalCluster, Int) throws(ConsoleError) -> Void
     }
 

@@ -2,7 +2,7 @@ import ArgumentParser
 import Console
 import LoadGenerator
 
-/// `kiln bench hotspot`: measures a sudden crowd on one key.
+/// `kiln bench hotspot`: measures a sudden burst of requests for one key.
 struct HotspotCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "hotspot",
@@ -45,7 +45,7 @@ struct StampedeCommand: ParsableCommand {
         commandName: "stampede",
         abstract: "Clients, keys that expire, a slow origin: how often is it asked?")
 
-    /// The ways to fill a missing key, which run one after the other.
+    /// The strategies for filling a missing key; `both` and `all` run several in turn.
     enum Mode: String, ExpressibleByArgument, CaseIterable {
         case plain
         case locks

@@ -75,7 +75,7 @@ struct ConfigCommand: ParsableCommand {
 }
 
 extension ServeSettings: Report {
-    /// The name, value and source of each option; without a value, nil.
+    /// The name, value and source of each option; the value is nil if the option is unset.
     private var rows: [(name: String, value: String?, source: String)] {
         ServeOption.all.map { option in
             guard let setting = settings[option.name] else {

@@ -4,15 +4,15 @@
 // need Foundation, which would double the memory of an empty node's process (10 MB more).
 import TextFiles
 
-/// A problem in the configuration, and its place.
+/// An error in the configuration, with its location.
 struct ConfigurationProblem: Error, Equatable, CustomStringConvertible {
     /// The name of a file or a variable.
     let place: String
-    /// The line in the file, from 1; 0 if the problem is in the whole file.
+    /// The line number, starting at 1; 0 if the error concerns the whole file.
     var line = 0
     let text: String
 
-    /// The text in the format of compilers, so that editors find the line.
+    /// The message in the format that compilers use, so that editors can jump to the line.
     var description: String { line == 0 ? "\(place): \(text)" : "\(place):\(line): \(text)" }
 }
 
@@ -29,12 +29,10 @@ struct ConfigurationFile {
     var entries: [Entry] = []
     var problems: [ConfigurationProblem] = []
 
-    /// The maximum size.
-    ///
-    /// A configuration is a page of text; a larger file is a wrong path.
+    /// The maximum file size; a larger file means that the path is wrong.
     static let sizeLimitBytes = 1 << 20
 
-    /// Reads a file; if that fails, the error is among ``problems``.
+    /// Reads a file, and adds any error to ``problems``.
     init(path: String) {
         self.path = path
         do throws(TextProblem) {
@@ -82,7 +80,7 @@ struct ConfigurationFile {
         entries.append(Entry(line: line.number, name: name, value: value))
     }
 
-    /// Returns a value without its quotation marks and the comment after it; nil if a mark is
+    /// Returns a value without its quotes and trailing comment; nil if the closing quote is
     /// missing.
     private func value(_ text: Substring) -> String? {
         guard let mark = text.first, let closing = Self.closings[mark] else {
@@ -99,15 +97,14 @@ struct ConfigurationFile {
         return rest.isEmpty || rest.first == "#" ? String(inner[..<end]) : nil
     }
 
-    /// The possible closing marks for each opening one, including those that word processors
-    /// insert.
+    /// The closing quotes for each opening quote, including typographic ones.
     private static let closings: [Character: String] = [
         "\"": "\"", "'": "'", "\u{201C}": "\u{201D}", "\u{201D}": "\u{201D}",
         "\u{201E}": "\u{201C}\u{201D}", "\u{2018}": "\u{2019}", "\u{2019}": "\u{2019}",
     ]
 }
 
-/// Returns `text` without the blanks around it.
+/// Returns `text` without leading and trailing whitespace.
 func trimmed(_ text: Substring) -> Substring {
     var text = text.drop(while: \.isWhitespace)
     while text.last?.isWhitespace == true { text.removeLast() }

@@ -1,10 +1,10 @@
 import ArgumentParser
 import Console
 
-/// An option of `kiln serve`, as its parser describes it.
+/// An option of `kiln serve`, as the argument parser describes it.
 ///
-/// The parser has the only list of options: all of them can also be set by variables and in a file,
-/// and are in the manual.
+/// Environment variables, the configuration file and the manual pages are all derived from the
+/// parser's list of options.
 struct ServeOption: Equatable, Sendable {
     /// The kind of value that an option takes.
     enum Kind: Equatable, Sendable {
@@ -27,7 +27,7 @@ struct ServeOption: Equatable, Sendable {
     /// The possible values, if there are only a few.
     let words: [String]
 
-    /// The variable that sets the option, such as `KILN_MEMORY_LIMIT`.
+    /// The environment variable that sets the option, such as `KILN_MEMORY_LIMIT`.
     var variable: String { Self.variable(name) }
 
     /// The possible values, for an error message.
@@ -45,10 +45,9 @@ struct ServeOption: Equatable, Sendable {
         "KILN_" + name.uppercased().map { $0 == "-" ? "_" : String($0) }.joined()
     }
 
-    /// All options that can be set, in the order of the help.
+    /// All options that can be set, in the order of the help text.
     ///
-    /// Computing it takes a few milliseconds, and is skipped for a node without a file and
-    /// variables.
+    /// Computing the list takes a few milliseconds, so a node with only a command line avoids it.
     static let all: [ServeOption] = {
         do {
             return try ParserDescription(json: Array(ServeCommand._dumpHelp().utf8))
@@ -58,8 +57,7 @@ struct ServeOption: Equatable, Sendable {
         }
     }()
 
-    /// Options that are no settings: those that end the process at once, and the one that names the
-    /// file.
+    /// Options that are not settings: `--config` and those that print something and exit.
     private static let excluded = ["help", "version", "license", "config"]
 
     private init?(_ argument: ParserDescription.Argument) {
@@ -111,7 +109,7 @@ private struct ParserDescription: Decodable {
 }
 
 extension ServeOption {
-    /// Returns the option that `word` may stand for.
+    /// Returns the option that the user probably meant by `word`.
     static func nearest(to word: String) -> ServeOption? {
         let word = spelled(word)
         guard !word.isEmpty else { return nil }
@@ -126,7 +124,7 @@ extension ServeOption {
         return all.first { $0.name == name }
     }
 
-    /// Returns `word` in the spelling of long options; a single letter keeps its case.
+    /// Normalizes `word` to the style of long options; a single letter keeps its case.
     private static func spelled(_ word: String) -> String {
         let word = word.drop { $0 == "-" }
         guard word.count > 1 else { return String(word) }

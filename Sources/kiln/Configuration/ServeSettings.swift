@@ -30,7 +30,7 @@ struct ServeSettings {
     /// The settings by option name; missing ones have their defaults.
     private(set) var settings: [String: Setting] = [:]
     private(set) var problems: [ConfigurationProblem] = []
-    /// Variables that look like Kiln's and set nothing.
+    /// Warnings about environment variables that look like misspelled settings.
     private(set) var warnings: [String] = []
 
     /// Reads all layers.
@@ -156,8 +156,8 @@ struct ServeSettings {
         return "there is no option \(name); \(hint)"
     }
 
-    /// Sets an option unless a higher layer has set it; returns the problem with the value in
-    /// either case.
+    /// Sets an option unless a higher layer has set it, and returns an error message if the value
+    /// is invalid.
     private mutating func set(
         _ option: ServeOption, _ value: String, _ source: Source
     ) -> String? {
@@ -176,7 +176,7 @@ struct ServeSettings {
 
     // MARK: Values
 
-    /// Returns the problem with a single setting, with its name and value; nil if there is none.
+    /// Returns the error message for one setting, with its name and value; nil if it is valid.
     private static func complaint(about setting: Setting) -> String? {
         let name = setting.option.name
         if name == "cluster-key-file", setting.values.contains(where: ClusterKey.isKey) {
@@ -191,7 +191,7 @@ struct ServeSettings {
         for argument in arguments.dropFirst() {
             guard let sign = argument.firstIndex(of: "="),
                 let option = ServeOption.all.first(where: { "--\($0.name)" == argument[..<sign] }),
-                // A key must not be shown; its own message says that.
+                // The value might be a cluster key, so `ClusterOptions` reports this error.
                 option.kind == .value || option.kind == .list, option.name != "cluster-key-file"
             else { continue }
             let value = String(argument[argument.index(after: sign)...])
@@ -207,8 +207,7 @@ struct ServeSettings {
         return nil
     }
 
-    /// Returns the objection of the parser or of the node's limits to a single setting; nil if
-    /// there is none.
+    /// Returns the reason why the parser or the node rejects one setting; nil if it is valid.
     private static func problem(with setting: Setting) -> String? {
         let option = setting.option
         switch option.kind {
@@ -224,7 +223,7 @@ struct ServeSettings {
         }
         let command: ServeCommand
         do { command = try ServeCommand.parse(arguments(setting)) } catch {
-            // A value that was read and then refused has its own reason.
+            // Keep a validation error, but replace the parser's generic "The value ..." message.
             let reason = ServeCommand.message(for: error)
             return reason.hasPrefix("The value ") ? number(option) ?? option.allowed : reason
         }
@@ -250,7 +249,7 @@ struct ServeSettings {
 
     /// Returns the range of a numeric option; nil for other options.
     private static func number(_ option: ServeOption) -> String? {
-        // The number is above all limits, so the error names the range.
+        // Try a number above every limit, so that the resulting error contains the range.
         let command = try? ServeCommand.parse(["--\(option.name)=999999999"])
         guard option.words.isEmpty, let command else { return nil }
         do {
@@ -285,7 +284,7 @@ struct ServeSettings {
 }
 
 extension ServeSettings.Source: CustomStringConvertible {
-    /// The place to look for the setting.
+    /// The location of the setting, for messages.
     var description: String {
         switch self {
         case .commandLine: "command line"

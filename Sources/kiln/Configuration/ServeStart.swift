@@ -12,13 +12,13 @@ import NodeViews
 /// the file.
 struct ServeStart {
     let command: ServeCommand
-    /// The arguments after `serve`, in their normal form.
+    /// The arguments after `serve`, rewritten by ``ServeArguments``.
     let arguments: [String]
     let environment: [String: String]
 
     /// - Parameters:
     ///   - command: The parsed command line.
-    ///   - arguments: The same as arguments; nil for those of this process.
+    ///   - arguments: The unparsed arguments of `command`; nil to use those of this process.
     init(command: ServeCommand, arguments: [String]? = nil) {
         self.command = command
         self.arguments = arguments ?? Array(ServeArguments.ofThisProcess.dropFirst())
@@ -91,9 +91,9 @@ struct ServeStart {
             }
     }
 
-    /// Returns all variables of the process.
+    /// Returns the process's environment variables.
     ///
-    /// Foundation's own list costs a node 0.4 MB more.
+    /// Using Foundation for this would add 0.4 MB to a node's memory.
     static func variables() -> [String: String] {
         var variables: [String: String] = [:]
         guard var entry = kiln_environment() else { return [:] }
@@ -135,8 +135,8 @@ struct ServeStart {
         }
         for warning in Self.warnings(for: configuration) { logger.warning("\(warning)") }
         let changed = after.changes(since: before)
-        // The use of TLS, for clients and between nodes, and the choice between certificates and
-        // the cluster's key are fixed when a node starts.
+        // A reload cannot turn TLS on or off, for clients or between nodes, and cannot switch
+        // between certificates and the cluster key.
         let former = try? before.nodeConfiguration(cores: Self.cores)
         let isTLSKept = former?.tls != nil && configuration.tls != nil
         let proof = former?.cluster?.linkProof
