@@ -58,7 +58,7 @@ struct PrefixDelimiter: ExplainedArgument, Equatable {
 
     init(reading text: String) throws(WrongValue) {
         guard let byte = text.utf8.first, text.utf8.count == 1, (0x21...0x7E).contains(byte) else {
-            throw WrongValue("it must be one character that keys may have, such as : or /")
+            throw WrongValue("it must be one character that is valid in keys, such as : or /")
         }
         self.byte = byte
     }
@@ -70,7 +70,7 @@ struct PositiveCount: ExplainedArgument, Equatable {
 
     init(reading text: String) throws(WrongValue) {
         guard let value = Int(text), value > 0 else {
-            throw WrongValue("it must be a number from 1 on")
+            throw WrongValue("it must be a number of at least 1")
         }
         self.value = value
     }

@@ -6,18 +6,17 @@ import Console
 struct AuthCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "auth",
-        abstract: "Make accounts for --auth-file.",
+        abstract: "Create accounts for --auth-file.",
         subcommands: [Hash.self])
 
     /// `kiln auth hash`.
     struct Hash: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "hash",
-            abstract: "Print a user's line with a salted hash of the password.",
+            abstract: "Print an account line with a salted hash of the password.",
             discussion: """
-                The password is asked for on a terminal, or comes from KILN_PASSWORD or \
-                --password-file. Append the line to the file of --auth-file, then send the node \
-                SIGHUP.
+                The password comes from --password-file, from KILN_PASSWORD or from a prompt. \
+                Append the line to the --auth-file, then send SIGHUP to the node.
                 """)
 
         @Argument(help: "The user's name, without spaces or colons.")
@@ -25,9 +24,9 @@ struct AuthCommand: ParsableCommand {
 
         @Option(
             help: ArgumentHelp(
-                "What the user may do, by commas: read, write, delete, flush, stats, admin, all."
-                    + " (default: all but admin; with --prefix read,write,delete,flush and"
-                    + " statistics of the user's own keys)",
+                "The user's rights, separated by commas: read, write, delete, flush,"
+                    + " stats, admin, all. (default: all but admin; with --prefix,"
+                    + " read,write,delete,flush and statistics of the user's own keys)",
                 valueName: "list"))
         var rights: String?
 
@@ -47,11 +46,12 @@ struct AuthCommand: ParsableCommand {
                 user.first != "#"
             else {
                 throw ValidationError(
-                    "a user's name has no spaces and no colons, and does not begin with #")
+                    "a user name must not contain spaces or colons, or start with #")
             }
             if let rights, Rights(words: rights) == nil {
                 throw ValidationError(
-                    "--rights: some of \(Rights.allWords.joined(separator: ",")), by commas")
+                    "--rights must be a comma-separated list of:"
+                        + " \(Rights.allWords.joined(separator: ","))")
             }
             if prefix?.isEmpty == true { throw ValidationError("--prefix must not be empty") }
         }

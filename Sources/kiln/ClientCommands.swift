@@ -9,14 +9,18 @@ struct StatsCommand: ParsableCommand {
         commandName: "stats",
         abstract: "Show a server's statistics.")
 
-    @Argument(help: "What to show: settings, items, slabs, sizes, conns ... (default: general)")
+    @Argument(
+        help: """
+            The statistics group, such as settings, items, slabs, sizes or conns. (default: \
+            general)
+            """)
     var group: [String] = []
 
     @OptionGroup var options: ReadingOptions
 
     func validate() throws {
         for word in group where word.utf8.contains(where: { $0 <= 0x20 || $0 == 0x7F }) {
-            throw ValidationError("a group is plain words without spaces or control characters")
+            throw ValidationError("a group name must not contain spaces or control characters")
         }
     }
 
@@ -32,12 +36,12 @@ struct StatsCommand: ParsableCommand {
 struct GetCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "get",
-        abstract: "Read keys. Exit code 1 when one is missing.")
+        abstract: "Read keys. Exits with 1 if a key is missing.")
 
     @Argument(help: "The keys to read.")
     var keys: [String]
 
-    @Flag(help: "Print the values alone, byte for byte.")
+    @Flag(help: "Print only the values, byte for byte.")
     var raw = false
 
     @OptionGroup var keyOptions: KeyOptions
@@ -64,17 +68,17 @@ struct GetCommand: ParsableCommand {
 struct SetCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "set",
-        abstract: "Store a value. Without VALUE it is read from standard input.")
+        abstract: "Store a value.")
 
     @Argument(help: "The key to write.")
     var key: String
 
-    @Argument(help: "The value; left out, standard input is stored.")
+    @Argument(help: "The value; if omitted, it is read from standard input.")
     var value: String?
 
     @Option(
         help: ArgumentHelp(
-            "Seconds until the value expires; 0: never. A Unix time in the future works as well.",
+            "Seconds until the value expires, or a Unix time in the future; 0 means never.",
             valueName: "seconds"))
     var ttl = 0
 
@@ -114,7 +118,7 @@ struct SetCommand: ParsableCommand {
 struct DeleteCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "delete",
-        abstract: "Delete keys. Exit code 1 when one is missing.")
+        abstract: "Delete keys. Exits with 1 if a key is missing.")
 
     @Argument(help: "The keys to delete.")
     var keys: [String]

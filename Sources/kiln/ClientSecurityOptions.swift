@@ -8,30 +8,31 @@ import TextFiles
 /// The client's credentials and TLS settings; every command that connects to a server has these
 /// options.
 struct ClientSecurityOptions: ParsableArguments {
-    @Flag(help: "Speak TLS; the next three do so by themselves.")
+    @Flag(help: "Use TLS. Implied by --ca-file, --cert and --key.")
     var tls = false
 
     @Option(
         name: .customLong("ca-file"),
         help: ArgumentHelp(
-            "Authorities the server's certificate may come from, PEM. (default: the system's)",
+            "CA certificates for verifying the server, in PEM format. (default: the system's)",
             valueName: "path"))
     var authorities: String?
 
     @Option(
         name: .customLong("cert"),
-        help: ArgumentHelp("This client's own certificate, PEM.", valueName: "path"))
+        help: ArgumentHelp("The client certificate, in PEM format.", valueName: "path"))
     var certificate: String?
 
     @Option(
         help: ArgumentHelp(
-            "The certificate's private key, PEM. (default: the file of --cert)", valueName: "path"))
+            "The client certificate's private key, in PEM format. (default: the --cert file)",
+            valueName: "path"))
     var key: String?
 
     @Option(
         help: ArgumentHelp(
-            "Log in as this user, with the password in KILN_PASSWORD or --password-file; on a"
-                + " terminal it is asked for.",
+            "Log in as this user. The password comes from --password-file, from"
+                + " KILN_PASSWORD or from a prompt.",
             valueName: "name"))
     var user: String?
 

@@ -15,9 +15,10 @@ func showCluster(
 struct MembersCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "members",
-        abstract: "Show the members of a cluster, as one of them sees the others.",
+        abstract: "Show the cluster's members, as one node sees them.",
         discussion: """
-            STATE is what the members tell each other; RING whether keys are placed on the member.
+            STATE is the member's status according to failure detection. RING shows whether keys \
+            are placed on the member.
             """)
 
     @OptionGroup var options: ReadingOptions
@@ -29,7 +30,7 @@ struct MembersCommand: ParsableCommand {
 struct RingCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "ring",
-        abstract: "Show who owns which part of the keys.",
+        abstract: "Show which nodes own which keys.",
         subcommands: [Shares.self, Locate.self, Split.self],
         defaultSubcommand: Shares.self)
 
@@ -64,10 +65,10 @@ struct RingCommand: ParsableCommand {
     struct Split: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "split",
-            abstract: "Cut the arc that a key lies in, at the key.",
+            abstract: "Split an arc of the ring at a key.",
             discussion: """
-                Both parts stay with their owner; each can then be moved by itself. From this \
-                machine only.
+                Both parts keep their owner and can then be moved separately. Requires a local \
+                connection or the admin right.
                 """)
 
         @Argument(help: "The key.")
@@ -87,7 +88,7 @@ struct RingCommand: ParsableCommand {
 struct RaftCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "raft",
-        abstract: "Show a node's part in consensus; on the leader, its followers, too.")
+        abstract: "Show a node's Raft state and, on the leader, its followers.")
 
     @OptionGroup var options: ReadingOptions
 
@@ -98,30 +99,32 @@ struct RaftCommand: ParsableCommand {
 struct EventsCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "events",
-        abstract: "Show what happened in the cluster lately, as a node saw it.",
-        discussion: "All times are UTC, those of --since and --until, too.")
+        abstract: "Show recent cluster events, as one node saw them.",
+        discussion: "All times are UTC, including --since and --until.")
 
     @Option(
         name: .customLong("kind"),
         help: ArgumentHelp(
-            "Only events about this: \(EventFilter.allKinds.joined(separator: ", ")). May be"
-                + " repeated.", valueName: "kind"))
+            "Show only events of this kind:"
+                + " \(EventFilter.allKinds.joined(separator: ", ")). May be repeated.",
+            valueName: "kind"))
     var kinds: [EventKind] = []
 
     @Option(
         help: ArgumentHelp(
-            "Only events from then on: 30m, 2h or 7d ago, 07:05, 2026-12-22 or 2026-12-22T07:05.",
+            "Show only events since this time: an age (30m, 2h, 7d), 07:05, 2026-12-22"
+                + " or 2026-12-22T07:05.",
             valueName: "time"))
     var since: PastTime?
 
-    @Option(help: ArgumentHelp("Only events until then.", valueName: "time"))
+    @Option(help: ArgumentHelp("Show only events up to this time.", valueName: "time"))
     var until: PastTime?
 
     @OptionGroup var options: ReadingOptions
 
     func validate() throws {
         if let since, let until, since.unixSeconds > until.unixSeconds {
-            throw ValidationError("--since is later than --until: nothing lies between")
+            throw ValidationError("--since is later than --until")
         }
     }
 
@@ -136,8 +139,10 @@ struct EventsCommand: ParsableCommand {
 struct LeaveCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "leave",
-        abstract: "Let a node leave its cluster in good order, and stop.",
-        discussion: "The same as SIGTERM to its process. From its own machine only.")
+        abstract: "Make a node leave its cluster gracefully and stop.",
+        discussion: """
+            This is the same as sending SIGTERM. Requires a local connection or the admin right.
+            """)
 
     @OptionGroup var options: ReadingOptions
 
@@ -148,10 +153,10 @@ struct LeaveCommand: ParsableCommand {
 struct ForgetCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "forget",
-        abstract: "Give up on a member that is dead and will not come back.",
+        abstract: "Remove a dead member that will not come back.",
         discussion: """
-            Its place among the voters is free then. A member that is alive is not forgotten: let \
-            it leave. From a member's own machine only.
+            This frees the member's place among the voters. Use `kiln leave` to remove a live \
+            member. Requires a local connection or the admin right.
             """)
 
     @Argument(help: "The member's name.")

@@ -20,7 +20,7 @@ extension RingSettings.Kind: ExpressibleByArgument {
 
 extension PeerTLSSettings.Mode: ExpressibleByArgument {}
 
-/// How a node serves its own keys while it cannot reach a quorum.
+/// The policy for a node's own keys while it cannot reach a quorum.
 enum QuorumPolicy: String, CaseIterable, ExpressibleByArgument {
     case refuse
     case serveStale = "serve-stale"
@@ -34,8 +34,8 @@ struct NodeAddressList: ExplainedArgument {
         let parts = text.split(separator: ",").map { Self.address(String($0)) }
         guard !parts.isEmpty, !parts.contains(nil) else {
             throw WrongValue(
-                "it must be HOST:PORT, or several by commas; the port may be left out where it is"
-                    + " \(Self.usualPort)")
+                "it must be HOST:PORT, or several separated by commas; the default port"
+                    + " is \(Self.usualPort)")
         }
         addresses = parts.compactMap { $0 }
     }
@@ -95,14 +95,14 @@ struct HTTPAddress: ExplainedArgument {
 struct ClusterOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
-            "Join the cluster of these nodes, by their peer addresses; tried until it works. The"
-                + " port may be left out where it is 21211.", valueName: "host[:port],.."))
+            "Peer addresses of nodes in the cluster to join; retried until one answers."
+                + " The default port is 21211.", valueName: "host[:port],.."))
     var join: NodeAddressList?
 
     @Option(
         help: ArgumentHelp(
-            "Found a cluster once so many nodes know each other; the same on all of them, with"
-                + " --join.", valueName: "nodes"))
+            "Create a new cluster once this many nodes have found each other through"
+                + " --join. Use the same number on all of them.", valueName: "nodes"))
     var bootstrapExpect: Int?
 
     @Option(help: "This node's unique name. (default: its client address)")
@@ -110,92 +110,99 @@ struct ClusterOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "What other nodes and clients are told to connect to. (default: the address of -l)",
+            "The host that other nodes and clients are told to connect to. (default: the"
+                + " address of -l)",
             valueName: "host"))
     var advertise: String?
 
     @Option(
         help: ArgumentHelp(
-            "Where other nodes connect, TCP and UDP; port 0 takes a free one. (default: the client"
-                + " address, port + 10000)", valueName: "host:port"))
+            "Address for other nodes, TCP and UDP; port 0 picks a free port. (default:"
+                + " the client address, port + 10000)", valueName: "host:port"))
     var peerListen: PeerListenAddress?
 
     @Option(
         name: .customLong("data-dir"),
         help: ArgumentHelp(
-            "Directory of term, vote, log and identity; a node without one does not vote.",
+            "Directory for the node's identity and Raft state. A node without one cannot vote.",
             valueName: "path"))
     var dataDirectory: String?
 
     @Option(
         help: ArgumentHelp(
-            "File (mode 0600) of the cluster's key, which encrypts what nodes say to each other: 32"
-                + " bytes in base64 or hexadecimal; while it changes, several, a line each: the"
-                + " first seals, all open. SIGHUP reads it again. Needed where other nodes connect"
-                + " over a network.", valueName: "path"))
+            "File (mode 0600) with the cluster key, which encrypts traffic between"
+                + " nodes: 32 bytes in base64 or hexadecimal. To rotate keys, list one per"
+                + " line; the first encrypts, and all decrypt. Reloaded on SIGHUP. Required if"
+                + " nodes connect over a network.", valueName: "path"))
     var clusterKeyFile: String?
 
     @Option(
         name: .customLong("peer-tls-cert"),
         help: ArgumentHelp(
-            "Encrypt links between nodes by certificates, which prove each node's name, and show"
-                + " the others this one, PEM: it must have --node-name among its subject"
-                + " alternative names. SIGHUP reads it again.", valueName: "path"))
+            "This node's certificate for TLS between nodes, in PEM format. Its subject"
+                + " alternative names must include --node-name. Reloaded on SIGHUP.",
+            valueName: "path"))
     var peerCertificate: String?
 
     @Option(
         name: .customLong("peer-tls-key"),
         help: ArgumentHelp(
-            "That certificate's private key, PEM. (default: the file of --peer-tls-cert)",
+            "The private key for --peer-tls-cert, in PEM format. (default: the"
+                + " --peer-tls-cert file)",
             valueName: "path"))
     var peerKey: String?
 
     @Option(
         name: .customLong("peer-tls-ca"),
         help: ArgumentHelp(
-            "Authorities that other nodes' certificates must come from, PEM.", valueName: "path"))
+            "CA certificates for verifying other nodes, in PEM format.", valueName: "path"))
     var peerAuthorities: String?
 
     @Option(
         name: .customLong("peer-tls-mode"),
         help: ArgumentHelp(
-            "require: nodes without TLS are refused; prefer: they are spoken to as before, while a"
-                + " cluster changes over; off: the cluster's key proves links and does not encrypt"
-                + " them, for networks that do. (default: require)", valueName: "mode"))
+            "TLS between nodes. require: refuse nodes without TLS; prefer: accept them,"
+                + " while a cluster migrates to TLS; off: authenticate with the cluster key but"
+                + " do not encrypt, for networks that are already encrypted. (default: require)",
+            valueName: "mode"))
     var peerMode: PeerTLSSettings.Mode?
 
-    @Option(help: "This node's share of the keys, 0 to 100; 0 owns none. (default: 1)")
+    @Option(
+        help: "This node's relative share of the keys, 0 to 100; with 0 it owns none. (default: 1)")
     var weight: Int?
 
-    @Option(help: "What this node fails together with; copies go to other zones first.")
+    @Option(help: "This node's failure domain, such as a rack. Copies go to other zones first.")
     var zone: String?
 
     @Option(
         help: ArgumentHelp(
-            "How a founder's cluster places keys: xxh3, ketama or range. (default: xxh3)",
+            "How keys are assigned to nodes: xxh3, ketama or range. Applies only when"
+                + " the cluster is created. (default: xxh3)",
             valueName: "kind"))
     var placement: RingSettings.Kind?
 
     @Option(
         help: ArgumentHelp(
-            "With --placement range: a file of keys, one a line, that begin a new range.",
+            "For --placement range: a file with the first key of each range, one per line.",
             valueName: "path"))
     var rangeSplits: String?
 
     @Option(
         help: ArgumentHelp(
-            "What nodes of a founder's cluster do with what they own while they hear no quorum:"
-                + " refuse, or serve-stale, where plain reads may give old values. (default:"
-                + " refuse)", valueName: "policy"))
+            "What a node does with its keys when it cannot reach a quorum: refuse"
+                + " requests, or serve-stale, which lets plain reads return stale values."
+                + " Applies only when the cluster is created. (default: refuse)",
+            valueName: "policy"))
     var withoutQuorum: QuorumPolicy?
 
-    @Option(help: "Servers that vote. (default: 1 of 2 nodes, 3 of 6, 5 of more)")
+    @Option(
+        help: "Number of voting nodes. (default: 1 for up to 2 nodes, 3 for up to 6, otherwise 5)")
     var voters: Int?
 
     @Option(
         help: ArgumentHelp(
-            "How long a node that is told to stop may take to give its items to others; 0: not at"
-                + " all. (default: 10)", valueName: "seconds"))
+            "How long a stopping node may spend handing its items to other nodes; 0"
+                + " skips the hand-off. (default: 10)", valueName: "seconds"))
     var drainTimeout: Int?
 
     /// Refuses a cluster key given in place of a path, because other users can read command lines.
@@ -250,20 +257,19 @@ struct ClusterOptions: ParsableArguments {
                 // Without a key or certificates, the mode would silently leave links unencrypted.
                 guard peerMode == nil || clusterKeyFile != nil else {
                     throw ValidationError(
-                        "--peer-tls-mode is about links that are encrypted: give"
-                            + " --cluster-key-file, or --peer-tls-cert and --peer-tls-ca")
+                        "--peer-tls-mode requires --cluster-key-file, or --peer-tls-cert"
+                            + " and --peer-tls-ca")
                 }
                 return settings
             }
             guard let peerCertificate, let peerAuthorities else {
                 throw ValidationError(
-                    "certificates between nodes need both --peer-tls-cert and --peer-tls-ca: each"
-                        + " node shows its own, and checks the others'")
+                    "certificates between nodes need both --peer-tls-cert and --peer-tls-ca")
             }
             guard peerMode != .off else {
                 throw ValidationError(
-                    "--peer-tls-mode off leaves links readable, and --peer-tls-cert encrypts them:"
-                        + " leave one of them out")
+                    "--peer-tls-mode off disables encryption, but --peer-tls-cert"
+                        + " enables it: remove one of them")
             }
             settings.certificates = PeerTLSSettings.Certificates(
                 certificate: peerCertificate, key: peerKey, authorities: peerAuthorities)
@@ -275,13 +281,13 @@ struct ClusterOptions: ParsableArguments {
         get throws {
             guard let rangeSplits else { return [] }
             guard placement == .range else {
-                throw ValidationError("--range-splits goes with --placement range")
+                throw ValidationError("--range-splits requires --placement range")
             }
             do throws(TextProblem) {
                 let splits = try RangeSplits(file: rangeSplits)
                 if let doubt = splits.doubt {
                     complain(
-                        "--range-splits \(printable(rangeSplits)): \(doubt); taken as it stands")
+                        "--range-splits \(printable(rangeSplits)): \(doubt); using it unchanged")
                 }
                 return splits.keys
             } catch {

@@ -12,9 +12,9 @@ struct CompletionsCommand: ParsableCommand {
 
     static let configuration = CommandConfiguration(
         commandName: "completions",
-        abstract: "Print a completion script.")
+        abstract: "Print a shell completion script.")
 
-    @Argument(help: "The shell to write for.")
+    @Argument(help: "The shell.")
     var shell: Shell
 
     func run() throws {

@@ -5,14 +5,13 @@ import Console
 struct DemoCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "demo",
-        abstract: "Start three nodes, show how a hot key is copied, kill one.",
+        abstract: "Start three local nodes, replicate a hot key, and kill a node.",
         discussion: """
-            Everything runs on free ports of 127.0.0.1 and in a directory under /tmp, and is \
-            stopped and removed at the end: on a terminal when Enter is pressed, so that there is \
-            time to look around.
+            The demo uses free ports on 127.0.0.1 and a directory under /tmp, and cleans up at the \
+            end. On a terminal it first waits for Enter, so that you can explore the cluster.
             """)
 
-    @Option(help: ArgumentHelp("How long each load lasts.", valueName: "seconds"))
+    @Option(help: ArgumentHelp("Duration of each load phase.", valueName: "seconds"))
     var seconds = 4
 
     func validate() throws {

@@ -17,7 +17,7 @@ struct ExtendedOptions: ExplainedArgument, Equatable {
             switch name {
             case "idle_timeout":
                 guard let seconds = value.flatMap({ Int($0) }), seconds >= 0 else {
-                    throw WrongValue("idle_timeout=SECONDS takes a number from 0 on; 0 is never")
+                    throw WrongValue("idle_timeout=SECONDS must be 0 or more; 0 means never")
                 }
                 idleTimeoutSeconds = seconds
             case "track_sizes": tracksSizes = true
@@ -73,7 +73,7 @@ struct ExtendedTLSOptions: Equatable {
     /// Stores an `ssl_*` option that Kiln supports; returns false for any other option.
     mutating func take(_ name: String, _ value: String?) throws(WrongValue) -> Bool {
         guard Self.names.contains(name) else { return false }
-        guard let value, !value.isEmpty else { throw WrongValue("\(name)= lacks its value") }
+        guard let value, !value.isEmpty else { throw WrongValue("\(name)= needs a value") }
         if let problem = Self.problem(name, value) {
             throw WrongValue("\(name) must be \(problem)")
         }
@@ -86,7 +86,7 @@ struct ExtendedTLSOptions: Equatable {
         case "ssl_verify_mode" where checks[value] == nil:
             "0 (none), 1 (request), 2 or 3 (require)"
         case "ssl_min_version" where versions[value] == nil:
-            "2 (TLS 1.2) or 3 (TLS 1.3): older versions are not spoken"
+            "2 (TLS 1.2) or 3 (TLS 1.3): older versions are not supported"
         case "ssl_keyformat" where value != "PEM" && value != "1":
             "PEM or 1: `openssl pkey -inform DER -in KEY -out key.pem` converts a key"
         default: nil

@@ -5,15 +5,15 @@ import CacheNode
 struct FillOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
-            "Fills (mg with N) that may be under way at once of keys that the node has just taken"
-                + " over from a lost one; 0: any number. (default: 64)", valueName: "count"))
+            "Maximum concurrent fills (mg with N) of keys that this node has just taken"
+                + " over from a failed node; 0 means no limit. (default: 64)", valueName: "count"))
     var fillLimit: Int?
 
     @Option(
         help: ArgumentHelp(
-            "A plain get that misses a key with this prefix waits so many milliseconds for the"
-                + " value that the first client to miss it sets; may be repeated, 64 times at"
-                + " most.",
+            "When a plain get misses a key with this prefix, wait up to this many"
+                + " milliseconds for the first client that missed it to store it. The prefix is"
+                + " percent-encoded. May be repeated up to 64 times.",
             valueName: "prefix=ms"))
     var fillWait: [FillRule] = []
 
@@ -25,7 +25,7 @@ struct FillOptions: ParsableArguments {
 
 extension FillRule: RuledArgument {
     static var rule: String {
-        "it must be a prefix of at most 250 bytes (those that are not printable as %XX),"
-            + " then = and 1 through 60000 milliseconds"
+        "it must be a prefix of at most 250 bytes (percent-encoded), followed by = and 1"
+            + " through 60000 milliseconds"
     }
 }

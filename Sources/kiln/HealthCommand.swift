@@ -5,16 +5,18 @@ import Console
 struct HealthCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "health",
-        abstract: "Ask a node's admin pages whether it works. Exit code 1 when it does not.",
+        abstract: "Check a node's health. Exits with 1 if it is unhealthy.",
         discussion: """
-            It needs no password: /healthz tells everybody. In a container it asks the node that \
-            runs there, wherever its options put it; one without admin pages has to answer clients.
+            Queries /healthz, which needs no password. In a container, it finds the node's address \
+            from the node's own options. If that node has no admin pages, it checks the client \
+            port instead.
             """)
 
     @Option(
         name: .customLong("http"),
         help: ArgumentHelp(
-            "Where the node's admin pages are. (default: the container's, else 127.0.0.1:31211)",
+            "Address of the node's admin pages. (default: that of the container's node,"
+                + " otherwise 127.0.0.1:31211)",
             valueName: "host:port"))
     var pages: String?
 
@@ -28,7 +30,7 @@ struct HealthCommand: ParsableCommand {
             return try HealthCheck.isHealthy(Self.usualPages)
         }
         guard isHealthy else {
-            complain("kiln: an event loop of the node hangs: restart it")
+            complain("kiln: an event loop hangs: restart the node")
             throw ExitCode(1)
         }
     }

@@ -15,10 +15,11 @@ struct HotKeysCommand: ParsableCommand {
 struct PinCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "pin",
-        abstract: "Let a key have copies, whatever its traffic is.",
+        abstract: "Keep copies of a key regardless of its traffic.",
         discussion: """
-            The cluster remembers it, also when owners change; at most 256 keys. A key that is \
-            written too often has none while it is. From a member's own machine only.
+            A pin survives changes of ownership. At most 256 keys can be pinned. A pinned key has \
+            no copies while it is written too often. Requires a local connection or the admin \
+            right.
             """)
 
     @Argument(help: "The key.")
@@ -26,7 +27,8 @@ struct PinCommand: ParsableCommand {
 
     @Option(
         help: ArgumentHelp(
-            "Copies beside the owner's item, 1 through 64; no more than there are other nodes.",
+            "Number of copies in addition to the owner's, 1 through 64; limited by the"
+                + " number of other nodes.",
             valueName: "count"))
     var copies: Int
 
@@ -48,8 +50,8 @@ struct PinCommand: ParsableCommand {
 struct UnpinCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "unpin",
-        abstract: "Let a key's traffic decide again whether it has copies.",
-        discussion: "From a member's own machine only.")
+        abstract: "Remove a pin, so that the key's traffic decides whether it is copied.",
+        discussion: "Requires a local connection or the admin right.")
 
     @Argument(help: "The key.")
     var key: String
@@ -69,8 +71,8 @@ struct HotKeyListCommand: ParsableCommand {
         commandName: "list",
         abstract: "Show the keys that get the most traffic (the default).",
         discussion: """
-            Rates are those of the last second, or a mean over --history. Looking changes \
-            nothing: no key becomes younger or more popular by it.
+            Rates are for the last second, or averaged over --history. Listing keys does not \
+            affect their popularity or eviction order.
             """)
 
     /// The possible orders of the list.
@@ -80,26 +82,28 @@ struct HotKeyListCommand: ParsableCommand {
         case writes
     }
 
-    @Option(name: .customShort("n"), help: ArgumentHelp("Keys at most.", valueName: "count"))
+    @Option(
+        name: .customShort("n"), help: ArgumentHelp("Maximum number of keys.", valueName: "count"))
     var count = 20
 
-    @Option(help: "What to order by.")
+    @Option(help: "The sort order.")
     var sort: Order = .ops
 
-    @Option(help: ArgumentHelp("Only keys that contain this text.", valueName: "text"))
+    @Option(help: ArgumentHelp("Show only keys that contain this text.", valueName: "text"))
     var filter: String?
 
     @Option(
         help: ArgumentHelp(
-            "Add up the keys with a prefix: 'user:*', or several by commas.", valueName: "prefix*"))
+            "Sum up keys by prefix, such as 'user:*'; separate several prefixes with commas.",
+            valueName: "prefix*"))
     var group: String?
 
     @Option(
         help: ArgumentHelp(
-            "The mean over the last 30s or 5m, at most 15m.", valueName: "time"))
+            "Average over this period, such as 30s or 5m; at most 15m.", valueName: "time"))
     var history: HistoryTime?
 
-    @Flag(help: "Ask again every second, until interrupted.")
+    @Flag(help: "Refresh every second until interrupted.")
     var watch = false
 
     @OptionGroup var keyOptions: KeyOptions
@@ -154,7 +158,7 @@ struct HistoryTime: ExpressibleByArgument {
 struct WhyCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "why",
-        abstract: "Show why a key is hot, or is not.")
+        abstract: "Explain why a key is or is not hot.")
 
     @Argument(help: "The key.")
     var key: String
@@ -172,20 +176,22 @@ struct TopCommand: ParsableCommand {
         commandName: "top",
         abstract: "Watch hot keys and load, live.",
         discussion: """
-            A full screen with keys to sort, filter, pause and look closer (? lists them). Where \
-            the output is no terminal, one line of JSON per answer.
+            A full-screen view in which you can sort, filter, pause and inspect keys; press ? for \
+            help. If the output is not a terminal, it prints one line of JSON per update.
             """)
 
     @Option(
         name: [.customShort("d"), .customLong("delay")],
-        help: ArgumentHelp("Time from one answer to the next.", valueName: "seconds"))
+        help: ArgumentHelp("Time between updates.", valueName: "seconds"))
     var delay = 1.0
 
-    @Option(name: .customShort("n"), help: ArgumentHelp("Keys at most.", valueName: "count"))
+    @Option(
+        name: .customShort("n"), help: ArgumentHelp("Maximum number of keys.", valueName: "count"))
     var count = 100
 
     @Option(
-        help: ArgumentHelp("Answers to print where the output is no terminal.", valueName: "count"))
+        help: ArgumentHelp(
+            "Number of updates to print if the output is not a terminal.", valueName: "count"))
     var answers: Int?
 
     @OptionGroup var server: AskedServer

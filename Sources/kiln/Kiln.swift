@@ -7,23 +7,39 @@ import Console
 struct Kiln: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "kiln",
-        abstract: "A distributed cache that speaks memcached.",
+        abstract: "A distributed cache that works with memcached clients.",
         discussion: """
-            Exit codes: 0 done, 1 a check failed (a key was missing), 64 the command line is \
-            wrong, 69 cannot connect, 75 no leader or no answer in time, 78 the configuration is \
-            wrong.
+            Exit codes: 0 success, 1 a key was missing, a check failed or the server refused, 64 \
+            invalid command line, 69 cannot connect, 75 temporary failure (no leader, a timeout, \
+            or a lock or resource that is unavailable), 78 invalid configuration.
             """,
         version: "kiln \(KilnVersion.current)",
-        subcommands: [
-            ServeCommand.self, NearCommand.self, StatsCommand.self, GetCommand.self,
-            SetCommand.self,
-            DeleteCommand.self, FlushCommand.self, UsageCommand.self, HotKeysCommand.self,
-            WhyCommand.self, TopCommand.self,
-            MembersCommand.self, RingCommand.self, RaftCommand.self, EventsCommand.self,
-            LockCommand.self, LocksCommand.self, LeaveCommand.self, ForgetCommand.self,
-            RebalanceCommand.self, DrainCommand.self, WeightCommand.self,
-            BenchCommand.self, DemoCommand.self, ConfigCommand.self, AuthCommand.self,
-            HealthCommand.self, CompletionsCommand.self,
+        groupedSubcommands: [
+            CommandGroup(
+                name: "Server",
+                subcommands: [
+                    ServeCommand.self, NearCommand.self, DemoCommand.self, ConfigCommand.self,
+                    AuthCommand.self, HealthCommand.self,
+                ]),
+            CommandGroup(
+                name: "Key",
+                subcommands: [
+                    GetCommand.self, SetCommand.self, DeleteCommand.self, FlushCommand.self,
+                    UsageCommand.self, LockCommand.self, LocksCommand.self,
+                ]),
+            CommandGroup(
+                name: "Monitoring",
+                subcommands: [
+                    StatsCommand.self, TopCommand.self, HotKeysCommand.self, WhyCommand.self,
+                    EventsCommand.self,
+                ]),
+            CommandGroup(
+                name: "Cluster",
+                subcommands: [
+                    MembersCommand.self, RingCommand.self, RaftCommand.self, RebalanceCommand.self,
+                    DrainCommand.self, WeightCommand.self, LeaveCommand.self, ForgetCommand.self,
+                ]),
+            CommandGroup(name: "Other", subcommands: [BenchCommand.self, CompletionsCommand.self]),
         ]
     )
 
@@ -59,7 +75,7 @@ struct Kiln: ParsableCommand {
             return nil
         }
         let meant = Spelling.nearest(to: word, in: commands).map { "; did you mean \($0)?" } ?? "."
-        return "there is no command \(printable(word))\(meant) These are known: "
+        return "there is no command \(printable(word))\(meant) The commands are: "
             + commands.joined(separator: ", ")
     }
 }

@@ -19,7 +19,7 @@ struct ListenList: ExplainedArgument, Equatable {
             (address.host, address.port) = try Self.place(rest)
             addresses.append(address)
         }
-        guard !addresses.isEmpty else { throw WrongValue("it names no address") }
+        guard !addresses.isEmpty else { throw WrongValue("it must name at least one address") }
         self.addresses = addresses
         self.tags = tags
     }
@@ -55,7 +55,7 @@ struct ListenList: ExplainedArgument, Equatable {
         if let name = try bracketed("proto", "[", "]", &rest) {
             guard let known = protocols[String(name)] else {
                 throw WrongValue(
-                    "proto[\(name)] is not spoken: give proto[ascii], proto[binary] or"
+                    "proto[\(name)] is not supported: use proto[ascii], proto[binary] or"
                         + " proto[negotiating]")
             }
             address.spoken = known
@@ -100,18 +100,18 @@ struct ListenList: ExplainedArgument, Equatable {
     private static func place(_ text: Substring) throws(WrongValue) -> (String, Int?) {
         if text.first == "[" {
             guard let end = text.firstIndex(of: "]") else {
-                throw WrongValue("\(text) lacks the bracket behind an IPv6 address")
+                throw WrongValue("\(text) is missing the closing bracket of an IPv6 address")
             }
             let host = text[..<end].dropFirst()
             let rest = text[end...].dropFirst()
             guard !host.isEmpty, rest.isEmpty || rest.first == ":" else {
-                throw WrongValue("\(text) is no address: write [::1] or [::1]:11211")
+                throw WrongValue("\(text) is not a valid address: write [::1] or [::1]:11211")
             }
             return (String(host), rest.isEmpty ? nil : try port(rest.dropFirst(), text))
         }
         let parts = text.split(separator: ":", omittingEmptySubsequences: false)
         guard !text.isEmpty, parts.count != 2 || !parts[0].isEmpty else {
-            throw WrongValue("an address lacks its host: give a name, an IP address, or * for all")
+            throw WrongValue("the host is missing: give a name, an IP address, or * for all")
         }
         return parts.count == 2
             ? (String(parts[0]), try port(parts[1], text)) : (String(text), nil)

@@ -6,26 +6,27 @@ import Glibc
 struct LockCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "lock",
-        abstract: "Run a command while holding a lock of the cluster.",
+        abstract: "Run a command while holding a cluster-wide lock.",
         discussion: """
             kiln lock NAME -- COMMAND ARGUMENTS...
 
-            The lock is renewed while the command runs and given back when it ends; its exit code \
-            is passed on. The command finds its fencing token in KILN_FENCING_TOKEN. If the lock \
-            is lost, the command is stopped: exit code 75, as where the lock was not to be had.
+            The lock is renewed while the command runs and released when it ends. The command gets \
+            its fencing token in KILN_FENCING_TOKEN, and its exit code is passed on. If the lock \
+            is lost, the command is stopped. The exit code is 75 if the lock was lost or could not \
+            be acquired.
             """)
 
-    @Argument(help: "The lock's name, of at most 250 bytes.")
+    @Argument(help: "The lock's name, at most 250 bytes.")
     var name: String
 
     @Option(
         help: ArgumentHelp(
-            "Wait so long where somebody else has it, at most 3600.", valueName: "seconds"))
+            "How long to wait if the lock is held, at most 3600.", valueName: "seconds"))
     var wait = 0
 
     @Option(
         help: ArgumentHelp(
-            "How long the lock outlives this machine's last word.", valueName: "seconds"))
+            "How long the lock stays held after its last renewal.", valueName: "seconds"))
     var ttl = 10
 
     @OptionGroup var keyOptions: KeyOptions
@@ -39,7 +40,7 @@ struct LockCommand: ParsableCommand {
 
     func validate() throws {
         guard !command.isEmpty else {
-            throw ValidationError("give a command behind --: kiln lock NAME -- COMMAND")
+            throw ValidationError("give a command after --: kiln lock NAME -- COMMAND")
         }
         guard (0...3600).contains(wait) else { throw ValidationError("--wait: 0 through 3600") }
         guard (1...86_400).contains(ttl) else { throw ValidationError("--ttl: 1 through 86400") }
@@ -56,7 +57,7 @@ struct LockCommand: ParsableCommand {
         switch outcome {
         case .ended(let code): if code != 0 { throw ExitCode(code) }
         case .taken:
-            complain("kiln: somebody else holds the lock: try again later, or --wait for it")
+            complain("kiln: another client holds the lock: try again later, or use --wait")
             throw ExitCode(LockedCommand.unavailable)
         case .lost:
             complain("kiln: the lock was lost: the command was stopped")
@@ -69,7 +70,7 @@ struct LockCommand: ParsableCommand {
 struct LocksCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "locks",
-        abstract: "Show the locks that are held, or take one away.",
+        abstract: "List the locks that are held, or break one.",
         subcommands: [List.self, Break.self],
         defaultSubcommand: List.self)
 
@@ -77,7 +78,7 @@ struct LocksCommand: ParsableCommand {
     struct List: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "list",
-            abstract: "Show the locks that are held, and how many wait (the default).")
+            abstract: "List the locks that are held and their waiters (the default).")
 
         @OptionGroup var options: ReadingOptions
 
@@ -88,10 +89,11 @@ struct LocksCommand: ParsableCommand {
     struct Break: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "break",
-            abstract: "Take a lock away from whoever holds it.",
+            abstract: "Take a lock away from its holder.",
             discussion: """
-                Whoever waits longest has it then, with a higher fencing token. Its former holder \
-                is told at its next renewal. From a member's own machine only.
+                The client that has waited longest gets the lock, with a higher fencing token. The \
+                previous holder finds out at its next renewal. Requires a local connection or the \
+                admin right.
                 """)
 
         @Argument(help: "The lock's name.")

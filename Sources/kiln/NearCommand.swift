@@ -8,51 +8,56 @@ import Placement
 struct NearCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "near",
-        abstract: "Run a node that programs on this machine read keys from, without asking it.",
+        abstract: "Run a near node, which local programs read through shared memory.",
         discussion: """
-            The node joins a cluster, owns none of its keys, and answers for all of them at a \
-            unix socket. Every memcached client can use that; the libraries for C, Python and \
-            Swift also read the node's memory. All other settings of `kiln serve` can be given \
-            as variables, such as KILN_AUTH_FILE, or in a file.
+            A near node joins a cluster, owns no keys, and serves all keys on a Unix socket. Any \
+            memcached client can use the socket; the C, Python and Swift libraries also read the \
+            node's shared memory. Other settings of `kiln serve` can be given in a file or as \
+            environment variables, such as KILN_AUTH_FILE.
             """)
 
     @Option(
         help: ArgumentHelp(
-            "Peer addresses of some members of the cluster. The port may be left out where it is"
-                + " 21211.", valueName: "host[:port],.."))
+            "Peer addresses of some cluster members. The default port is 21211.",
+            valueName: "host[:port],.."))
     var join: NodeAddressList?
 
     @Option(
         name: [.customShort("s"), .customLong("unix-socket")],
         help: ArgumentHelp(
-            "The socket; its folder is made if it is missing. (default: \(Self.usualPath))",
+            "Path of the Unix socket; its directory is created if needed. (default:"
+                + " \(Self.usualPath))",
             valueName: "path"))
     var unixSocket: String?
 
     @Option(
         name: [.customShort("a"), .customLong("unix-mask")],
-        help: "Mode of the unix socket, octal: who may connect can read and write. (default: 770)")
+        help: """
+            Permissions of the Unix socket, in octal. Anyone who can connect can read and write \
+            keys. (default: 770)
+            """)
     var unixMask: OctalMode?
 
     @Option(
         help: ArgumentHelp(
-            "Memory that is shared, in MiB for each user. (default: 64)", valueName: "mebibytes"))
+            "Shared memory per user, in MiB. (default: 64)", valueName: "mebibytes"))
     var nearMemory: Mebibytes?
 
-    @Option(help: ArgumentHelp("File of the cluster's key.", valueName: "path"))
+    @Option(help: ArgumentHelp("File with the cluster key.", valueName: "path"))
     var clusterKeyFile: String?
 
-    @Option(help: "This node's unique name. (default: near- and the machine's name)")
+    @Option(help: "This node's unique name. (default: near-HOSTNAME)")
     var nodeName: String?
 
     @Option(
         help: ArgumentHelp(
-            "Where other nodes connect, TCP and UDP. (default: this machine's address on the way to"
-                + " --join, and a free port)", valueName: "host:port"))
+            "Address for other nodes, TCP and UDP. (default: the local address that"
+                + " routes to --join, with a free port)", valueName: "host:port"))
     var peerListen: PeerListenAddress?
 
     @Option(
-        help: ArgumentHelp("File of further settings, `name = value` a line.", valueName: "path"))
+        help: ArgumentHelp(
+            "Configuration file with one `name = value` per line.", valueName: "path"))
     var config: String?
 
     func run() throws {
@@ -61,12 +66,12 @@ struct NearCommand: ParsableCommand {
         let given = Array(ServeArguments.rewriting(words).dropFirst())
         let arguments = try Self.arguments(given, environment: ServeStart.variables())
         guard let path = arguments.last(where: { $0.hasPrefix("--unix-socket=") })?.dropFirst(14)
-        else { throw ValidationError("there is no socket for programs") }
+        else { throw ValidationError("a near node needs a Unix socket: give --unix-socket") }
         Self.makeFolder(of: path)
         try reporting { () throws(ConsoleError) in
             try Terminal.write(
-                "Programs on this machine find the node at \(path). To try it, once it serves:\n"
-                    + "  kiln get KEY --server \(path)\n")
+                "Local programs can reach this node at \(path). Once it is serving,"
+                    + " try:\n  kiln get KEY --server \(path)\n")
         }
         try ServeStart(command: ServeCommand.parse(arguments), arguments: arguments).run()
     }
@@ -80,7 +85,7 @@ struct NearCommand: ParsableCommand {
             ServeSettings(arguments: given, environment: environment))
         guard let join = settings.settings["join"]?.values.first.flatMap(NodeAddressList.init)
         else {
-            throw ValidationError("--join names no member: the node has to learn of the cluster")
+            throw ValidationError("--join is required: give the peer address of a cluster member")
         }
         var defaults = [
             ("weight", "0"), ("unix-socket", usualPath), ("unix-mask", "770"), ("threads", "1"),
@@ -91,8 +96,8 @@ struct NearCommand: ParsableCommand {
             guard let host = join.addresses.lazy.compactMap({ ownAddress(towards: $0) }).first
             else {
                 throw ValidationError(
-                    "no address of --join is known here, so --peer-listen HOST:PORT has to say"
-                        + " where other nodes connect")
+                    "cannot find a route to any --join address: give this node's address"
+                        + " with --peer-listen HOST:PORT")
             }
             defaults.append(("peer-listen", host.contains(":") ? "[\(host)]:0" : "\(host):0"))
         }

@@ -53,7 +53,7 @@ struct NodeLog: LogHandler {
             if lost > 0 {
                 complain(
                     line(
-                        "lines of the log are lost: nobody read them", level: .warning,
+                        "log lines were dropped because the reader was too slow", level: .warning,
                         details: ["count": "\(lost)"], at: now))
                 lost = 0
             }

@@ -40,7 +40,7 @@ enum Password {
         // Without a terminal, the prompt would be invisible and the command would wait forever.
         guard isatty(STDIN_FILENO) == 1, isatty(STDERR_FILENO) == 1 else {
             throw .noCredentials(
-                reason: "there is no password in KILN_PASSWORD: set it, or give --password-file")
+                reason: "there is no password in KILN_PASSWORD: set it, or use --password-file")
         }
         return try ask(isNew: isNew)
     }
@@ -49,16 +49,17 @@ enum Password {
         do throws(TextProblem) {
             let text = try TextFile(path: file, limitBytes: fileLimitBytes)
             guard let line = text.lines.first(where: { !$0.trimmed.isEmpty }) else {
-                throw TextProblem(reason: "there is no password in it")
+                throw TextProblem(reason: "the file contains no password")
             }
             // Spaces and quotes may be part of the password, so keep them. Warn anyway, because a
             // server does not say why a login failed.
             let hasMarks = TextFile.bare(line.bytes) != line.bytes
             let doubt =
                 hasMarks
-                ? line.problem("blanks or quotation marks stand around the password") : line.doubt
+                ? line.problem("the password is surrounded by spaces or quotation marks")
+                : line.doubt
             if let doubt {
-                complain("--password-file \(printable(file)): \(doubt); taken as it stands")
+                complain("--password-file \(printable(file)): \(doubt); using it unchanged")
             }
             return Array(line.bytes)
         } catch { throw .noCredentials(reason: "--password-file \(printable(file)): \(error)") }
@@ -67,8 +68,8 @@ enum Password {
     private static func ask(isNew: Bool) throws(ConsoleError) -> [UInt8] {
         let password = try type("Password: ")
         guard !password.isEmpty else { throw .noCredentials(reason: "the password is empty") }
-        if isNew, try type("Once more: ") != password {
-            throw .noCredentials(reason: "these were two different passwords: try again")
+        if isNew, try type("Repeat password: ") != password {
+            throw .noCredentials(reason: "the passwords do not match: try again")
         }
         return password
     }

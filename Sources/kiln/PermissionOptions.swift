@@ -13,7 +13,11 @@ struct PermissionOptions: ParsableArguments {
         help: "Refuse `flush_all`.")
     var disableFlushAll = false
 
-    @Flag(help: "Delete all keys that begin with user:42: when clients delete the key `user:42:*`.")
+    @Flag(
+        help: """
+            Treat deleting a key that ends in *, such as `user:42:*`, as deleting all keys with \
+            that prefix.
+            """)
     var wildcardDelete = false
 
     @Flag(

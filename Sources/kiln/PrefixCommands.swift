@@ -5,12 +5,12 @@ import Console
 struct FlushCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "flush",
-        abstract: "Delete all keys that begin alike, on all nodes.",
+        abstract: "Delete all keys with a prefix, on all nodes.",
         discussion: """
             kiln flush 'user:42:*'
 
-            When it is done no node answers with anything older. Between quotation marks, lest the \
-            shell take the * for names of files.
+            Once the command succeeds, no node returns a flushed value. The only wildcard is the \
+            final *. Quote the pattern so that the shell does not expand it.
             """)
 
     @Argument(
@@ -25,10 +25,11 @@ struct FlushCommand: ParsableCommand {
 
     func validate() throws {
         guard prefix.hasSuffix("*") else {
-            throw ValidationError("a prefix ends in *: 'user:42:*' for all keys under user:42:")
+            throw ValidationError("the prefix must end in *, as in 'user:42:*'")
         }
         guard prefix.utf8.count > 1 else {
-            throw ValidationError("a lone * is every key: that is memcached's flush_all")
+            throw ValidationError(
+                "* alone would delete every key: use memcached's flush_all for that")
         }
     }
 
@@ -46,10 +47,10 @@ struct FlushCommand: ParsableCommand {
 struct UsageCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "usage",
-        abstract: "Show which keys take the memory, by what they begin with.",
+        abstract: "Show memory use by key prefix.",
         discussion: """
-            Keys are told apart by their parts, up to the next colon (-D of the nodes). Numbers \
-            are those of all nodes, estimated from samples of the last seconds.
+            Keys are grouped by their part up to the next colon, or the delimiter that the nodes \
+            set with -D. The numbers cover all nodes and are estimated from recent samples.
             """)
 
     @Argument(

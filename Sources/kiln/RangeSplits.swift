@@ -29,7 +29,7 @@ struct RangeSplits {
             if doubt == nil {
                 doubt =
                     key.contains(where: Self.isNoPartOfKeys)
-                    ? line.problem("a key has no space or control character")
+                    ? line.problem("a key must not contain spaces or control characters")
                     : TextFile.bare(key) == key
                         ? line.doubt : line.problem("quotation marks would be part of the key")
             }

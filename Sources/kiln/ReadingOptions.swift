@@ -19,7 +19,7 @@ enum OutputFormat: String, ExpressibleByArgument, CaseIterable {
 struct AskedServer: ParsableArguments {
     @Option(
         help: ArgumentHelp(
-            "The server to ask: HOST:PORT, [IPV6]:PORT or a unix socket's path.",
+            "The server: HOST:PORT, [IPV6]:PORT or the path of a Unix socket.",
             valueName: "host:port"))
     var server = "127.0.0.1:11211"
 
@@ -33,7 +33,7 @@ struct AskedServer: ParsableArguments {
 struct ReadingOptions: ParsableArguments {
     @OptionGroup var server: AskedServer
 
-    @Option(name: [.customShort("o"), .customLong("output")], help: "How to print.")
+    @Option(name: [.customShort("o"), .customLong("output")], help: "Output format.")
     var output: OutputFormat = .table
 
     @OptionGroup var client: ClientSecurityOptions

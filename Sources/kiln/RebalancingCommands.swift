@@ -7,14 +7,14 @@ import LoadGenerator
 struct RebalanceCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "rebalance",
-        abstract: "Show and steer how keys move between nodes.",
+        abstract: "Show and control how keys move between nodes.",
         subcommands: [Status.self, Plan.self, Pause.self, Resume.self],
         defaultSubcommand: Status.self)
 
     /// `kiln rebalance status`, the default subcommand of `kiln rebalance`.
     struct Status: ParsableCommand {
         static let configuration = CommandConfiguration(
-            commandName: "status", abstract: "Show what moves, and what has yet to (the default).")
+            commandName: "status", abstract: "Show running and pending moves (the default).")
 
         @OptionGroup var options: ReadingOptions
 
@@ -25,12 +25,12 @@ struct RebalanceCommand: ParsableCommand {
     struct Plan: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "plan",
-            abstract: "Show what would move, also if nodes were drained or had other weights.")
+            abstract: "Preview the moves, optionally with drained nodes or other weights.")
 
-        @Option(help: ArgumentHelp("A node that would own nothing.", valueName: "name"))
+        @Option(help: ArgumentHelp("Assume that this node is drained.", valueName: "name"))
         var drain: [String] = []
 
-        @Option(help: ArgumentHelp("A node and the weight it would have.", valueName: "name:W"))
+        @Option(help: ArgumentHelp("Assume that this node has this weight.", valueName: "name:W"))
         var weight: [String] = []
 
         @OptionGroup var options: ReadingOptions
@@ -45,10 +45,10 @@ struct RebalanceCommand: ParsableCommand {
     struct Pause: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "pause",
-            abstract: "Begin no hand-off any more; those that run end.",
-            discussion: "From a member's own machine only.")
+            abstract: "Stop starting hand-offs; running ones finish.",
+            discussion: "Requires a local connection or the admin right.")
 
-        @Flag(help: "Change nothing: show what moves and would not.")
+        @Flag(help: "Only show the running and pending moves.")
         var dryRun = false
 
         @OptionGroup var options: ReadingOptions
@@ -63,10 +63,10 @@ struct RebalanceCommand: ParsableCommand {
     struct Resume: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "resume",
-            abstract: "Let keys move again.",
-            discussion: "From a member's own machine only.")
+            abstract: "Resume rebalancing after a pause.",
+            discussion: "Requires a local connection or the admin right.")
 
-        @Flag(help: "Change nothing: show what would move.")
+        @Flag(help: "Only show what would move.")
         var dryRun = false
 
         @OptionGroup var options: ReadingOptions
@@ -82,23 +82,23 @@ struct RebalanceCommand: ParsableCommand {
 struct DrainCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "drain",
-        abstract: "Let a node give all its keys to others, with their items.",
+        abstract: "Move all of a node's keys and items to other nodes.",
         discussion: """
-            Shows how far it is until the node owns nothing; that goes on if this command is \
-            stopped. The node stays a member, answers for others' keys, and may hold copies of \
-            hot ones. From a member's own machine only.
+            Shows progress until the node owns no keys; the drain continues if you interrupt this \
+            command. The node stays a member, forwards requests, and may hold copies of hot keys. \
+            Requires a local connection or the admin right.
             """)
 
     @Argument(help: "The node's name.")
     var node: String
 
-    @Flag(help: "Change nothing: show what would move.")
+    @Flag(help: "Only show what would move.")
     var dryRun = false
 
-    @Flag(help: "Let the node take its part of the keys again.")
+    @Flag(help: "Undo the drain, so that the node gets its share of the keys back.")
     var cancel = false
 
-    @Flag(help: "Do not wait until it owns nothing.")
+    @Flag(help: "Return without waiting for the drain to finish.")
     var noWait = false
 
     @OptionGroup var options: ReadingOptions
@@ -137,19 +137,21 @@ struct DrainCommand: ParsableCommand {
 struct WeightCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "weight",
-        abstract: "Let a node own more or less, in relation to the others.",
+        abstract: "Change a node's share of the keys.",
         discussion: """
-            It holds whatever the node's --weight says, also after a restart, until it is "own". \
-            From a member's own machine only.
+            The new weight overrides the node's --weight, even after a restart, until you set it \
+            to "own". Requires a local connection or the admin right.
             """)
 
     @Argument(help: "The node's name.")
     var node: String
 
-    @Argument(help: ArgumentHelp("0 through 100, or own.", valueName: "weight"))
+    @Argument(
+        help: ArgumentHelp(
+            "0 through 100, or own to use the node's --weight again.", valueName: "weight"))
     var weight: String
 
-    @Flag(help: "Change nothing: show what would move.")
+    @Flag(help: "Only show what would move.")
     var dryRun = false
 
     @OptionGroup var options: ReadingOptions

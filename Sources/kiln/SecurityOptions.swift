@@ -10,76 +10,78 @@ struct SecurityOptions: ParsableArguments {
     @Flag(
         name: [.customShort("Z"), .customLong("enable-ssl")],
         help: ArgumentHelp(
-            "Encrypt clients' connections, with the files of -o ssl_chain_cert=,ssl_key= or of"
-                + " --tls-cert, which turns it on by itself. See -l for addresses with rules of"
-                + " their own."))
+            "Use TLS for client connections, with the files from -o"
+                + " ssl_chain_cert=,ssl_key=. Implied by --tls-cert. See -l for per-address"
+                + " rules."))
     var enableSSL = false
 
     @Option(
         name: .customLong("tls-cert"),
         help: ArgumentHelp(
-            "The node's certificate and those between it and its authority, PEM. SIGHUP and"
-                + " refresh_certs read it again.", valueName: "path"))
+            "The node's certificate chain, in PEM format. Reloaded on SIGHUP and refresh_certs.",
+            valueName: "path"))
     var certificate: String?
 
     @Option(
         name: .customLong("tls-key"),
         help: ArgumentHelp(
-            "The certificate's private key, PEM. (default: the file of --tls-cert)",
+            "The certificate's private key, in PEM format. (default: the --tls-cert file)",
             valueName: "path"))
     var key: String?
 
     @Option(
         name: .customLong("tls-ca"),
         help: ArgumentHelp(
-            "Authorities that clients' certificates must come from, PEM.", valueName: "path"))
+            "CA certificates for verifying clients, in PEM format.", valueName: "path"))
     var authorities: String?
 
     @Option(
         name: .customLong("tls-verify"),
         help: ArgumentHelp(
-            "Clients' certificates: none are asked for; request: those shown must be good; require:"
-                + " nobody gets in without one. (default: require with --tls-ca, else none)",
+            "Client certificates. none: do not ask for one; request: verify one if it is"
+                + " sent; require: refuse clients without a valid one. (default: require with"
+                + " --tls-ca, otherwise none)",
             valueName: "mode"))
     var check: TLSSettings.ClientCheck?
 
     @Option(
         name: .customLong("tls-min-version"),
         help: ArgumentHelp(
-            "Lowest version of TLS: 1.2 or 1.3. (default: 1.2)", valueName: "version"))
+            "Minimum TLS version: 1.2 or 1.3. (default: 1.2)", valueName: "version"))
     var minimum: TLSSettings.Version?
 
     @Option(
         name: .customLong("tls-ciphers"),
         help: ArgumentHelp(
-            "Ciphers of TLS 1.2 in OpenSSL's words, or suites of 1.3. (default: OpenSSL's)",
+            "TLS 1.2 ciphers or TLS 1.3 cipher suites, in OpenSSL's syntax. (default: OpenSSL's)",
             valueName: "list"))
     var ciphers: String?
 
     @Option(
         name: [.customShort("Y"), .customLong("auth-file")],
         help: ArgumentHelp(
-            "Clients must log in as a user of this file (mode 0600): user:password a line, or what"
-                + " kiln auth hash prints. SIGHUP and refresh_certs read it again.",
+            "Require clients to log in with an account from this file (mode 0600). Each"
+                + " line is user:password or the output of kiln auth hash. Reloaded on SIGHUP"
+                + " and refresh_certs.",
             valueName: "path"))
     var authFile: String?
 
     @Flag(
         name: [.customShort("S"), .customLong("enable-sasl")],
-        help: "Clients must log in; wants --auth-file, which says so by itself.")
+        help: "Require clients to log in. Needs --auth-file, which also implies it.")
     var enableSASL = false
 
     @Flag(
         help: ArgumentHelp(
-            "Serve networks without protection. Otherwise a node that would listen to more than"
-                + " this machine, without --auth-file or client certificates, does not start."))
+            "Allow network access without authentication. By default, a node refuses to"
+                + " listen on a non-loopback address unless it has --auth-file or requires"
+                + " client certificates."))
     var insecure = false
 
     func apply(to node: inout NodeConfiguration) throws {
         guard !enableSASL || authFile != nil else {
             throw ValidationError(
-                "-S has clients log in, and nobody could: give the file of their names and"
-                    + " passwords, too, by -Y (--auth-file) FILE")
+                "-S requires an accounts file: add -Y (--auth-file) FILE")
         }
         node.authFile = authFile
         node.isInsecure = insecure

@@ -10,22 +10,22 @@ struct ServeCommand: ParsableCommand {
         commandName: "serve",
         abstract: "Run a node.",
         discussion: """
-            Takes memcached's options, in memcached's spellings (-p11211, -vv, -m 1024). Listens \
-            on 127.0.0.1 unless -l says otherwise. `serve` may be left out before an option, and \
-            where the program, or its first argument, is called memcached.
+            Accepts memcached's options and syntax (-p11211, -vv, -m 1024). Listens on 127.0.0.1 \
+            unless -l is given. You can omit `serve` if the first argument is an option, or if the \
+            program or its first argument is named memcached.
             """
     )
 
     @OptionGroup(title: "Network") var network: NetworkOptions
     @OptionGroup(title: "Security") var security: SecurityOptions
     @OptionGroup(title: "Limits") var limits: LimitOptions
-    @OptionGroup(title: "Items that survive") var survival: SurvivalOptions
-    @OptionGroup(title: "Commands clients may use") var permissions: PermissionOptions
+    @OptionGroup(title: "Warm restarts") var survival: SurvivalOptions
+    @OptionGroup(title: "Client commands") var permissions: PermissionOptions
     @OptionGroup(title: "Hot keys") var hotKeys: HotKeyOptions
     @OptionGroup(title: "Missing keys") var fills: FillOptions
     @OptionGroup(title: "Cluster") var cluster: ClusterOptions
     @OptionGroup(title: "Process") var process: ProcessOptions
-    @OptionGroup(title: "Accepted without effect, for memcached's sake") var ignored: IgnoredOptions
+    @OptionGroup(title: "Accepted for compatibility with memcached") var ignored: IgnoredOptions
 
     /// Returns the configuration from these options, before it is validated.
     func nodeConfiguration(cores: Int) throws -> NodeConfiguration {
@@ -53,44 +53,44 @@ struct ServeCommand: ParsableCommand {
 struct NetworkOptions: ParsableArguments {
     @Option(
         name: [.customShort("p"), .customLong("port")],
-        help: "TCP port; 0 takes a free one, see --ports-file. (default: 11211)")
+        help: "TCP port; 0 picks a free port (see --ports-file). (default: 11211)")
     var port: Int?
 
     @Option(
         name: [.customShort("l"), .customLong("listen")],
         help: ArgumentHelp(
-            "Address to listen on, or several by commas; may be repeated; * for all. Before it may"
-                + " stand notls: for no TLS there, btls: for TLS without clients' certificates,"
-                + " mtls: for TLS with them. (default: 127.0.0.1)",
+            "Addresses to listen on, separated by commas; * means all. May be repeated."
+                + " Prefix an address with notls: for no TLS, btls: for TLS without client"
+                + " certificates, or mtls: for TLS with them. (default: 127.0.0.1)",
             valueName: "host[:port]"))
     var listen: [ListenList] = []
 
     @Option(
         name: [.customShort("s"), .customLong("unix-socket")],
         help: ArgumentHelp(
-            "Unix socket to serve; TCP is off then, except in a cluster.", valueName: "path"))
+            "Listen on this Unix socket. Turns off TCP, except in a cluster.", valueName: "path"))
     var unixSocket: String?
 
     @Option(
         help: ArgumentHelp(
-            "Memory that a node of weight 0 with a unix socket shares with the programs of its"
-                + " machine, in MiB for each user. (default: 64)", valueName: "mebibytes"))
+            "Shared memory per user, in MiB, for a near node (a node with weight 0 and a"
+                + " Unix socket). (default: 64)", valueName: "mebibytes"))
     var nearMemory: Mebibytes?
 
     @Option(
         name: [.customShort("a"), .customLong("unix-mask")],
-        help: "Mode of the unix socket, octal. (default: 700)")
+        help: "Permissions of the Unix socket, in octal. (default: 700)")
     var unixMask: OctalMode?
 
     @Option(
         name: [.customShort("b"), .customLong("listen-backlog")],
-        help: "Connections the kernel queues until they are accepted. (default: 1024)")
+        help: "Length of the kernel's queue of pending connections. (default: 1024)")
     var backlog: Int?
 
     @Option(
         help: ArgumentHelp(
-            "Where the admin pages are: metrics, a JSON interface, a dashboard; port 0 takes a free"
-                + " one. Whoever reaches them can read the names of hot keys. (default: 127.0.0.1,"
+            "Address of the admin pages (metrics, JSON API and dashboard); port 0 picks"
+                + " a free port. The pages reveal the names of hot keys. (default: 127.0.0.1,"
                 + " port + 20000)", valueName: "host:port|off"))
     var httpListen: HTTPAddress?
 
@@ -99,20 +99,20 @@ struct NetworkOptions: ParsableArguments {
 
     @Option(
         name: [.customShort("U"), .customLong("udp-port")],
-        help: "UDP port; only 0 (off), as UDP is not served. (default: 0)")
+        help: "UDP is not supported, so only 0 (off) is accepted. (default: 0)")
     var udpPort: Int?
 
     @Option(
         name: [.customShort("B"), .customLong("protocol")],
         help: ArgumentHelp(
-            "memcached's protocol: ascii, binary, or auto for whichever a client begins with."
+            "Client protocol: ascii, binary, or auto to detect it for each connection."
                 + " (default: auto)", valueName: "name"))
     var clientProtocol: ClientProtocol?
 
     func validate() throws {
         guard let udpPort, udpPort != 0 else { return }
         throw ValidationError(
-            "-U \(udpPort) asks for UDP, which kiln does not serve: leave it out, or give -U 0")
+            "-U \(udpPort) asks for UDP, which Kiln does not support: remove it, or use -U 0")
     }
 
     func apply(to node: inout NodeConfiguration) {
@@ -139,34 +139,35 @@ struct LimitOptions: ParsableArguments {
     @Option(
         name: [.customShort("I"), .customLong("max-item-size")],
         help: ArgumentHelp(
-            "Largest value; k and m count KiB and MiB. (default: 1m)", valueName: "size"))
+            "Maximum value size; the suffixes k and m mean KiB and MiB. (default: 1m)",
+            valueName: "size"))
     var itemSize: ByteSize?
 
     @Option(
         name: [.customShort("c"), .customLong("conn-limit")],
-        help: "Client connections at once. (default: 1024)")
+        help: "Maximum number of client connections. (default: 1024)")
     var connections: Int?
 
     @Option(
         name: .customLong("conns-per-address"),
         help: ArgumentHelp(
-            "Client connections from one address at once; 0: any number. (default: 0)",
+            "Maximum number of client connections from one address; 0 means no limit. (default: 0)",
             valueName: "count"))
     var connectionsPerAddress: Int?
 
     @Option(
         name: [.customShort("t"), .customLong("threads")],
-        help: "Event loops. (default: the usable cores, at most 4)")
+        help: "Number of event loop threads. (default: the usable cores, at most 4)")
     var threads: Int?
 
     @Option(
         name: [.customShort("R"), .customLong("max-reqs-per-event")],
-        help: "Requests one connection runs before others get their turn. (default: 512)")
+        help: "Maximum requests handled on one connection before others get a turn. (default: 512)")
     var requestsPerEvent: Int?
 
     @Option(
         help: ArgumentHelp(
-            "Close a connection without traffic after this time; 0: never. (default: 0)",
+            "Close connections that are idle for this long; 0 means never. (default: 0)",
             valueName: "seconds"))
     var idleTimeout: Int?
 
@@ -192,14 +193,14 @@ extension ReadBalance: ExpressibleByArgument {}
 
 extension HotKeyRule: RuledArgument {
     static var rule: String {
-        "it must be a prefix of at most 250 bytes (those that are not printable as %XX),"
-            + " then =never, =always or =auto"
+        "it must be a prefix of at most 250 bytes (percent-encoded), followed by =never,"
+            + " =always or =auto"
     }
 }
 
 extension UsagePrefix: RuledArgument {
     static var rule: String {
-        "it must be a prefix of 1 through 250 bytes (those that are not printable as %XX)"
+        "it must be a prefix of 1 through 250 bytes (percent-encoded)"
     }
 }
 
@@ -207,24 +208,27 @@ extension UsagePrefix: RuledArgument {
 struct HotKeyOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
-            "off; observe: find them, log what would be done; on: act, for which a single node has"
-                + " no place, so it is observe there. (default: on)", valueName: "mode"))
+            "off: do not track hot keys; observe: detect and log them; on: also copy"
+                + " them to other nodes. On a standalone node, on acts like observe. (default:"
+                + " on)", valueName: "mode"))
     var hotKeys: HotKeysMode?
 
     @Option(
         help: ArgumentHelp(
-            "What is done about keys with a prefix: never copied; always, from 200 requests a"
-                + " second on; auto, by their heat. The longest prefix counts; may be repeated, 64"
-                + " times at most.", valueName: "prefix=policy"))
+            "When to copy keys with this percent-encoded prefix. never: not at all;"
+                + " always: from 200 requests per second; auto: when they are hot. The longest"
+                + " matching prefix wins. May be repeated up to 64 times.",
+            valueName: "prefix=policy"))
     var hotKeysPolicy: [HotKeyRule] = []
 
-    @Flag(help: "Show keyed hashes instead of names where hot keys are listed.")
+    @Flag(help: "Show keyed hashes instead of key names in lists of hot keys.")
     var redactKeys = false
 
     @Option(
         help: ArgumentHelp(
-            "Which of the nodes with a copy is asked for a hot key by one without: p2c, the less"
-                + " busy of two at random; least-connections; round-robin. (default: p2c)",
+            "How a node without a copy of a hot key picks a node to read from: p2c (the"
+                + " less busy of two random ones), least-connections or round-robin. (default:"
+                + " p2c)",
             valueName: "rule"))
     var balance: ReadBalance?
 
@@ -240,53 +244,55 @@ struct HotKeyOptions: ParsableArguments {
 struct ProcessOptions: ParsableArguments {
     @Flag(
         name: [.customShort("v"), .customLong("verbose")],
-        help: "Log more; -vv and -vvv log more still.")
+        help: "Log more detail; repeat (-vv, -vvv) for even more.")
     var verbose: Int
 
     @Option(
         help: ArgumentHelp(
-            "How lines of the log look: text or json. (default: text on a terminal, else json)",
+            "Log format: text or json. (default: text on a terminal, otherwise json)",
             valueName: "format"))
     var logFormat: LogFormat?
 
     @Option(
         help: ArgumentHelp(
-            "File of settings, `name = value` a line; KILN_CONFIG names it, too.",
+            "Configuration file with one `name = value` per line. Can also be set with"
+                + " KILN_CONFIG.",
             valueName: "path"))
     var config: String?
 
     @Option(
         name: [.customShort("P"), .customLong("pidfile")],
-        help: ArgumentHelp("Write the process id to this file.", valueName: "path"))
+        help: ArgumentHelp("Write the process ID to this file.", valueName: "path"))
     var pidFile: String?
 
     @Option(
         name: [.customShort("u"), .customLong("user")],
-        help: "User to become once the ports are open; for root only.")
+        help: "Switch to this user after opening the ports. Applies only when started as root.")
     var user: String?
 
     @Flag(
         name: [.customShort("r"), .customLong("enable-coredumps")],
-        help: "Let a crash leave a core dump: it holds all values, passwords and keys.")
+        help: "Allow core dumps. A dump contains all values, passwords and keys.")
     var coreDumps = false
 
     @Option(
         name: [.customShort("D"), .customLong("prefix-delimiter")],
         help: ArgumentHelp(
-            "Count commands by the part of their key before this character from the start, as"
-                + " `stats detail on` does with a colon.", valueName: "character"))
+            "Count commands by key prefix, up to this delimiter. Like `stats detail on`,"
+                + " but enabled at startup.", valueName: "character"))
     var prefixDelimiter: PrefixDelimiter?
 
     @Option(
         name: .customLong("usage-prefix"),
         help: ArgumentHelp(
-            "Have metrics of the keys with this prefix; may be repeated, 64 times at most.",
+            "Export metrics for keys with this percent-encoded prefix. May be repeated"
+                + " up to 64 times.",
             valueName: "prefix"))
     var usagePrefixes: [UsagePrefix] = []
 
     @Flag(
         name: [.customShort("i"), .customLong("license")],
-        help: "Print the licence.")
+        help: "Print the license.")
     var printLicense = false
 
     @Flag(
@@ -313,43 +319,44 @@ struct ProcessOptions: ParsableArguments {
 struct IgnoredOptions: ParsableArguments {
     @Flag(
         name: [.customShort("d"), .customLong("daemon")],
-        help: "Run in the background (use a service manager).")
+        help: "Ignored. Use a service manager to run in the background.")
     var daemon = false
 
     @Flag(
         name: [.customShort("k"), .customLong("lock-memory")],
-        help: "Lock memory.")
+        help: "Ignored. In memcached, locks all memory.")
     var lockMemory = false
 
     @Flag(
         name: [.customShort("C"), .customLong("disable-cas")],
-        help: "Save the CAS number's bytes.")
+        help: "Ignored. In memcached, disables CAS to save memory.")
     var disableCAS = false
 
     @Flag(
         name: [.customShort("L"), .customLong("enable-largepages")],
-        help: "Use large pages.")
+        help: "Ignored. In memcached, enables large pages.")
     var largePages = false
 
     @Option(
         name: [.customShort("n"), .customLong("slab-min-size")],
-        help: "Smallest slab chunk.")
+        help: "Ignored. In memcached, the smallest slab chunk size.")
     var slabMinimum: String?
 
     @Option(
         name: [.customShort("f"), .customLong("slab-growth-factor")],
-        help: "Growth from slab to slab.")
+        help: "Ignored. In memcached, the growth factor of slab chunks.")
     var slabGrowth: String?
 
     @Option(
         name: [.customShort("N"), .customLong("napi-ids")],
-        help: "Receive queues of the network card to divide connections by.")
+        help: "Ignored. In memcached, the number of NAPI IDs.")
     var queues: PositiveCount?
 
     @Option(
         name: [.customShort("o"), .customLong("extended")],
         help: ArgumentHelp(
-            "Extended options; idle_timeout=SECONDS, track_sizes and, with -Z, ssl_* are honoured.",
+            "Extended options. Kiln applies idle_timeout=SECONDS, track_sizes and, with"
+                + " -Z, ssl_*; it ignores the others.",
             valueName: "list"))
     var extended: [ExtendedOptions] = []
 

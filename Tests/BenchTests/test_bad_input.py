@@ -36,8 +36,8 @@ def test_a_name_that_does_not_resolve() -> None:
 
 CONTRADICTIONS = [
     (("--time", "1", "--requests", "5"), "--time and --requests contradict each other"),
-    (("--find-max",), "--find-max and --slo belong together"),
-    (("--slo", "p99<1ms"), "--find-max and --slo belong together"),
+    (("--find-max",), "--find-max and --slo must be given together"),
+    (("--slo", "p99<1ms"), "--find-max and --slo must be given together"),
     (("--find-max", "--slo", "fast"), "--slo fast"),
     (("--keys", "zipf:x"), "--keys zipf:x"),
     (("--keys", "hotspot:100000/50"), "must be less than --key-count"),
@@ -58,7 +58,7 @@ CONTRADICTIONS = [
     (("hotspot", "--share", "100"), "--share must be above 0 and below 100"),
     (("hotspot", "--phases", "1,2"), "--phases 1,2"),
     (("hotspot", "--time", "3"), "use --phases"),
-    (("verify", "--sets", "90", "--deletes", "20"), "together 0 through 100"),
+    (("verify", "--sets", "90", "--deletes", "20"), "add up to 0 through 100"),
     (("verify", "--key-count", "0"), "--key-count must be between 1 and"),
     (("verify", "--clients", "1001"), "--clients must be between 1 and 1000"),
     (("stampede", "--ttl", "0"), "must be above 0"),

@@ -218,7 +218,7 @@ def test_commands_change_the_nodes_of_another_cluster() -> None:
     ("flags", "complaint"),
     [
         (["--phases", "1,2"], "5 numbers of seconds"),
-        (["--join-command", "true"], "--join-command and --leave-command belong together"),
+        (["--join-command", "true"], "--join-command and --leave-command must be given together"),
         (["--nodes", "1"], "--nodes: 2 through 16"),
     ],
 )

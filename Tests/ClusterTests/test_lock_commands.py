@@ -57,7 +57,7 @@ def test_it_waits_when_told_to_and_renews_meanwhile(pair: Cluster, tmp_path: Pat
     before = held(pair)["two"]["token"]
     refused = run_kiln("lock", "two", "--server", pair.nodes[1].name, "--", "true")
     assert refused.returncode == 75
-    assert "somebody else" in refused.stderr
+    assert "another client holds" in refused.stderr
     waiter = begin(pair, 1, "two", "--wait", "30", "--", "echo", "mine")
     wait_until(lambda: held(pair)["two"]["waiters"] == 1, "it waits")
     time.sleep(5)  # More than the lock's time: only renewals keep it.

@@ -328,7 +328,7 @@ import Testing
 
     @Test func severalOptionsInOneWordAreToldApart() throws {
         let words = ServeArguments.rewriting(["-m 64 -c 10"])
-        #expect(try #require(ServeSettings.mistake(in: words)).contains("each option a word"))
+        #expect(try #require(ServeSettings.mistake(in: words)).contains("as a separate argument"))
         #expect(ServeSettings.mistake(in: ["serve", "--port=5", "--cluster-key-file=a"]) == nil)
     }
 }

@@ -42,14 +42,14 @@ import TextFiles
         ("m = 1", "1: there is no option m; did you mean memory-limit?"),
         ("xyzzy = 1", "1: there is no option xyzzy; `kiln config print` lists all"),
         ("config = a", "1: there is no option config"),
-        ("-m 64", "1: a line is `name = value`"), ("port", "1: a line is `name = value`"),
+        ("-m 64", "1: a line must be `name = value`"), ("port", "1: a line must be `name = value`"),
         ("hot-keys = maybe", "1: hot-keys = maybe: it must be one of: off, observe, on"),
         ("redact-keys = perhaps", "1: redact-keys = perhaps: it must be true or false"),
         ("verbose = 4", "1: verbose = 4: it must be 0, 1, 2 or 3"),
         ("listen = a:b", "1: listen = a:b: the port of a:b must be a number"),
         ("memory-limit = 64g", "1: memory-limit = 64g: it must be a number from 1 through 4194304"),
         ("zone = \"a", "1: zone: the closing quotation mark is missing"),
-        ("port = 1\nport = 2", "2: port is set in line 1 already"),
+        ("port = 1\nport = 2", "2: port is already set on line 1"),
     ])
     func aMistakeIsNamedWithItsLine(_ text: String, _ expected: String) throws {
         let file = ConfigurationFile(path: "f", text: try TextFile(Array(text.utf8)))

@@ -308,7 +308,7 @@ def test_a_log_that_nobody_reads_stops_nothing(tmp_path: Path) -> None:
             text = os.read(reading, 1 << 20)
             assert text.endswith(b"\n") and text.count(b"reloaded") < 50
             process.send_signal(signal.SIGHUP)
-            assert b"lines of the log are lost" in os.read(reading, 1 << 20)
+            assert b"log lines were dropped" in os.read(reading, 1 << 20)
         finally:
             process.terminate()
             os.close(reading)

@@ -54,7 +54,7 @@ def test_a_missing_file_is_not_an_empty_one(guarded: Server, tmp_path: Path) -> 
     missing = run(*words, str(tmp_path / "none"))
     assert missing.returncode == 78 and "cannot be opened: No such file" in missing.stderr
     (tmp_path / "empty").touch()
-    assert "there is no password in it" in run(*words, str(tmp_path / "empty")).stderr
+    assert "the file contains no password" in run(*words, str(tmp_path / "empty")).stderr
 
 
 def typed(words: list[str], keys: list[bytes]) -> tuple[int, bytes]:
@@ -95,6 +95,6 @@ def test_a_password_is_asked_for_and_not_shown(tmp_path: Path) -> None:
 
 def test_two_passwords_that_differ_are_none() -> None:
     status, shown = typed(["auth", "hash", "eve"], [b"one\r", b"two\r"])
-    assert os.waitstatus_to_exitcode(status) == 78 and b"two different passwords" in shown
+    assert os.waitstatus_to_exitcode(status) == 78 and b"passwords do not match" in shown
     status, _ = typed(["auth", "hash", "eve"], [b"\x03"])
     assert os.waitstatus_to_exitcode(status) < 0, "ctrl-C ends it"

@@ -315,7 +315,7 @@ def test_a_plain_cluster_changes_over_while_it_serves(authority: Authority) -> N
         (["--peer-tls-ca", "CA"], "--peer-tls-cert"),
         (["--peer-tls-mode", "require"], "--peer-tls-cert"),
         (["--peer-tls-mode", "off"], "--cluster-key-file"),
-        (["--peer-tls-mode", "off", "--peer-tls-cert", "CERT", "--peer-tls-ca", "CA"], "leaves links readable"),
+        (["--peer-tls-mode", "off", "--peer-tls-cert", "CERT", "--peer-tls-ca", "CA"], "off disables encryption"),
         (["--peer-tls-cert", "/nowhere.pem", "--peer-tls-ca", "CA"], "/nowhere.pem"),
         (["--peer-tls-cert", "CERT", "--peer-tls-key", "KEY", "--peer-tls-ca", "CA"], "not for this node"),
     ],

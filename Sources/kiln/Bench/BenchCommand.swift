@@ -6,10 +6,10 @@ import LoadGenerator
 struct BenchCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "bench",
-        abstract: "Load servers that speak the memcached protocol, and measure them.",
+        abstract: "Benchmark any server that speaks the memcached protocol.",
         discussion: """
-            Exit codes: 0 done, 1 the numbers are invalid or a check failed, 64 the command line \
-            is wrong, 69 a server cannot be reached or went away, 75 no answer in time.
+            Exit codes: 0 success, 1 invalid results or a failed check, 64 invalid command line, \
+            69 a server is unreachable or disconnected, 75 timeout.
             """,
         subcommands: [
             LoadCommand.self, HotspotCommand.self, StampedeCommand.self, VerifyCommand.self,
@@ -22,19 +22,19 @@ struct BenchCommand: ParsableCommand {
 struct LoadCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "load",
-        abstract: "Send one load and measure it (the default).")
+        abstract: "Measure throughput and latency (the default).")
 
     @OptionGroup var load: LoadOptions
 
-    @Option(help: "How often to measure; the median and the spread are shown.")
+    @Option(help: "Number of runs; the median and the spread are shown.")
     var runs = 1
 
-    @Flag(help: "Search the highest --rate that keeps --slo.")
+    @Flag(help: "Find the highest --rate that meets --slo.")
     var findMax = false
 
     @Option(
         help: ArgumentHelp(
-            "The objective of --find-max: a percentile of the latency and its bound.",
+            "The latency target for --find-max: a percentile and its limit.",
             valueName: "p99<1ms"))
     var slo: String?
 
@@ -51,7 +51,7 @@ struct LoadCommand: ParsableCommand {
                 throw .contradiction("--runs: 1 through \(Self.runLimit)")
             }
             guard findMax == (slo != nil) else {
-                throw .contradiction("--find-max and --slo belong together: give both")
+                throw .contradiction("--find-max and --slo must be given together")
             }
             var report = BenchReport(
                 scenario: findMax ? "find-max" : "load", settings: load.described(settings))

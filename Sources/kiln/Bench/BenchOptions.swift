@@ -23,23 +23,23 @@ struct TargetOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "The servers' process ids on this machine, to show their processor time per request"
-                + " (default: whoever listens on their ports of the loopback address).",
+            "Process IDs of local servers, to report their CPU time per request."
+                + " (default: the processes that listen on the servers' loopback ports)",
             valueName: "pid,..."))
     var serverPid: String?
 
     @Option(
         name: .customLong("protocol"),
-        help: "memcached's classic commands, its meta commands, or its binary protocol.")
+        help: "The protocol: memcached's classic commands, meta commands or binary protocol.")
     var wire: WireProtocol = .text
 
-    @Option(help: "Clients over all threads; each has a connection of its own to a server.")
+    @Option(help: "Total number of clients; each has its own connection.")
     var clients = 50
 
-    @Option(help: "What all randomness comes from: the same seed, the same requests.")
+    @Option(help: "Random seed; the same seed produces the same requests.")
     var seed: UInt64 = 1
 
-    @Option(help: "What every key begins with.")
+    @Option(help: "The prefix of every key.")
     var keyPrefix = "key:"
 
     @OptionGroup var client: ClientSecurityOptions
@@ -82,70 +82,76 @@ struct LoadOptions: ParsableArguments {
 
     @Option(
         help: """
-            How a client picks a server: any (at random for each batch), sticky (one for good), \
-            ketama (by the key, as libmemcached's weighted ketama does), owner (the member of \
-            Kiln's cluster that owns the key).
+            How a client picks a server: any (at random for each batch), sticky (always the same), \
+            ketama (by key, like libmemcached's weighted ketama), owner (the Kiln node that owns \
+            the key).
             """)
     var routing: Routing = .sticky
 
-    @Option(help: "Threads that send load.")
+    @Option(help: "Number of load-generating threads.")
     var threads = 1
 
-    @Option(help: "Requests a client has under way.")
+    @Option(help: "Requests in flight per client.")
     var pipeline = 1
 
-    @Option(help: ArgumentHelp("Keys of one read.", valueName: "keys"))
+    @Option(help: ArgumentHelp("Keys per read request.", valueName: "keys"))
     var mget = 1
 
-    @Option(help: ArgumentHelp("Writes to reads (default: 1:9).", valueName: "sets:gets"))
+    @Option(help: ArgumentHelp("Ratio of writes to reads. (default: 1:9)", valueName: "sets:gets"))
     var ratio: String?
 
-    @Option(help: "Bytes of a value: 100, 64-4096, 100,4k, 100:9,4k:1 (with weights) or etc.")
+    @Option(
+        help: """
+            Value size in bytes: fixed (100), a range (64-4096), a list (100,4k), a weighted list \
+            (100:9,4k:1), or the distribution named etc.
+            """)
     var valueSize: String?
 
     @Option(
-        help: ArgumentHelp("Seconds that written items live; 0: for ever.", valueName: "seconds"))
+        help: ArgumentHelp(
+            "Time to live of written items; 0 means no expiry.", valueName: "seconds"))
     var ttl = 0
 
-    @Option(help: "How many different keys.")
+    @Option(help: "Number of distinct keys.")
     var keyCount: UInt64 = 100_000
 
-    @Option(help: "Bytes that a key has at least.")
+    @Option(help: "Minimum key length in bytes.")
     var keySize: Int?
 
     @Option(
         help: """
-            Which keys: uniform, zipf:S, hotspot:K/P (K keys receive P percent), shift:SECONDS \
-            (the hot set moves), sequential, latest, trace:FILE (CSV of op,key,size).
+            Key distribution: uniform, zipf:S, hotspot:K/P (K keys receive P percent), \
+            shift:SECONDS (the hot set moves), sequential, latest, trace:FILE (CSV of \
+            op,key,size).
             """)
     var keys: String?
 
-    @Option(help: "A mix known by name; other flags change parts of it.")
+    @Option(help: "A predefined workload; other options override parts of it.")
     var workload: WorkloadPreset?
 
-    @Option(help: ArgumentHelp("Seconds of load before the measured part.", valueName: "seconds"))
+    @Option(help: ArgumentHelp("Warm-up time before measuring.", valueName: "seconds"))
     var warmup = 1.0
 
-    @Flag(help: "Store every key once before.")
+    @Flag(help: "Store every key once before the run.")
     var load = false
 
-    @Option(help: ArgumentHelp("How long to measure (default: 10).", valueName: "seconds"))
+    @Option(help: ArgumentHelp("How long to measure. (default: 10)", valueName: "seconds"))
     var time: Double?
 
-    @Option(help: "Measure so many operations instead.")
+    @Option(help: "Measure this many operations instead of a fixed time.")
     var requests: UInt64?
 
     @Option(
         help: """
-            Operations a second that are due whatever the servers do (open loop); without it the \
-            next request follows the answer (closed loop).
+            Send this many operations per second, however fast the servers answer (open loop). \
+            Without it, each request waits for the previous reply (closed loop).
             """)
     var rate: Double?
 
-    @Option(help: "How an open loop's operations are spaced.")
+    @Option(help: "How operations are spaced in time with --rate.")
     var arrivals: Arrivals = .poisson
 
-    @Option(help: "What to do when a connection breaks: stop, or count it and open it again.")
+    @Option(help: "What to do when a connection breaks: stop, or count the error and reconnect.")
     var onError: FailurePolicy = .stop
 
     /// Creates settings from these options; throws if they contradict each other.
@@ -164,7 +170,7 @@ struct LoadOptions: ParsableArguments {
         if let keys {
             settings.keys = try KeyDistribution(keys)
             if case .trace(let trace) = settings.keys, let doubt = trace.doubt {
-                complain("\(keys): \(doubt); taken as it stands")
+                complain("\(keys): \(doubt); using it unchanged")
             }
         }
         settings.warmupSeconds = warmup

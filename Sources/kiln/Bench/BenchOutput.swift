@@ -5,10 +5,10 @@ import LoadGenerator
 
 /// The output options of a benchmark: the result's format and the progress line.
 struct ScenarioOutput: ParsableArguments {
-    @Option(name: [.customShort("o"), .customLong("output")], help: "How to print.")
+    @Option(name: [.customShort("o"), .customLong("output")], help: "Output format.")
     var output: OutputFormat = .table
 
-    @Flag(help: "Show no progress line.")
+    @Flag(help: "Hide the progress line.")
     var quiet = false
 
     /// True if a progress line is shown, which requires a terminal.
@@ -54,19 +54,20 @@ struct ScenarioOutput: ParsableArguments {
 struct BenchOutput: ParsableArguments {
     @OptionGroup var screen: ScenarioOutput
 
-    @Option(help: ArgumentHelp("Write everything as JSON there.", valueName: "file"))
+    @Option(help: ArgumentHelp("Write the full report as JSON.", valueName: "file"))
     var json: String?
 
-    @Option(help: ArgumentHelp("Write percentiles and seconds as CSV there.", valueName: "file"))
+    @Option(
+        help: ArgumentHelp("Write percentiles and per-second results as CSV.", valueName: "file"))
     var csv: String?
 
     @Option(
         help: ArgumentHelp(
-            "Write HdrHistogram's percentile distributions there, one file per kind of operation.",
+            "Write HdrHistogram percentile distributions, one file per kind of operation.",
             valueName: "file"))
     var hgrm: String?
 
-    @Option(help: ArgumentHelp("Write one page with plots there.", valueName: "file"))
+    @Option(help: ArgumentHelp("Write an HTML page with plots.", valueName: "file"))
     var html: String?
 
     @Option(

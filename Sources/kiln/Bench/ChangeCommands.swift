@@ -6,24 +6,24 @@ import LoadGenerator
 struct ResizeCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "resize",
-        abstract: "A cluster under load while a node joins and leaves.",
+        abstract: "Measure a cluster while a node joins and leaves.",
         discussion: """
-            Starts nodes on free ports of 127.0.0.1 and stops them at the end. With --join-command \
-            and --leave-command the load goes to --server, and these commands change its cluster.
+            Starts nodes on free ports of 127.0.0.1 and stops them at the end. To test an existing \
+            cluster, give --server, --join-command and --leave-command.
             """)
 
     @OptionGroup var cluster: ChangedCluster
 
     @Option(
         help: ArgumentHelp(
-            "Seconds before, while a node joins, with it, while it leaves, and after.",
+            "Seconds for each phase: before, joining, joined, leaving, after.",
             valueName: "b,j,w,l,a"))
     var phases = "5,10,5,10,5"
 
-    @Option(help: ArgumentHelp("What adds a node.", valueName: "command"))
+    @Option(help: ArgumentHelp("Shell command that adds a node.", valueName: "command"))
     var joinCommand: String?
 
-    @Option(help: ArgumentHelp("What takes it away again.", valueName: "command"))
+    @Option(help: ArgumentHelp("Shell command that removes the added node.", valueName: "command"))
     var leaveCommand: String?
 
     @OptionGroup var load: LoadOptions
@@ -47,25 +47,26 @@ struct ResizeCommand: ParsableCommand {
 struct KillNodeCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "kill-node",
-        abstract: "A cluster under load while a node is killed and comes back.",
+        abstract: "Measure a cluster while a node is killed and restarted.",
         discussion: """
-            Starts nodes on free ports of 127.0.0.1 and stops them at the end; the load goes to \
-            those that live. With --kill-command and --restart-command the load goes to --server, \
-            and these commands kill a node of its cluster and start it again.
+            Starts nodes on free ports of 127.0.0.1, sends load to those that are not killed, and \
+            stops them at the end. To test an existing cluster, give --server, --kill-command and \
+            --restart-command.
             """)
 
     @OptionGroup var cluster: ChangedCluster
 
     @Option(
         help: ArgumentHelp(
-            "Seconds before, without the node, and after it was started again.",
+            "Seconds for each phase: before, killed, restarted.",
             valueName: "b,k,r"))
     var phases = "5,10,10"
 
-    @Option(help: ArgumentHelp("What kills a node.", valueName: "command"))
+    @Option(help: ArgumentHelp("Shell command that kills a node.", valueName: "command"))
     var killCommand: String?
 
-    @Option(help: ArgumentHelp("What starts it again.", valueName: "command"))
+    @Option(
+        help: ArgumentHelp("Shell command that restarts the killed node.", valueName: "command"))
     var restartCommand: String?
 
     @OptionGroup var load: LoadOptions
@@ -91,15 +92,15 @@ struct KillNodeCommand: ParsableCommand {
 /// The benchmark either starts its own nodes or runs the user's commands to change an existing
 /// cluster.
 struct ChangedCluster: ParsableArguments {
-    @Option(help: "Nodes to start.")
+    @Option(help: "Number of nodes to start.")
     var nodes = 3
 
-    @Option(help: ArgumentHelp("Megabytes of each started node.", valueName: "MB"))
+    @Option(help: ArgumentHelp("Memory limit of each started node.", valueName: "MB"))
     var memory = 256
 
     @Option(
         help: ArgumentHelp(
-            "Milliseconds that an origin takes for a missed key, which is stored then.",
+            "Simulated time to fetch a missed key from the origin before storing it.",
             valueName: "ms"))
     var origin = 5.0
 
@@ -125,7 +126,7 @@ struct ChangedCluster: ParsableArguments {
         var (settings, seconds) = try reportingLoad { () throws(LoadError) in
             guard startsNodes || changes.allSatisfy({ $0.command != nil }) else {
                 let flags = changes.map(\.flag).joined(separator: " and ")
-                throw .contradiction("\(flags) belong together: give both, or neither")
+                throw .contradiction("\(flags) must be given together")
             }
             try checkNumbers()
             let expected = "\(phases.names.count) numbers of seconds"

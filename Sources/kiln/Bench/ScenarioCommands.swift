@@ -6,14 +6,15 @@ import LoadGenerator
 struct HotspotCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "hotspot",
-        abstract: "A flash crowd on one key: before, during and after.")
+        abstract: "Measure before, during and after a burst of requests for one key.")
 
     @Option(
-        help: ArgumentHelp("What the crowd adds, in percent of all requests.", valueName: "percent")
+        help: ArgumentHelp(
+            "The hot key's share of all requests during the burst.", valueName: "percent")
     )
     var share = 60.0
 
-    @Option(help: ArgumentHelp("Seconds before, during and after.", valueName: "b,d,a"))
+    @Option(help: ArgumentHelp("Seconds before, during and after the burst.", valueName: "b,d,a"))
     var phases = "5,10,5"
 
     @OptionGroup var load: LoadOptions
@@ -43,7 +44,7 @@ struct HotspotCommand: ParsableCommand {
 struct StampedeCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "stampede",
-        abstract: "Clients, keys that expire, a slow origin: how often is it asked?")
+        abstract: "Count requests to a slow origin when popular keys expire.")
 
     /// The strategies for filling a missing key; `both` and `all` run several in turn.
     enum Mode: String, ExpressibleByArgument, CaseIterable {
@@ -65,21 +66,21 @@ struct StampedeCommand: ParsableCommand {
 
     @Option(
         help: """
-            plain: get and set; locks: the same with add as a lock; leases: mg N; waiting: mg N \
-            P; both: plain, then leases; all: one after the other.
+            How clients fill a missing key. plain: get and set; locks: get and set, with add as a \
+            lock; leases: mg N; waiting: mg N P; both: plain, then leases; all: each in turn.
             """)
     var mode: Mode = .both
 
-    @Option(help: "Keys that expire.")
+    @Option(help: "Number of keys.")
     var keyCount = 1
 
-    @Option(help: ArgumentHelp("Seconds a key lives.", valueName: "seconds"))
+    @Option(help: ArgumentHelp("Time to live of each key.", valueName: "seconds"))
     var ttl = 1
 
-    @Option(help: ArgumentHelp("Milliseconds the origin takes.", valueName: "ms"))
+    @Option(help: ArgumentHelp("Response time of the simulated origin.", valueName: "ms"))
     var origin = 300.0
 
-    @Option(help: ArgumentHelp("Seconds a filler may take (mg N).", valueName: "seconds"))
+    @Option(help: ArgumentHelp("Duration of a fill lease (mg N).", valueName: "seconds"))
     var lease = 10
 
     @Option(help: ArgumentHelp("How long to run each mode.", valueName: "seconds"))
@@ -110,14 +111,15 @@ struct StampedeCommand: ParsableCommand {
 struct VerifyCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "verify",
-        abstract: "Check every value read: never older than the last acknowledged write.",
+        abstract: "Check that no read returns a stale value.",
         discussion: """
-            Clients write numbered values to a few common keys. A write without an answer counts \
-            as one that may have happened, and a miss is always allowed. Exit code 1 when a \
-            violation was found; it is printed with the key's last events.
+            Clients write numbered values to a few shared keys. A read must not return a value \
+            older than the last acknowledged write. A write without a reply may or may not have \
+            happened, and a miss is always allowed. A violation is printed with the key's recent \
+            events, and the exit code is 1.
             """)
 
-    @Option(help: "Keys that all clients share.")
+    @Option(help: "Number of keys that the clients share.")
     var keyCount = 100
 
     @Option(help: ArgumentHelp("How long to check.", valueName: "seconds"))
@@ -132,7 +134,7 @@ struct VerifyCommand: ParsableCommand {
     @Option(help: ArgumentHelp("Conditional writes (cas), in percent.", valueName: "percent"))
     var cas = 5.0
 
-    @Flag(help: "Let each client stay with one server, where the servers share nothing.")
+    @Flag(help: "Keep each client on one server; use this for independent servers.")
     var sticky = false
 
     @OptionGroup var target: TargetOptions
@@ -142,7 +144,8 @@ struct VerifyCommand: ParsableCommand {
     func run() throws {
         try output.run { () throws(LoadError) in
             guard sets >= 0, deletes >= 0, cas >= 0, sets + deletes + cas <= 100 else {
-                throw .contradiction("--sets, --deletes and --cas: together 0 through 100 percent")
+                throw .contradiction(
+                    "--sets, --deletes and --cas must add up to 0 through 100 percent")
             }
             var scenario = VerifyScenario(try target.settings())
             scenario.keys = keyCount
@@ -158,17 +161,17 @@ struct VerifyCommand: ParsableCommand {
 struct LockBenchCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "lock",
-        abstract: "Clients that want the same locks: latency, contention, fairness.",
+        abstract: "Measure latency, contention and fairness of locks.",
         discussion: """
-            Exit code 1 when two clients had a lock at once, or a fencing token did not rise.
+            Exits with 1 if two clients held a lock at once, or a fencing token did not increase.
             """)
 
     @OptionGroup var target: TargetOptions
 
-    @Option(help: "Locks that the clients share.")
+    @Option(help: "Number of locks that the clients share.")
     var locks = 1
 
-    @Option(help: ArgumentHelp("Milliseconds that a client keeps a lock.", valueName: "ms"))
+    @Option(help: ArgumentHelp("How long a client holds a lock.", valueName: "ms"))
     var hold = 0.0
 
     @Option(help: ArgumentHelp("How long to run.", valueName: "seconds"))

@@ -14,16 +14,16 @@ struct ConfigCommand: ParsableCommand {
     struct Print: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "print",
-            abstract: "Show every setting of `kiln serve` and who set it.",
+            abstract: "Show every setting of `kiln serve` and where it was set.",
             discussion: """
-                The command line comes before variables (KILN_MEMORY_LIMIT), these before the file \
-                of --config, that before defaults. Give the node's own options behind --.
+                The command line overrides environment variables (such as KILN_MEMORY_LIMIT), \
+                which override the --config file. Put the node's options after --.
                 """)
 
-        @Option(help: ArgumentHelp("File of settings.", valueName: "path"))
+        @Option(help: ArgumentHelp("Configuration file.", valueName: "path"))
         var config: String?
 
-        @Option(name: [.customShort("o"), .customLong("output")], help: "How to print.")
+        @Option(name: [.customShort("o"), .customLong("output")], help: "Output format.")
         var output: OutputFormat = .table
 
         @Argument(parsing: .postTerminator, help: "Options as given to `kiln serve`.")
@@ -43,11 +43,11 @@ struct ConfigCommand: ParsableCommand {
     struct Check: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "check",
-            abstract: "Check a file of settings. Exit code 78 when something is wrong.",
+            abstract: "Check a configuration file. Exits with 78 if it is invalid.",
             discussion: """
-                Looks at all that a node looks at when it starts, the files that the settings name \
-                among them, and opens no port: a node may be serving with the same file. Run it as \
-                the node's user, or as root.
+                Runs the same checks as a starting node, including those of the files that the \
+                settings name. It opens no ports, so it is safe while a node is running. Run it as \
+                the node's user or as root.
                 """)
 
         @Argument(help: ArgumentHelp("The file.", valueName: "path"))

@@ -53,8 +53,8 @@ struct ConfigurationFile {
         let texts = lines.map { String(decoding: $0.trimmed, as: UTF8.self) }
         if let first = lines.first, let translation = MemcachedFile.translation(of: texts) {
             let reason =
-                "a line is `name = value`, but this file is in the format of memcached.conf. The"
-                + " equivalent kiln.conf is:"
+                "a line must be `name = value`, but this file is in the format of"
+                + " memcached.conf. The equivalent kiln.conf is:"
             let message = ([reason] + translation).joined(separator: "\n")
             return problems.append(
                 ConfigurationProblem(place: path, line: first.number, text: message))
@@ -71,7 +71,7 @@ struct ConfigurationFile {
         let text = trimmed((line.doubt == nil ? try line.text() : line.fromLatin1)[...])
         if text.isEmpty { return }
         guard let equals = text.firstIndex(of: "="), text.first != "-" else {
-            throw line.problem("a line is `name = value`, without dashes")
+            throw line.problem("a line must be `name = value`, without leading dashes")
         }
         let name = String(trimmed(text[..<equals]))
         guard let value = value(trimmed(text[text.index(after: equals)...])) else {

@@ -109,7 +109,7 @@ struct ServeSettings {
                 // Other programs have variables with this prefix, too, so only a likely typing
                 // error is reported.
                 if let near = ServeOption.misspelled(String(variable.dropFirst(5))) {
-                    warnings.append("\(variable) sets nothing; did you mean \(near.variable)?")
+                    warnings.append("\(variable) is not a setting; did you mean \(near.variable)?")
                 }
                 continue
             }
@@ -117,8 +117,9 @@ struct ServeSettings {
                 problems.append(
                     ConfigurationProblem(
                         place: variable,
-                        text: "\(value) comes from Kubernetes, for a service called kiln: give the"
-                            + " pod enableServiceLinks: false, or the service another name"))
+                        text: "\(value) was set by Kubernetes for a service named kiln:"
+                            + " set enableServiceLinks: false on the pod, or rename the"
+                            + " service"))
                 continue
             }
             if let complaint = set(option, value, .environment(variable)) {
@@ -134,7 +135,7 @@ struct ServeSettings {
             var complaint: String?
             if let option = ServeOption.all.first(where: { $0.name == entry.name }) {
                 if let first = lines[option.name], option.kind != .list {
-                    complaint = "\(option.name) is set in line \(first) already"
+                    complaint = "\(option.name) is already set on line \(first)"
                 } else {
                     lines[option.name] = lines[option.name] ?? entry.line
                     complaint = set(option, entry.value, .file(path: file.path, line: entry.line))
@@ -152,7 +153,7 @@ struct ServeSettings {
     private static func unknown(_ name: String) -> String {
         let hint =
             ServeOption.nearest(to: name).map { "did you mean \($0.name)?" }
-            ?? "`kiln config print` lists all"
+            ?? "`kiln config print` lists all options"
         return "there is no option \(name); \(hint)"
     }
 
@@ -199,7 +200,7 @@ struct ServeSettings {
             guard let problem = problem(with: setting) else { continue }
             let name = option.letter.map { "-\($0)" } ?? "--\(option.name)"
             let hint =
-                value.contains(" -") ? "; give each option a word of its own" : ""
+                value.contains(" -") ? "; pass each option as a separate argument" : ""
             // Some reasons already begin with the option.
             let start = "\(name) \(printable(value))"
             return problem.hasPrefix(start) ? problem : "\(start): \(problem)\(hint)"

@@ -51,7 +51,7 @@ struct ServeStart {
                 }
             ) {
                 guard let before = settings else {
-                    logger.notice("nothing to reload: there is no file of settings")
+                    logger.notice("nothing to reload: there is no configuration file")
                     return nil
                 }
                 let after = ServeSettings(arguments: arguments, environment: environment)
