@@ -53,16 +53,9 @@ let package = Package(
         .package(
             url: "https://github.com/HdrHistogram/hdrhistogram-swift",
             .upToNextMinor(from: "0.2.0")),
-        // Traits are off: a node needs neither full Foundation nor Hummingbird's configuration.
-        .package(
-            url: "https://github.com/hummingbird-project/hummingbird",
-            .upToNextMinor(from: "2.28.1"), traits: []),
         .package(
             url: "https://github.com/apple/swift-nio",
             .upToNextMinor(from: "2.101.2")),
-        .package(
-            url: "https://github.com/apple/swift-http-types",
-            .upToNextMinor(from: "1.8.0"), traits: []),
     ],
     targets: [
         // r0
@@ -171,9 +164,7 @@ let package = Package(
         .target(
             name: "Admin",
             dependencies: [
-                "CacheNode", .product(name: "Hummingbird", package: "hummingbird"),
-                .product(name: "HummingbirdCore", package: "hummingbird"),
-                .product(name: "HTTPTypes", package: "swift-http-types"),
+                "CacheNode", .product(name: "NIOHTTP1", package: "swift-nio"),
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "Logging", package: "swift-log"),

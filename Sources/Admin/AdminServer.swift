@@ -1,8 +1,6 @@
-// A node's admin HTTP server, built on Hummingbird. It uses a single thread, to leave the CPU to
+// A node's admin HTTP server, built on SwiftNIO. It uses a single thread, to leave the CPU to
 // the event loops that serve clients.
 public import CacheNode
-internal import Hummingbird
-internal import HummingbirdCore
 public import Logging
 internal import NIOCore
 internal import NIOPosix
@@ -31,7 +29,7 @@ public enum AdminServer {
     /// - Parameters:
     ///   - node: The node to show.
     ///   - sockets: Bound and listening sockets; the server takes ownership of them.
-    ///   - logger: The logger for the HTTP library.
+    ///   - logger: The logger for failed connections.
     /// - Returns: A function that closes the sockets. The thread ends with the process.
     /// - Throws: The system's error if a socket can't be used.
     public static func serve(
@@ -43,38 +41,19 @@ public enum AdminServer {
         let history = NodeHistory(of: node)
         loop.scheduleRepeatedTask(initialDelay: .zero, delay: .seconds(1)) { _ in history.note() }
         let routes = Routes(node: node, history: history, loop: loop)
-        let http = channel(for: routes.responder, logger)
         let connections = OpenConnections()
         let bootstrap = ServerBootstrap(group: group)
             .childChannelOption(.allowRemoteHalfClosure, value: true)
             .childChannelInitializer { channel in
                 channel.closeFuture.whenComplete { _ in connections.remove(channel) }
                 connections.add(channel)?.close(promise: nil)
-                return http.setup(channel: channel, logger: logger).map { value in
-                    Task(executorPreference: executor) {
-                        await http.handle(value: value, logger: logger)
-                    }
-                }.map { _ in }
+                return channel.eventLoop.makeCompletedFuture {
+                    let connection = try HTTPConnection(channel)
+                    Task(executorPreference: executor) { await connection.serve(routes, logger) }
+                }
             }
         let servers = try sockets.map { try bootstrap.withBoundSocket($0).wait() }
         return { for server in servers { server.close(promise: nil) } }
-    }
-
-    private static func channel(
-        for responder: some HTTPResponder<PageContext>, _ logger: Logger
-    ) -> HTTP1Channel {
-        HTTP1Channel(
-            responder: { request, writer, channel in
-                let source = ApplicationRequestContextSource(channel: channel, logger: logger)
-                let context = PageContext(source: source)
-                let response = try await responder.respond(to: request, context: context)
-                try await writer.write(response: response.head, body: response.body)
-            },
-            configuration: HTTP1Channel.Configuration(
-                idleTimeout: idleTimeout,
-                httpDecoderConfiguration: .init(
-                    maxHeaderFieldSize: headerBytes, maxHeaderListSize: headerBytes,
-                    maxHeaderFieldCount: headerCount)))
     }
 }
 

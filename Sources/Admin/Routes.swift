@@ -1,10 +1,8 @@
 // The admin server's routes. They are all read-only; changes to a node or cluster go through the
 // client port.
 internal import CacheNode
-internal import HTTPTypes
-internal import Hummingbird
-internal import HummingbirdCore
 internal import NIOCore
+internal import NIOHTTP1
 
 /// The routes of a node's admin server.
 struct Routes: Sendable {
@@ -15,64 +13,69 @@ struct Routes: Sendable {
 
     /// The time to wait for the node to answer a query, including any time it spends asking other
     /// nodes.
-    private static let patience = TimeAmount.seconds(3)
+    private static let timeout = TimeAmount.seconds(3)
 
-    /// The responder that routes and handles requests.
-    var responder: some HTTPResponder<PageContext> {
-        let router = Router(context: PageContext.self, options: .autoGenerateHeadEndpoints)
-        router.add(middleware: Manners())
-        router.add(middleware: LoginCheck(node: node, loop: loop))
-        router.get("/") { _, _ in Dashboard.response }
-        router.get("/metrics") { _, _ in
-            Reply.text(PrometheusText.text(of: node.metrics), type: PrometheusText.contentType)
+    /// Checks a request's method and credentials, and answers it.
+    func respond(to request: Request) async -> Response {
+        guard request.method == .GET || request.method == .HEAD else {
+            return .problem(
+                .methodNotAllowed, "everything here is read by GET", headers: ["Allow": "GET, HEAD"]
+            )
         }
-        router.get("/healthz") { _, _ in
+        if let refusal = await LoginCheck(node: node).refusal(of: request) { return refusal }
+        return await page(for: request)
+    }
+
+    private func page(for request: Request) async -> Response {
+        switch request.path {
+        case "/": return Dashboard.response
+        case "/metrics":
+            return Response(PrometheusText.text(of: node.metrics), type: PrometheusText.contentType)
+        case "/healthz":
             let hanging = node.hangingLoops
-            return Reply.verdict(hanging.isEmpty ? nil : "event loops hang: \(hanging)")
-        }
-        router.get("/readyz") { _, _ in Reply.verdict(node.reasonNotReady) }
-        router.get("/api/v1/cluster") { _, _ in await answer(["overview"]) }
-        for verb in ["members", "ring", "events", "locks", "rebalance"] {
-            router.get("/api/v1/\(verb)") { _, _ in await answer([verb]) }
-        }
-        router.get("/api/v1/hotkeys") { request, _ in
-            await answer(["hotkeys"] + request.parameterWords)
-        }
-        router.get("/api/v1/history") { request, _ in
-            let word = request.encodedParameter("after") ?? "0"
-            guard let after = Int64(word) else {
-                return Reply.problem(.badRequest, "?after=N is a time in milliseconds since 1970")
+            return .verdict(hanging.isEmpty ? nil : "event loops hang: \(hanging)")
+        case "/readyz": return .verdict(node.reasonNotReady)
+        case "/api/v1/cluster": return await answer(["overview"])
+        case "/api/v1/members", "/api/v1/ring", "/api/v1/events", "/api/v1/locks",
+            "/api/v1/rebalance":
+            return await answer([String(request.path.dropFirst("/api/v1/".count))])
+        case "/api/v1/hotkeys": return await answer(["hotkeys"] + request.parameterWords)
+        case "/api/v1/history":
+            guard let after = Int64(request.encodedParameter("after") ?? "0") else {
+                return .problem(.badRequest, "?after=N is a time in milliseconds since 1970")
             }
-            return Reply.text(history.json(after: after), type: Reply.json)
-        }
-        router.get("/api/v1/usage") { request, _ in
-            await answer(["usage", request.encodedParameter("prefix") ?? ""])
-        }
-        router.get("/api/v1/why") { request, _ in
+            return Response(history.json(after: after), type: Response.json)
+        case "/api/v1/usage":
+            return await answer(["usage", request.encodedParameter("prefix") ?? ""])
+        case "/api/v1/why":
             // The node percent-decodes the key itself, because its bytes may not be valid UTF-8.
             guard let key = request.encodedParameter("key") else {
-                return Reply.problem(.badRequest, "?key=KEY is missing, percent-encoded")
+                return .problem(.badRequest, "?key=KEY is missing, percent-encoded")
             }
             return await answer(["why", key])
+        default:
+            return .problem(
+                .notFound,
+                "there are /, /metrics, /healthz, /readyz and /api/v1/cluster, members, ring,"
+                    + " hotkeys, why, usage, events, locks and history")
         }
-        return router.buildResponder()
     }
 
     // MARK: Querying the node
 
     private func answer(_ words: [String]) async -> Response {
         let promise = loop.makePromise(of: UnspokenAnswer.self)
-        let timeout = loop.scheduleTask(in: Self.patience) {
+        let timer = loop.scheduleTask(in: Self.timeout) {
             promise.succeed { .unavailable("the node did not answer in time") }
         }
         node.ask(words) { promise.succeed($0) }
         let unspoken = try? await promise.futureResult.get()
-        timeout.cancel()
+        timer.cancel()
         switch unspoken?() {
-        case .json(let text): return Reply.text(text, type: Reply.json)
-        case .refused(let reason): return Reply.problem(.badRequest, reason)
-        case .unavailable(let reason): return Reply.problem(.serviceUnavailable, reason)
-        case nil: return Reply.problem(.serviceUnavailable, "the node is stopping")
+        case .json(let text): return Response(text, type: Response.json)
+        case .refused(let reason): return .problem(.badRequest, reason)
+        case .unavailable(let reason): return .problem(.serviceUnavailable, reason)
+        case nil: return .problem(.serviceUnavailable, "the node is stopping")
         }
     }
 }

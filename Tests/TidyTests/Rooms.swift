@@ -41,11 +41,7 @@ enum Rooms {
         "Console": [
             "Algorithms", "FoundationEssentials", "Glibc", "Histogram", "Synchronization",
         ],
-        // Hummingbird answers HTTP on NIO's event loops; both have their own types for messages.
-        "Admin": [
-            "Glibc", "HTTPTypes", "Hummingbird", "HummingbirdCore", "Logging", "NIOCore",
-            "NIOPosix", "Synchronization",
-        ],
+        "Admin": ["Glibc", "Logging", "NIOCore", "NIOHTTP1", "NIOPosix", "Synchronization"],
         "KilnNode": ["Logging"],
         "kiln": ["ArgumentParser", "Glibc", "Logging", "Synchronization"],
     ]

@@ -1,6 +1,4 @@
-internal import Hummingbird
-internal import HummingbirdCore
-internal import NIOCore
+internal import NIOHTTP1
 
 /// The dashboard: one HTML document without external resources, built from the files in this
 /// folder.
@@ -27,9 +25,9 @@ enum Dashboard {
             "default-src 'none'; script-src 'nonce-\(nonce)'; style-src 'nonce-\(nonce)';"
             + " connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none';"
             + " frame-ancestors 'none'"
-        return Reply.text(
+        return Response(
             pieces.joined(separator: nonce), type: "text/html; charset=utf-8",
-            headers: [.contentSecurityPolicy: policy])
+            headers: ["Content-Security-Policy": policy])
     }
 
     private static func text(_ bytes: [UInt8]) -> String { String(decoding: bytes, as: UTF8.self) }

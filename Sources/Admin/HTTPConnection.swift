@@ -1,0 +1,79 @@
+// One client's connection to the admin server.
+internal import Logging
+internal import NIOCore
+internal import NIOHTTP1
+
+/// Answers the requests of one connection, in order.
+///
+/// The next request is read only when the socket has taken the previous response, so a client that
+/// does not read costs little memory.
+struct HTTPConnection: Sendable {
+    private typealias Responses = NIOAsyncChannelOutboundWriter<HTTPServerResponsePart>
+
+    private let channel: NIOAsyncChannel<HTTPServerRequestPart, HTTPServerResponsePart>
+
+    /// Sets up HTTP on a new channel; must be called on its event loop.
+    init(_ channel: any Channel) throws {
+        var limits = NIOHTTPDecoderLimitConfiguration()
+        limits.maxHeaderFieldSize = AdminServer.headerBytes
+        limits.maxHeaderListSize = AdminServer.headerBytes
+        limits.maxHeaderFieldCount = AdminServer.headerCount
+        let pipeline = channel.pipeline.syncOperations
+        try pipeline.configureHTTPServerPipeline(
+            withPipeliningAssistance: false, withErrorHandling: false,
+            withEncoderConfiguration: HTTPResponseEncoder.Configuration(),
+            withDecoderLimitConfiguration: limits)
+        // These come after the decoder, so an incomplete header does not count as activity.
+        try pipeline.addHandlers(
+            IdleStateHandler(allTimeout: AdminServer.idleTimeout), IdleCloser())
+        self.channel = try NIOAsyncChannel(
+            wrappingChannelSynchronously: channel,
+            configuration: .init(isOutboundHalfClosureEnabled: true))
+    }
+
+    /// Serves the connection until it is closed.
+    func serve(_ routes: Routes, _ logger: Logger) async {
+        let address = channel.channel.remoteAddress?.ipAddress
+        do {
+            try await channel.executeThenClose { requests, responses in
+                do {
+                    for try await case .head(let head) in requests {
+                        let response = await routes.respond(to: Request(head, from: address))
+                        try await Self.write(response, hasBody: head.method != .HEAD, to: responses)
+                        if !head.isKeepAlive { break }
+                    }
+                } catch is HTTPParserError {
+                    let head = HTTPResponseHead(
+                        version: .http1_1, status: .badRequest,
+                        headers: ["Connection": "close", "Content-Length": "0"])
+                    try await responses.write(contentsOf: [.head(head), .end(nil)])
+                }
+                // Closing at once would discard a response that is still being sent.
+                responses.finish()
+                try await channel.channel.closeFuture.get()
+            }
+        } catch {
+            logger.trace("an admin connection failed: \(error)")
+        }
+    }
+
+    private static func write(
+        _ response: Response, hasBody: Bool, to responses: Responses
+    ) async throws {
+        let body = ByteBuffer(string: hasBody ? response.body : "")
+        try await responses.write(
+            contentsOf: [.head(response.head), .body(.byteBuffer(body)), .end(nil)])
+    }
+}
+
+/// Closes a connection when the `IdleStateHandler` before it reports a timeout.
+private final class IdleCloser: ChannelInboundHandler {
+    typealias InboundIn = HTTPServerRequestPart
+
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        guard event is IdleStateHandler.IdleStateEvent else {
+            return context.fireUserInboundEventTriggered(event)
+        }
+        context.close(promise: nil)
+    }
+}
