@@ -4,6 +4,8 @@
 // by mmap (named by COUNT_MALLOC_FILE, so another process can read it at any time), and hands it on
 // to glibc's own entry points. Swift's runtime allocates through malloc as well, linked in or not.
 //
+// If COUNT_MALLOC_THREADS is set, only threads whose names start with its value are counted.
+//
 // The file holds the counters below, native 64-bit, in the order of `enum counter`.
 #include <errno.h>
 #include <fcntl.h>
@@ -11,7 +13,9 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <unistd.h>
 
 extern void *__libc_malloc(size_t);
@@ -26,7 +30,15 @@ enum counter { MALLOC, CALLOC, REALLOC, ALIGNED, FREE, BYTES, COUNTERS };
 static _Atomic uint64_t early[COUNTERS];
 static _Atomic(_Atomic uint64_t *) counters = early;
 
+static const char *thread_prefix;
+
+static int is_counted_thread(void) {
+    char name[16] = {0};
+    return prctl(PR_GET_NAME, name) == 0 && strncmp(name, thread_prefix, strlen(thread_prefix)) == 0;
+}
+
 static inline void count(enum counter which, uint64_t bytes) {
+    if (thread_prefix && !is_counted_thread()) return;
     _Atomic uint64_t *at = atomic_load_explicit(&counters, memory_order_relaxed);
     atomic_fetch_add_explicit(&at[which], 1, memory_order_relaxed);
     if (bytes) atomic_fetch_add_explicit(&at[BYTES], bytes, memory_order_relaxed);
@@ -35,6 +47,7 @@ static inline void count(enum counter which, uint64_t bytes) {
 __attribute__((constructor)) static void map_counters(void) {
     const char *path = getenv("COUNT_MALLOC_FILE");
     if (!path) return;
+    thread_prefix = getenv("COUNT_MALLOC_THREADS");
     int file = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (file < 0) return;
     if (ftruncate(file, 0) == 0 && ftruncate(file, sizeof early) == 0) {
