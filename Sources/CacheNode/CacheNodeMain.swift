@@ -1,4 +1,4 @@
-// From a configuration to a running node, and back out.
+// Starts a node from its configuration, and shuts it down.
 internal import CLinux
 internal import Glibc
 public import Logging
@@ -14,13 +14,13 @@ public enum CacheNodeMain {
     /// Serves until SIGTERM, SIGINT, SIGUSR1 or `shutdown`.
     ///
     /// - Parameters:
-    ///   - configuration: What the node is told.
-    ///   - verbosity: How much `logger` keeps; changes with `verbosity` and with a reload.
-    ///   - logger: Where the node tells what happens.
-    ///   - http: Serves the admin pages; without it there are none.
-    ///   - reload: Reads the settings again, on SIGHUP; nil leaves them as they are.
+    ///   - configuration: The node's settings.
+    ///   - verbosity: The log level, which the `verbosity` command and a reload can change.
+    ///   - logger: The node's log.
+    ///   - http: Serves the admin pages; nil disables them.
+    ///   - reload: Rereads the settings on SIGHUP; it returns nil to keep the current ones.
     /// - Returns: The process's exit code.
-    /// - Throws: ``NodeError`` where the node could not start; nothing is left open then.
+    /// - Throws: ``NodeError`` if the node could not start; nothing is left open in that case.
     public static func run(
         _ configuration: NodeConfiguration, verbosity: LogVerbosity, logger: Logger,
         http: HTTPService? = nil, reload: () -> NodeConfiguration?
@@ -73,14 +73,14 @@ public enum CacheNodeMain {
         ProtectedMode.warn(configuration, listeners, logger)
         let threads = try Self.start(shared)
         let reader = try shared.startReadingBack()
-        // The threads of the admin pages inherit it.
+        // The threads that serve the admin pages inherit this lower priority.
         kiln_give_way()
         let merger = try HotKeyMerger.start(shared)
         let authWorker = try AuthWorker.start(shared)
         let control = try start?.run(shared)
         let endPages = try serve(pages, by: http, shared)
         defer { endPages?() }
-        // No first request waits for pages, and an idle node does not grow.
+        // Prepare memory now, so that the first requests don't wait and an idle node doesn't grow.
         var preparedMemory: UInt = 0
         shared.shards.pool.prepareMemory(&preparedMemory)
         try announce(shared, peers: sockets, pages: pages)
@@ -89,7 +89,7 @@ public enum CacheNodeMain {
         shared.announceStop(manager)
         let second = watchForSecondSignal(isFirst: shared.stopIsAsked.load(ordering: .relaxed))
         if let control {
-            // Others take over first: clients of this node are served until then.
+            // The node keeps serving its clients until other nodes have taken over its keys.
             shared.cluster?.post(.leave)
             pthread_join(control, nil)
         }
@@ -103,7 +103,7 @@ public enum CacheNodeMain {
         return 0
     }
 
-    /// Opens the sockets for other nodes; nil for a node that is alone.
+    /// Opens the peer sockets, or returns nil for a standalone node.
     static func openPeerSockets(
         _ configuration: NodeConfiguration, _ listeners: [Listener], _ opening: Opening
     ) throws(NodeError) -> PeerSockets? {
@@ -113,7 +113,7 @@ public enum CacheNodeMain {
             asksClients: configuration.asksWho)
     }
 
-    /// Tells where the node can be reached: first in the ports file, for scripts.
+    /// Announces the node's addresses, first in the ports file for scripts and then in the log.
     private static func announce(
         _ shared: NodeShared, peers: PeerSockets?, pages: HTTPSockets?
     ) throws(NodeError) {
@@ -125,7 +125,7 @@ public enum CacheNodeMain {
             if let pages { lines.append("http \(pages.port)\n") }
             try write(lines.joined(), to: path)
         }
-        // A node of a cluster serves when it has been let in: the control thread tells.
+        // A cluster node serves only after it is admitted, which the control thread announces.
         let isAlone = shared.cluster == nil
         shared.announce(isAlone ? "serving on" : "listening on")
         shared.cluster?.isAnnounced.store(true, ordering: .releasing)
@@ -134,7 +134,7 @@ public enum CacheNodeMain {
         }
     }
 
-    /// Hands the sockets of the admin pages over; gives what ends them.
+    /// Starts serving the admin pages, and returns a closure that stops them.
     private static func serve(
         _ pages: HTTPSockets?, by http: HTTPService?, _ shared: NodeShared
     ) throws(NodeError) -> (@Sendable () -> Void)? {
@@ -149,7 +149,7 @@ public enum CacheNodeMain {
 
     // MARK: Threads
 
-    /// Starts the loops; where that fails, none runs and the node's addresses are closed.
+    /// Starts the event loops; on failure, it stops them again and closes the listeners.
     static func start(_ shared: NodeShared) throws(NodeError) -> [pthread_t] {
         var threads: [pthread_t] = []
         do throws(NodeError) {
@@ -162,7 +162,7 @@ public enum CacheNodeMain {
                 threads.append(thread)
             }
         } catch {
-            // The first loop closes them when it ends.
+            // If the first loop has started, it closes the listeners when it ends.
             if threads.isEmpty { for listener in shared.listeners { close(listener.descriptor) } }
             shared.stop()
             for thread in threads { pthread_join(thread, nil) }
@@ -173,10 +173,10 @@ public enum CacheNodeMain {
 
     // MARK: Signals
 
-    /// Takes the signals of a crash back from Swift's backtracer, unless somebody has asked for it.
+    /// Disables Swift's backtracer for crash signals, unless `SWIFT_BACKTRACE` is set.
     ///
-    /// It would keep a crashed process alive, and its sockets open, for seconds: other nodes and
-    /// clients would wait for a dead one.
+    /// The backtracer would keep a crashed process's sockets open for seconds, and peers and
+    /// clients would wait for a dead node.
     private static func endCrashesAtOnce() {
         guard getenv("SWIFT_BACKTRACE") == nil else { return }
         for number in [SIGILL, SIGTRAP, SIGABRT, SIGFPE, SIGBUS, SIGSEGV, SIGQUIT] {
@@ -184,7 +184,7 @@ public enum CacheNodeMain {
         }
     }
 
-    /// All threads inherit the mask: signals are taken by `sigwait` on the main thread alone.
+    /// Blocks the signals in all threads, so that only `sigwait` on the main thread receives them.
     private static func blockSignals() {
         signal(SIGPIPE, SIG_IGN)
         var set = stopSignals()
@@ -194,7 +194,7 @@ public enum CacheNodeMain {
     private static func stopSignals() -> sigset_t {
         var set = sigset_t()
         sigemptyset(&set)
-        // SIGUSR1 is memcached's word for a stop in good order.
+        // memcached uses SIGUSR1 for a graceful stop.
         for number in [SIGTERM, SIGINT, SIGUSR1, SIGHUP] { sigaddset(&set, number) }
         return set
     }
@@ -231,7 +231,7 @@ public enum CacheNodeMain {
         }
     }
 
-    /// Takes over what can change while the node serves: ``LiveSettings``, memory and log.
+    /// Applies the settings that can change at run time: ``LiveSettings``, memory limit, log level.
     private static func adopt(_ configuration: NodeConfiguration, _ shared: NodeShared) {
         let connections = try? raiseDescriptorLimit(for: configuration)
         shared.live.adopt(configuration, connections: connections ?? shared.connectionLimit)
@@ -239,7 +239,7 @@ public enum CacheNodeMain {
         shared.verbosity.value = configuration.verbosity
         let (limit, shards) = (configuration.memoryLimitBytes, shared.shards)
         if shards.setLimit(limit, shared.logger) { return }
-        // More than the machine has is a typing error, not a wish for as much as there is.
+        // A limit above the machine's memory is probably a typo, so it is rejected, not clamped.
         shared.logger.warning(
             """
             the memory limit stays \(shards.pool.limitBytes >> 20) MiB: \(limit >> 20) is above \
@@ -247,8 +247,9 @@ public enum CacheNodeMain {
             """)
     }
 
-    /// A second one of these signals ends the process at once; `isFirst` says that the next one is
-    /// the first, as a client has asked for the stop.
+    /// Makes a second stop signal end the process immediately.
+    ///
+    /// If a client requested the stop, `isFirst` is true and the next signal counts as the first.
     private static func watchForSecondSignal(isFirst: Bool) -> pthread_t? {
         var thread = pthread_t()
         let failure = pthread_create(
@@ -271,11 +272,12 @@ public enum CacheNodeMain {
 
     // MARK: The process
 
-    /// Takes the places of standard input, output and error where the node was started without
-    /// them: a socket that got one of these numbers would be sent the log.
+    /// Opens /dev/null for any closed standard stream.
+    ///
+    /// Otherwise a socket could get one of these descriptors and receive the log.
     private static func holdStandardStreams() {
         for descriptor: Int32 in 0...2 where fcntl(descriptor, F_GETFD) < 0 {
-            // The lowest free number is given out.
+            // `open` returns the lowest free descriptor.
             _ = open("/dev/null", O_RDWR)
         }
     }
@@ -287,18 +289,17 @@ public enum CacheNodeMain {
         if MemoryShape.addressLimitBytes != nil { kiln_limit_arenas(4) }
     }
 
-    /// Descriptors a node needs besides its clients', and each loop of a clustered node for its
-    /// links to others and from them.
+    /// The descriptors that a node needs for itself, and that each loop needs for peer links.
     private static let (ownDescriptors, linkDescriptors) = (64, 32)
 
-    /// Descriptors that no client gets: other nodes and admin pages are served when clients have
-    /// taken all the rest.
+    /// Returns the number of descriptors withheld from clients, so that peers and the admin pages
+    /// can always connect.
     static func reservedDescriptors(_ configuration: NodeConfiguration) -> Int {
         let isClustered = configuration.cluster != nil
         return ownDescriptors + (isClustered ? configuration.threads * linkDescriptors : 0)
     }
 
-    /// Raises the soft limit as far as it goes; gives the connections that fit.
+    /// Raises the soft limit on open files as needed, and returns how many connections fit.
     static func raiseDescriptorLimit(
         for configuration: NodeConfiguration
     ) throws(NodeError) -> Int {
@@ -309,7 +310,7 @@ public enum CacheNodeMain {
         let reserved = reservedDescriptors(configuration)
         let greetings = configuration.cluster == nil ? 0 : ClusterStart.greetingLimit
         let needed = configuration.connectionLimit + reserved + greetings
-        // Nobody knows yet how many other nodes there will be, each with links to all loops.
+        // The number of peers is not known yet, and each peer has a link to every loop.
         let wanted = configuration.cluster == nil ? rlim_t(needed) : limit.rlim_max
         limit.rlim_cur = min(limit.rlim_max, max(limit.rlim_cur, wanted))
         setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
@@ -320,7 +321,7 @@ public enum CacheNodeMain {
         return min(configuration.connectionLimit, allowed - reserved)
     }
 
-    /// Says where fewer clients are served than `-c` allows.
+    /// Warns if the limit on open files allows fewer clients than `-c`.
     private static func warn(
         ofConnections limit: Int, _ configuration: NodeConfiguration, _ logger: Logger
     ) {
@@ -334,9 +335,9 @@ public enum CacheNodeMain {
             """)
     }
 
-    /// Writes the pid file, and gives the files to be removed at the end.
+    /// Writes the pid file, and returns the files to remove at exit.
     ///
-    /// Nobody who needs the cache is helped by a node that does not start for want of a pid file.
+    /// Failing to write the pid file is only a warning, because the cache works without it.
     private static func ownFiles(
         _ configuration: NodeConfiguration, _ logger: Logger
     ) -> [OwnFile] {
@@ -350,7 +351,7 @@ public enum CacheNodeMain {
         }
     }
 
-    /// Goes on as another user, whom `files` belong to from then on.
+    /// Switches to another user and makes that user the owner of `files`.
     static func become(_ name: String, with files: [OwnFile]) throws(NodeError) {
         guard getuid() == 0 || geteuid() == 0 else { return }
         guard let (user, group) = identity(of: name) else { throw .unknownUser(name) }
@@ -361,15 +362,16 @@ public enum CacheNodeMain {
         }
     }
 
-    /// A user by name, or by a number, which needs no entry among the machine's users: containers
-    /// have few.
+    /// Looks up a user by name or numeric ID.
+    ///
+    /// A numeric ID needs no entry in the user database, which containers often lack.
     private static func identity(of name: String) -> (uid_t, gid_t)? {
         if let entry = getpwnam(name) { return (entry.pointee.pw_uid, entry.pointee.pw_gid) }
         guard let number = uid_t(name), number != uid_t.max else { return nil }
         return (number, getpwuid(number)?.pointee.pw_gid ?? number)
     }
 
-    /// Writes a small file in one step: nobody reads half of it.
+    /// Writes a small file atomically.
     private static func write(_ text: String, to path: String) throws(NodeError) {
         let temporary = path + ".tmp"
         let descriptor = open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o644)

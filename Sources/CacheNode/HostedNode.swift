@@ -1,4 +1,4 @@
-// A node inside a process that has other things to do.
+// A node embedded in another program.
 internal import CLinux
 internal import Glibc
 public import Logging
@@ -6,11 +6,11 @@ internal import NodeMemory
 public import NodeTransport
 internal import Synchronization
 
-/// A node without a cluster that starts and stops while its process goes on.
+/// A standalone node that starts and stops within a host process.
 ///
-/// Unlike ``CacheNodeMain`` it leaves the process's signals, core dumps and standard streams as
-/// they are, and gives back all that it has taken, except for one thing: where the process's limit
-/// of open files is too low for its connections it raises it, and never lowers it again.
+/// Unlike ``CacheNodeMain``, it does not change the process's signals, core dumps or standard
+/// streams. It releases all its resources, with one exception: if it had to raise the limit on open
+/// files, it does not lower it again.
 public final class HostedNode: Sendable {
     private struct Running {
         let shared: NodeShared
@@ -30,11 +30,11 @@ public final class HostedNode: Sendable {
 
     deinit { stop() }
 
-    /// Starts a node; it serves when this returns.
+    /// Starts a node, which is serving when this returns.
     ///
-    /// - Precondition: The configuration has no cluster, whose members are processes of their own:
-    ///   one that must not go on, for what it finds on its disk, ends its process.
-    /// - Throws: ``NodeError``; nothing is left open then.
+    /// - Precondition: The configuration has no cluster. A cluster node needs its own process,
+    ///   because it exits if its data directory shows that it must not continue.
+    /// - Throws: ``NodeError``; nothing is left open in that case.
     public static func start(
         _ configuration: NodeConfiguration, logger: Logger
     ) throws(NodeError) -> HostedNode {
@@ -72,9 +72,9 @@ public final class HostedNode: Sendable {
         }
     }
 
-    /// Ends the node; clients have five seconds to read their last replies.
+    /// Stops the node, giving clients five seconds to read their last replies.
     ///
-    /// A second call only waits for the first.
+    /// A second call only waits for the first to finish.
     public func stop() {
         running.withLock { running in
             guard let node = running else { return }
@@ -88,7 +88,7 @@ public final class HostedNode: Sendable {
     }
 
     private static func startThreads(_ shared: NodeShared) throws(NodeError) -> Running {
-        // Threads inherit the mask: signals are for those of the process.
+        // The new threads inherit this mask, so signals go only to the host's threads.
         var (all, before) = (sigset_t(), sigset_t())
         sigfillset(&all)
         pthread_sigmask(SIG_SETMASK, &all, &before)
@@ -110,13 +110,13 @@ public final class HostedNode: Sendable {
         for thread in threads { pthread_join(thread, nil) }
     }
 
-    /// Frees what otherwise ends with the process; descriptors are closed with the last reference.
+    /// Frees the node's memory; descriptors are closed when their last reference goes away.
     private static func giveBack(_ shared: NodeShared) {
         for counters in shared.counters { counters.release() }
         shared.shards.release()
     }
 
-    /// Has memory ready before clients need it, as a process's main thread does elsewhere.
+    /// Prepares memory ahead of use, as the main thread does in ``CacheNodeMain``.
     private static func prepareMemory(_ shared: NodeShared) {
         var prepared: UInt = 0
         var hugePages = Array(repeating: 0, count: shared.shards.count)

@@ -1,5 +1,4 @@
-// Writes the items to a disk when the node has been told to stop (`--save-to`), and has them read
-// back by the next process.
+// Preserves the items when the node stops, and loads those that the previous process saved.
 internal import DataPlane
 internal import Glibc
 internal import Logging
@@ -12,7 +11,7 @@ internal import Storage
 internal import Synchronization
 
 extension NodeShared {
-    /// Starts the thread that reads saved items back; nil where there are none.
+    /// Starts the thread that loads saved items, or returns nil if there are none.
     func startReadingBack() throws(NodeError) -> pthread_t? {
         guard let items = shards.file?.saved else { return nil }
         return try NodeThread.start("kiln-restore") {
@@ -80,14 +79,14 @@ extension NodeShared {
             return logger.notice(
                 "no items are saved: a node of a cluster needs --data-dir to restore them")
         }
-        // Finding out what was read most is part of the time.
+        // Ranking the segments counts toward the timeout.
         let end = clock.now.advanced(by: .seconds(configuration.saveSeconds))
         memory.save(
             segmentsToSave(memory), to: path, from: shards.pool, infos: shards.infos, until: end,
             clock, logger)
     }
 
-    /// The segments with items, the most read first.
+    /// Returns the segments that hold items, most read first.
     private func segmentsToSave(_ memory: MemoryFile) -> [(segment: SavedSegment, slot: Int)] {
         var found: [(segment: SavedSegment, slot: Int, heat: UInt64)] = []
         let end = memory.header.slotEnd
@@ -131,10 +130,10 @@ extension NodeConfiguration {
 }
 
 extension ClusterShared {
-    /// Returns true if the cluster's table has the process whose items there are.
+    /// Returns true if the routing table lists this node with the given boot ID.
     ///
-    /// Nobody else has taken over its keys then. It is a former one where this one was not let in
-    /// yet.
+    /// In that case no other node has taken over the keys. The boot ID is a previous process's if
+    /// this process has not been admitted yet.
     fileprivate func knows(_ life: UInt64) -> Bool {
         let members = table.withLock { $0 }?.topology.members ?? []
         return members.contains { $0.id == member.id && $0.incarnation == life }

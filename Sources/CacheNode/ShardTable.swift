@@ -1,4 +1,4 @@
-// All shards of a node, and the memory they live on.
+// All shards of a node and their memory.
 internal import CIntrinsics
 internal import CLinux
 internal import Coherence
@@ -11,9 +11,9 @@ internal import Primitives
 internal import Storage
 internal import Synchronization
 
-/// One shard and its lock; lives at a fixed address.
+/// One shard and its lock, stored at a fixed address.
 struct ShardCell: ~Copyable {
-    /// Guards ``shard``, where the node has more than one loop.
+    /// Guards ``shard`` if the node has more than one event loop.
     let lock = Mutex(())
     var shard: ShardInstance
 
@@ -22,27 +22,27 @@ struct ShardCell: ~Copyable {
     }
 }
 
-/// The bytes that all shards have for copies of other nodes' keys.
+/// The total bytes that all shards use for copies of other nodes' keys.
 private final class CopiedBytes: Sendable {
     private let bytes = Atomic<Int>(0)
 
-    /// Adds to them, and gives the sum.
+    /// Adds to the total and returns the new total.
     func add(_ more: Int) -> Int { bytes.wrappingAdd(more, ordering: .relaxed).newValue }
 }
 
-/// The way to each shard of a node.
+/// Provides access to the shards of a node.
 ///
-/// `@unchecked Sendable`: the cells never move, are created before the first loop starts and live
-/// until the last one has ended; each is only touched under its own lock.
+/// `@unchecked Sendable`: the cells never move, they outlive all event loops, and each is accessed
+/// only under its own lock.
 struct ShardAccess: @unchecked Sendable {
     let count: Int
     let cells: UnsafeMutableRawPointer
-    /// True if one loop has all shards to itself: it needs no locks then.
+    /// True if there is only one event loop, which then needs no locks.
     let isSingleLoop: Bool
     let probes: UnsafePointer<IndexProbe>
     let secret: UInt64
 
-    /// Bytes from one cell to the next: whole pairs of cache lines, as processors fetch two.
+    /// The stride of the cells, a multiple of two cache lines because CPUs fetch lines in pairs.
     static let cellBytes = (MemoryLayout<ShardCell>.size + 127) & ~127
 
     @inline(__always)
@@ -50,7 +50,7 @@ struct ShardAccess: @unchecked Sendable {
         (cells + number &* Self.cellBytes).assumingMemoryBound(to: ShardCell.self)
     }
 
-    /// Fetches a shard's lock and counters, which another loop may have used last, ahead of
+    /// Prefetches a shard's lock and counters, which another loop may have used last, for
     /// ``withShard(_:_:)``.
     @inline(__always)
     func prefetch(_ number: Int) {
@@ -58,7 +58,7 @@ struct ShardAccess: @unchecked Sendable {
         kiln_prefetch_write(cells + number &* Self.cellBytes)
     }
 
-    /// The shard of a key: bits of the mixed hash that neither index nor tag uses much.
+    /// Returns a key's shard, using bits of the mixed hash that the index and the tag barely use.
     @inline(__always)
     func shard(of hash: KeyHash) -> Int {
         Int(truncatingIfNeeded: hash.mixed(with: secret) &>> 40) & (count &- 1)
@@ -73,33 +73,33 @@ struct ShardAccess: @unchecked Sendable {
         return cell.pointee.lock.withLock { _ in body(&cell.pointee.shard) }
     }
 
-    /// Calls `body` with each shard that one of `loops` loops looks after.
+    /// Calls `body` with each shard that the given loop maintains.
     func forEach(of loop: Int, among loops: Int, _ body: (inout ShardInstance) -> Void) {
         for number in stride(from: loop, to: count, by: loops) { withShard(number) { body(&$0) } }
     }
 }
 
-/// All shards of a node, and the memory they live on.
+/// All shards of a node and their memory.
 struct ShardTable: Sendable {
-    /// The shards as loops use them; a flat value, so that reaching a shard counts no references.
+    /// The loops' view of the shards, a plain value so that access needs no reference counting.
     let access: ShardAccess
     let pool: SharedPool
     let memories: [StoreMemory]
     let segmentBytes: Int
     private let shape: MemoryShape
     private let indexes: IndexRanges
-    /// The memory that all shards share: their segments, and the notes on them.
+    /// The address ranges that all shards share: the segments and their infos.
     private let ranges: [AddressRange]
     let file: MemoryFile?
 
-    /// The ownership epoch of a node that is alone: CAS uniques then begin at 1, as some clients
-    /// read 32 bits.
+    /// The ownership epoch of a standalone node.
+    ///
+    /// With epoch 0, CAS uniques start at 1, which suits clients that read only 32 bits.
     private static let loneEpoch: UInt64 = 0
-    /// This part of the memory may hold copies of other nodes' keys: a twentieth.
+    /// Copies of other nodes' keys may take a twentieth of the memory.
     private static let copyPart = 20
 
-    /// Makes the shards, on memory that ends with the process, or in a file that has what a former
-    /// one has left.
+    /// Creates the shards in process memory, or in `file` with any items of the previous process.
     init(_ configuration: NodeConfiguration, in file: MemoryFile? = nil) throws(NodeError) {
         let shape = MemoryShape(configuration.memory)
         let (limit, shards) = (shape.limitBytes, shape.shards)
@@ -134,7 +134,7 @@ struct ShardTable: Sendable {
         let indexes = try IndexRanges(segments, infos, shape)
         memories = indexes.memories
         self.indexes = indexes
-        // One large hot value may take more than a shard's part of it.
+        // The budget is shared, because one large hot value may exceed a single shard's share.
         let copiedBytes = CopiedBytes()
         let copies = RemoteCopies.Budget { copiedBytes.add($0) }
         for shard in 0..<shards {
@@ -159,7 +159,7 @@ struct ShardTable: Sendable {
             secret: secret)
     }
 
-    /// Addresses for the segments and their infos.
+    /// Returns the address ranges for the segments and their infos.
     private static func ranges(
         _ shape: MemoryShape, _ file: MemoryFile?
     ) throws(NodeError) -> (segments: AddressRange, infos: AddressRange) {
@@ -174,7 +174,7 @@ struct ShardTable: Sendable {
         _ shard: Int, _ store: consuming Store, _ configuration: NodeConfiguration,
         _ shape: MemoryShape, _ copies: RemoteCopies.Budget
     ) -> ShardInstance {
-        // Versions go on from those of a former process.
+        // Versions continue from those of the previous process.
         let latest = store.latestVersion.value
         let counter = latest & (1 << Version.counterBits - 1)
         var instance = ShardInstance(
@@ -184,15 +184,15 @@ struct ShardTable: Sendable {
         instance.remoteCopies.byteLimit = shape.limitBytes / copyPart
         instance.remoteCopies.budget = copies
         if configuration.cluster != nil && configuration.fillLimit > 0 {
-            // Keys spread evenly: each shard has its part, and none has to ask the others.
+            // Keys spread evenly, so each shard enforces its share of the limit independently.
             instance.fills.shieldLimit = max(1, configuration.fillLimit / shape.shards)
         }
         return instance
     }
 
-    /// Gives all memory back, for a process that goes on without the node.
+    /// Frees all memory, for a host process that continues without the node.
     ///
-    /// No thread may use a shard any more.
+    /// No thread may use a shard afterwards.
     func release() {
         for shard in 0..<count {
             (access.cells + shard * ShardAccess.cellBytes).assumingMemoryBound(to: ShardCell.self)
@@ -208,8 +208,7 @@ struct ShardTable: Sendable {
     /// The highest memory limit that can be set while the node serves.
     var highestLimitBytes: Int { shape.highestLimitBytes }
 
-    /// Sets the memory limit while the node serves; false where it is too high, and stays as it
-    /// was.
+    /// Changes the memory limit, or returns false if it is above ``highestLimitBytes``.
     func setLimit(_ bytes: Int, _ logger: Logger) -> Bool {
         guard bytes <= highestLimitBytes else { return false }
         let before = pool.limitBytes
@@ -221,20 +220,19 @@ struct ShardTable: Sendable {
         return true
     }
 
-    /// Turns the parts of the indexes that are full into huge pages, one at a time.
+    /// Collapses the fully used parts of the indexes into huge pages, one at a time.
     ///
-    /// Asking for huge pages beforehand would take two megabytes where a small index needs a few
-    /// pages.
+    /// Requesting huge pages up front would spend 2 MiB on an index that needs only a few pages.
     ///
-    /// - Parameter done: Huge pages made so far, by shard.
+    /// - Parameter done: The number of huge pages created so far for each shard.
     func collapseIndexes(_ done: inout [Int]) {
-        // The system may have had no memory for one that has grown.
+        // Retry for any index that could not get memory when it grew.
         indexes.makeRoom()
         for shard in 0..<count {
             let full = memories[shard].indexBytesInUse / AddressRange.hugePageBytes
             while done[shard] < full {
                 let start = memories[shard].index + UInt(done[shard] * AddressRange.hugePageBytes)
-                // Where the system has no huge page to give, small ones serve.
+                // If no huge page is available, the small pages stay in use.
                 _ = kiln_collapse(
                     UnsafeMutableRawPointer(bitPattern: start), UInt(AddressRange.hugePageBytes))
                 done[shard] += 1
@@ -244,7 +242,7 @@ struct ShardTable: Sendable {
 
     var count: Int { access.count }
 
-    /// The address of the table of segments' infos.
+    /// The address of the table of segment infos.
     var infos: UInt { ranges[1].start }
 
     func withShard<R: ~Copyable>(_ number: Int, _ body: (inout ShardInstance) -> sending R)

@@ -1,29 +1,29 @@
-// Address space that becomes memory piece by piece, so that the memory limit can be raised.
+// Reserved address space that is committed gradually, so that the memory limit can be raised.
 internal import CLinux
 internal import Glibc
 package import NodeTransport
 
-/// Addresses taken for one purpose, of which the first can be used.
+/// A reserved range of addresses whose first part is usable.
 ///
-/// The others have no access rights. A system that grants no more memory than it has
-/// (`vm.overcommit_memory` 2) counts only what can be written to.
+/// The rest is mapped without access rights. With strict overcommit accounting
+/// (`vm.overcommit_memory` 2), only writable memory counts.
 package struct AddressRange: Sendable {
-    /// The first address: where a huge page may begin, if it is to have some.
+    /// The first address, aligned to a huge page if the range uses huge pages.
     package let start: UInt
-    /// Its length, in use or not.
+    /// The reserved length, including the part that is not usable yet.
     package let byteCount: Int
-    /// Bytes from its beginning that can be read and written; they read as zero at first.
+    /// The length of the readable and writable prefix, which is initially zeroed.
     private(set) var usableBytes = 0
-    /// All that was taken, so that it can begin where a huge page may.
+    /// The whole mapping, including the padding for alignment.
     private let mapping: (start: UInt, byteCount: Int)
-    /// The file that keeps room for what is in use, and where the range begins in it.
+    /// The file in which the usable part is allocated, and the range's offset in that file.
     private var file: (descriptor: Int32, offset: Int)?
 
     package static let hugePageBytes = 2 << 20
-    /// Rights change in steps of this: the largest page size that Linux runs with.
+    /// The granularity of access rights, which is the largest page size that Linux uses.
     private static let pageBytes = 64 << 10
 
-    /// Takes addresses for `bytes`, none of them usable yet.
+    /// Reserves `bytes` of address space without making any of it usable.
     package init(_ bytes: Int, hasHugePages: Bool = true) throws(NodeError) {
         byteCount = Self.rounded(bytes)
         let flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE
@@ -36,7 +36,7 @@ package struct AddressRange: Sendable {
         mapping = (UInt(bitPattern: taken), byteCount + size)
     }
 
-    /// Takes addresses for a file, the first `usable` bytes of them to be used at once.
+    /// Maps a file and makes its first `usable` bytes usable.
     package init(_ bytes: Int, usable: Int, of file: Int32) throws(NodeError) {
         try self.init(bytes)
         let flags = MAP_SHARED | MAP_FIXED | MAP_NORESERVE
@@ -55,32 +55,31 @@ package struct AddressRange: Sendable {
         mapping = (start, 0)
     }
 
-    /// A part of the addresses, which are given back with the whole.
+    /// Returns a subrange, which is released together with the whole range.
     ///
     /// - Parameters:
-    ///   - offset: Where it begins.
+    ///   - offset: The start of the subrange.
     ///   - count: Its length.
-    ///   - file: The file that is to keep room for what is in use, where somebody else doesn't see
-    ///     to that.
-    /// - Returns: The part, none of it usable yet.
+    ///   - file: The file in which to allocate the usable part; nil if the caller allocates it.
+    /// - Returns: The subrange, with nothing usable yet.
     package func part(_ offset: Int, _ count: Int, of file: Int32?) -> AddressRange {
         AddressRange(start + UInt(offset), count, file.map { ($0, offset) })
     }
 
-    /// Gives addresses and memory back; nobody may use them any more.
+    /// Unmaps the range, which must not be used afterwards.
     package func release() {
         if mapping.byteCount == 0 { return }
         munmap(UnsafeMutableRawPointer(bitPattern: mapping.start), mapping.byteCount)
     }
 
-    /// Takes addresses for `most` bytes, the first `bytes` of them to be used at once.
+    /// Reserves `most` bytes of address space and makes the first `bytes` usable.
     package init(_ bytes: Int, most: Int, hasHugePages: Bool) throws(NodeError) {
         try self.init(most, hasHugePages: hasHugePages)
         guard makeUsable(bytes) else { throw .cannotReserveMemory(bytes: bytes) }
     }
 
-    /// Has the first `bytes` ready for use, and `ahead` more where the system has them; false where
-    /// it has no memory for so much.
+    /// Makes the first `bytes` usable, plus `ahead` more if possible, and returns false if the
+    /// system is out of memory.
     package mutating func makeUsable(_ bytes: Int, ahead: Int = 0) -> Bool {
         guard bytes > usableBytes else { return true }
         guard bytes <= byteCount else { return false }

@@ -1,18 +1,18 @@
-// Room for the indexes of all shards, which grow with what is stored and with the memory limit.
+// Memory for the shards' indexes, which grow with the number of items and the memory limit.
 package import NodeTransport
 package import Storage
 internal import Synchronization
 
-/// The addresses of all shards' indexes, which become usable as the indexes grow.
+/// The address ranges of all shards' indexes, which are committed as the indexes grow.
 package final class IndexRanges: Sendable {
-    /// One shard's.
+    /// The ranges of one shard's index and overflow buckets.
     private struct Pair {
         var index: AddressRange
         var overflow: AddressRange
         let geometry: AddressRange
         let memory: StoreMemory
 
-        /// Takes addresses for `most` bytes of each.
+        /// Reserves `most` bytes for the index, and as many for its overflow buckets.
         init(_ segments: AddressRange, _ infos: AddressRange, most: Int) throws(NodeError) {
             let first = IndexRanges.stepBytes
             let most = max(first, most)
@@ -28,20 +28,21 @@ package final class IndexRanges: Sendable {
 
     private struct State {
         var pairs: [Pair]
-        /// Bytes that each index may take, and its overflow buckets again.
+        /// The size limit of each index, and separately of its overflow buckets.
         var limitBytes: Int
     }
 
-    /// Bytes that become usable at a time, at the least.
+    /// The minimum number of bytes committed at a time.
     private static let stepBytes = 1 << 20
-    /// An index with less room than this gets more; it tells the pool of each 64 KiB that it grows.
+    /// An index is extended when it has less free space than this; it reports its growth to the
+    /// pool every 64 KiB.
     private static let leastRoomBytes = stepBytes / 2
 
     /// The memory of each shard.
     package let memories: [StoreMemory]
     private let state: Mutex<State>
 
-    /// Takes addresses for the indexes of all shards that share `segments`.
+    /// Reserves address space for the indexes of all shards that share `segments`.
     package init(
         _ segments: AddressRange, _ infos: AddressRange, _ shape: MemoryShape
     ) throws(NodeError) {
@@ -53,7 +54,7 @@ package final class IndexRanges: Sendable {
         state = Mutex(State(pairs: pairs, limitBytes: limit))
     }
 
-    /// Gives all of it back.
+    /// Unmaps all ranges.
     package func release() {
         state.withLock { state in
             for pair in state.pairs {
@@ -68,7 +69,7 @@ package final class IndexRanges: Sendable {
         makeRoom()
     }
 
-    /// Sees to it that every index has room to grow, as far as it may and the system has memory.
+    /// Commits memory for every index to grow into, within its limit and the available memory.
     package func makeRoom() {
         state.withLock { state in
             for shard in state.pairs.indices {
@@ -77,7 +78,7 @@ package final class IndexRanges: Sendable {
         }
     }
 
-    /// The same for one shard's index, which has grown.
+    /// Commits more memory for one shard's index after it has grown.
     package func makeRoom(for shard: Int) {
         state.withLock { Self.makeRoom(for: &$0.pairs[shard], $0.limitBytes) }
     }
@@ -87,7 +88,7 @@ package final class IndexRanges: Sendable {
         let used = pair.memory.indexBytesInUse
         guard pair.index.usableBytes < min(limit, used + leastRoomBytes) else { return }
         let wanted = min(limit, used + max(stepBytes, used / 8))
-        // An index that may not grow any more takes overflow buckets instead.
+        // An index that can't grow any further uses overflow buckets instead.
         guard pair.index.makeUsable(wanted),
             pair.overflow.makeUsable(wanted)
         else { return }

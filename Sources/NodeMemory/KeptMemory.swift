@@ -1,22 +1,21 @@
-// Memory that the service manager keeps while the node is away: systemd's "file descriptor store",
-// see sd_pid_notify_with_fds(3) and sd_listen_fds(3).
+// Memory that systemd's file descriptor store keeps while the node restarts; see
+// sd_pid_notify_with_fds(3) and sd_listen_fds(3).
 internal import CLinux
 internal import Glibc
 internal import Logging
 
 extension ServiceManager {
-    /// The word that stands for the manager where a path could stand.
+    /// The value of `--memory-file` that selects the file descriptor store instead of a path.
     package static let name = "systemd"
-    /// The name by which the manager knows the memory.
+    /// The name of the descriptor in the store.
     private static let memoryName = "kiln-memory"
-    /// The first descriptor that a manager hands over.
+    /// The first descriptor that systemd passes to a process (`SD_LISTEN_FDS_START`).
     private static let firstDescriptor: Int32 = 3
 
-    /// Returns a file in memory that the manager keeps: that of a former process, or a new one; -1
-    /// where there is none, with the reason in `errno`.
+    /// Returns the previous process's memory file or a new stored one, or -1 with `errno` set.
     func keptMemory() -> Int32 {
         let kept = Self.takeDescriptors()
-        // There is never more than one, unless somebody else put it there.
+        // The node stores only one descriptor; any others came from another program.
         for descriptor in kept.dropFirst() { close(descriptor) }
         if let first = kept.first { return first }
         let descriptor = kiln_memory_file(Self.memoryName)
@@ -26,20 +25,21 @@ extension ServiceManager {
         return descriptor
     }
 
-    /// Has the manager forget the memory of a former process.
+    /// Frees the previous process's memory and removes it from the store.
     func forgetMemory(_ logger: Logger) {
         let kept = Self.takeDescriptors()
         guard !kept.isEmpty else { return }
         logger.notice("the items that systemd kept are discarded: memory-file is no longer systemd")
         for descriptor in kept {
-            // The manager may have another descriptor of it for some moments.
+            // Truncating frees the memory now, even if systemd keeps its descriptor a little
+            // longer.
             _ = ftruncate(descriptor, 0)
             close(descriptor)
         }
         tell("FDSTOREREMOVE=1\nFDNAME=\(Self.memoryName)")
     }
 
-    /// Finds the descriptors of that name that the process was started with.
+    /// Returns the inherited descriptors that are named `memoryName`.
     private static func takeDescriptors() -> [Int32] {
         guard let receiver = number("LISTEN_PID"), receiver == getpid(),
             let count = number("LISTEN_FDS"), count > 0, let names = getenv("LISTEN_FDNAMES")

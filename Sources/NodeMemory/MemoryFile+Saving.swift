@@ -1,4 +1,4 @@
-// Writes the items to a disk at the end of the process (`--save-to`).
+// Writes the items to disk when the node stops (`--save-to`).
 internal import Glibc
 package import Logging
 package import NodeTransport
@@ -6,23 +6,24 @@ package import Primitives
 package import Storage
 
 extension MemoryFile {
-    /// A disk is asked to be done so often, so that the end of the time is met.
+    /// The file is synced after this many bytes, so that the final sync does not overrun the
+    /// timeout.
     private static let syncBytes = 32 << 20
-    /// A file system keeps so much for others: the cluster's log may lie there, too.
+    /// Space left free on the file system, which may also hold the cluster's log.
     private static let spareBytes = 64 << 20
     /// An allowance for the file system's own blocks and for rounding up to whole blocks.
     private static let overheadBytes = 256 << 10
 
-    /// Writes items to a file, as far as there is time and room; what becomes of it is logged.
+    /// Writes as many items to a file as time and space allow, and logs the result.
     ///
     /// - Parameters:
-    ///   - segments: Where they are, the most read first.
+    ///   - segments: The segments to write, most read first.
     ///   - path: The file.
-    ///   - pool: Has the segments.
-    ///   - infos: The address of the table of segments' infos.
-    ///   - end: The time until which it may take.
-    ///   - clock: Tells the time.
-    ///   - logger: Hears of the end.
+    ///   - pool: The pool that holds the segments.
+    ///   - infos: The address of the table of segment infos.
+    ///   - end: The deadline.
+    ///   - clock: The node's clock.
+    ///   - logger: The node's log.
     package func save(
         _ segments: [(segment: SavedSegment, slot: Int)], to path: String, from pool: SharedPool,
         infos: UInt, until end: Instant, _ clock: NodeClock, _ logger: Logger
@@ -47,7 +48,7 @@ extension MemoryFile {
         }
     }
 
-    /// Leaves a file of somebody else alone.
+    /// Throws if `path` names a file that Kiln did not write.
     private static func check(_ path: String) throws(SavedFile.Problem) {
         let descriptor = SavedFile.open(path)
         if descriptor < 0 && errno == ENOENT { return }
@@ -67,11 +68,11 @@ extension MemoryFile {
             throw .system("can't be written with 64 MiB left free", code: ENOSPC)
         }
         noteClocks()
-        // The next process knows by it that it may remove half a file.
+        // The magic number tells the next process that it may remove a partial file.
         var magic = SavedFile.magic
         try SavedFile.check(
             withUnsafeBytes(of: &magic) { SavedFile.write(descriptor, $0, at: 0) })
-        // The list has its room before the items take all that is left.
+        // Reserve space for the list before the items fill the disk.
         var list = [UInt8](repeating: 0, count: segments.count * SavedFile.entryBytes)
         try SavedFile.check(
             list.withUnsafeBytes { SavedFile.write(descriptor, $0, at: file.list) })
@@ -84,7 +85,7 @@ extension MemoryFile {
                 count: segment.usedBytes)
             let hasRoom = Self.hasRoom(descriptor, for: bytes.count)
             let code = hasRoom ? SavedFile.write(descriptor, bytes, at: place) : ENOSPC
-            // Those that were read most are worth having without the others.
+            // The most read segments are worth keeping even if the rest does not fit.
             if [ENOSPC, EDQUOT].contains(code) && count > 0 {
                 shortage = "the disk is full, except for the 64 MiB that are left free"
                 break
@@ -125,7 +126,7 @@ extension MemoryFile {
         return free >= bytes + spareBytes + overheadBytes
     }
 
-    /// Writes the list, and the first page, without which there is nothing.
+    /// Writes the list and then the first page, which makes the file valid.
     private func finish(
         _ file: SavedFile, _ list: ArraySlice<UInt8>, _ count: Int,
         _ descriptor: Int32

@@ -1,4 +1,4 @@
-// A file for the segments of all shards, so that items survive the process (`--memory-file`).
+// A file that holds the segments of all shards, so that items survive a restart (`--memory-file`).
 internal import CLinux
 internal import Glibc
 package import Logging
@@ -7,15 +7,13 @@ internal import Primitives
 package import Storage
 internal import Synchronization
 
-/// The memory that a node's segments lie in, where their items outlive the process: a file, mapped
-/// and locked against other nodes, or memory of the process that is saved to a disk at its end.
+/// The memory for the segments of a node whose items survive a restart.
 ///
-/// A file is as long as the addresses that segments may have, and takes room only for those in use.
-/// Room is asked for before anything is written: a full file system would end the process
-/// otherwise.
+/// It is either a mapped file, locked against other nodes, or process memory that is saved to disk
+/// when the node stops. The file is sparse and as long as the segments' address range. Space is
+/// allocated before it is written, because writing to a hole on a full file system raises SIGBUS.
 package final class MemoryFile: Sendable {
-    /// The reason why there is none: the cache lies in ordinary memory then, and ends with the
-    /// process.
+    /// The reason why the file can't be used, in which case the cache uses ordinary memory.
     private enum Problem: Error {
         case system(String, code: Int32)
         case noManager
@@ -33,13 +31,13 @@ package final class MemoryFile: Sendable {
     }
 
     package let path: String
-    /// True if it has what a former process has left.
+    /// True if the memory holds items of the previous process, or will load them.
     private let warmth = Atomic(false)
     package var isWarm: Bool { warmth.load(ordering: .relaxed) }
-    /// The node's clock: that of the former process.
+    /// The node's clock, which continues from the previous process after a warm start.
     package let clock: NodeClock
     private let shape: LastingShape
-    /// nil for memory of the process.
+    /// The open file; nil for process memory.
     private let descriptor: Int32?
     private let range: AddressRange
     private let savedItems: SavedItems?
@@ -48,16 +46,16 @@ package final class MemoryFile: Sendable {
     /// The node's log.
     let logger: Logger
 
-    /// Items that a former process has saved to a disk, and that are yet to be read back.
+    /// The items that the previous process saved to disk, if they are to be loaded.
     package var saved: SavedItems? { isWarm ? savedItems : nil }
 
-    /// True for a file: other memory has huge pages from the beginning, where there are some.
+    /// True for a file; process memory has huge pages from the start if they are available.
     var hasSmallPages: Bool { descriptor != nil }
 
-    /// The facts that a node begins with.
+    /// The header at the start of the memory.
     package var header: LastingHeader { LastingHeader(at: range.start) }
 
-    /// Header and records.
+    /// The bytes of the header and the shards' records.
     package var head: UnsafeRawBufferPointer {
         UnsafeRawBufferPointer(
             start: UnsafeRawPointer(bitPattern: range.start), count: shape.infos)
@@ -68,25 +66,25 @@ package final class MemoryFile: Sendable {
         range.start + UInt(LastingShape.record(of: shard))
     }
 
-    /// The infos of the segments.
+    /// The table of segment infos.
     package var infos: AddressRange {
         range.part(shape.infos, shape.segments - shape.infos, of: descriptor)
     }
 
-    /// The segments; their room is asked for one by one, see ``allocate(_:_:)``.
+    /// The segments, whose space is allocated one by one with ``allocate(_:_:)``.
     package var segments: AddressRange {
         range.part(shape.segments, shape.byteCount - shape.segments, of: nil)
     }
 
     // MARK: Opening
 
-    /// Gives a former process time to end: so many times, so long each.
+    /// The number of attempts to lock the file while a previous process exits, and their interval.
     private static let (lockTries, lockMicroseconds) = (200, useconds_t(10_000))
 
-    /// Opens the file that the settings name, or takes memory for items that are to be saved.
+    /// Opens the memory file, or reserves process memory if items are only saved to disk.
     ///
-    /// - Returns: nil where items end with the process; where they should not, that is logged.
-    /// - Throws: ``NodeError`` where another node uses the file.
+    /// - Returns: nil if items will not survive a restart; this is logged if it is unintended.
+    /// - Throws: ``NodeError`` if another node uses the memory file or the `--save-to` path.
     package static func open(
         _ settings: MemorySettings, _ manager: ServiceManager?, _ logger: Logger
     ) throws(NodeError) -> MemoryFile? {
@@ -129,7 +127,8 @@ package final class MemoryFile: Sendable {
         } catch {
             logger.warning("items end with the process: \(path) can't hold them, \(error.reason)")
             guard descriptor >= 0 else { return nil }
-            // The node serves without it: what it has would be old for the next process.
+            // The node will serve without the file, so its items would be stale for the next
+            // process.
             if isOwn(descriptor), ftruncate(descriptor, 0) != 0 {
                 logger.warning("\(path) could not be emptied, and its items are old: delete it")
             }
@@ -185,7 +184,7 @@ package final class MemoryFile: Sendable {
                 clock = NodeClock(origin: origin)
                 savedItems = nil
                 warmth.store(true, ordering: .relaxed)
-                // Saved items are the same, or older.
+                // The saved items are no newer than those in the memory file.
                 if let path = settings.saveFile {
                     SavedItems.discard(path, logger)
                     SavedItems.discard(path + SavedFile.temporarySuffix, logger)
@@ -227,9 +226,9 @@ package final class MemoryFile: Sendable {
         header.isMarked = CopyMark.ensure(on: descriptor, after: shape.byteCount)
     }
 
-    /// Has a file ready to be mapped.
+    /// Prepares a file for mapping.
     ///
-    /// - Returns: The length that it had; 0 for a new one.
+    /// - Returns: The file's previous length, which is 0 for a new file.
     private static func prepare(_ descriptor: Int32, _ shape: LastingShape) throws(Problem) -> Int {
         var status = stat()
         guard fstat(descriptor, &status) == 0, status.st_mode & S_IFMT == S_IFREG else {
@@ -237,7 +236,7 @@ package final class MemoryFile: Sendable {
         }
         let length = Int(status.st_size)
         guard length == 0 || isOwn(descriptor) else { throw .foreign }
-        // Whoever reads it has all values.
+        // The file contains all values, so only its owner may read it.
         guard fchmod(descriptor, 0o600) == 0 else {
             throw .system("its mode can't be changed", code: errno)
         }
@@ -249,13 +248,13 @@ package final class MemoryFile: Sendable {
         return length
     }
 
-    /// Returns true if Kiln has made the file: another one is not touched.
+    /// Returns true if Kiln created the file; other files are never modified.
     private static func isOwn(_ descriptor: Int32) -> Bool {
         var first: UInt64 = 0
         return pread(descriptor, &first, 8, 0) == 8 && first == LastingHeader.magic
     }
 
-    /// Has all of it read as zero, but for the mark of a file.
+    /// Zeroes the memory, except for a file's magic number.
     private static func empty(
         _ file: Int32?, _ range: AddressRange, _ shape: LastingShape
     ) throws(Problem) {
@@ -264,7 +263,7 @@ package final class MemoryFile: Sendable {
     }
 
     private static func begin(_ file: Int32, _ shape: LastingShape) throws(Problem) {
-        // It has its mark before it has a length: without one it would be taken for another's.
+        // The magic number is written first, or a crash could leave a file that looks foreign.
         var mark = LastingHeader.magic
         guard ftruncate(file, 0) == 0, pwrite(file, &mark, 8, 0) == 8,
             ftruncate(file, off_t(shape.byteCount)) == 0
@@ -272,18 +271,19 @@ package final class MemoryFile: Sendable {
         try makeRoom(file, shape)
     }
 
-    /// Has room for the header and the shards' records.
+    /// Allocates space for the header and the shards' records.
     private static func makeRoom(_ file: Int32, _ shape: LastingShape) throws(Problem) {
         let code = kiln_allocate(file, 0, shape.infos)
         guard code == 0 else { throw .system("there is no room", code: code) }
     }
 
-    /// The life whose items a node of a cluster has found; 0 where it has none that the cluster may
-    /// still know of: they are forgotten then.
+    /// Returns the boot ID of the process whose items this cluster node inherits.
+    ///
+    /// If the items do not belong to `cluster`, they are discarded and the result is 0.
     package func heritage(in cluster: UInt64, _ logger: Logger) -> UInt64 {
         let owner = header.owner
         if isWarm, cluster != 0, owner.cluster == cluster { return owner.life }
-        // No node that is alone may take what it will hold.
+        // This keeps a standalone node from using the items that will be stored here.
         defer { header.owner = (.max, 0) }
         guard isWarm else { return 0 }
         logger.notice("the cache begins empty: \(path) is not from this cluster")
@@ -298,10 +298,9 @@ package final class MemoryFile: Sendable {
         return 0
     }
 
-    /// The number up to which the shards know the flushes of the cluster; 0 where they have no
-    /// items.
+    /// The number of the last cluster flush that all shards know, or 0 after a cold start.
     ///
-    /// It is to be read before they are opened.
+    /// Read this before the shards are opened.
     package var knownFlush: UInt64 { isWarm ? shape.knownFlush(in: range.start) : 0 }
 
     /// Logs the items that are lost because the previous process had not loaded them yet.
@@ -313,7 +312,7 @@ package final class MemoryFile: Sendable {
 
     // MARK: Using it
 
-    /// Has the file system keep room for some bytes of the segments; false where it has none.
+    /// Allocates file space for part of the segments, and returns false if there is none.
     package func allocate(_ offset: Int, _ count: Int) -> Bool {
         guard let descriptor else { return true }
         return kiln_allocate(descriptor, shape.segments + offset, count) == 0
@@ -330,7 +329,7 @@ package final class MemoryFile: Sendable {
         return Int(status.st_blocks) * 512 + free - shape.infos - CopyMark.byteCount
     }
 
-    /// Gives memory of the segments back to the system.
+    /// Returns part of the segments' memory to the system.
     package func giveBack(_ offset: Int, _ count: Int) {
         if let descriptor {
             _ = kiln_remove(descriptor, shape.segments + offset, count)
@@ -340,7 +339,7 @@ package final class MemoryFile: Sendable {
         }
     }
 
-    /// Notes that the file is in use, a few times a second.
+    /// Records the time of the last use; called a few times a second.
     package func noteClocks() { header.note(NodeClock.machine) }
 
     /// Records a graceful stop, after which the items don't change and the file may be copied.
@@ -349,7 +348,7 @@ package final class MemoryFile: Sendable {
         saveLock?.release()
     }
 
-    /// Lets another node have the file; nobody may use its addresses any more.
+    /// Unmaps and unlocks the file, whose addresses must not be used afterwards.
     package func release() {
         range.release()
         saveLock?.release()
@@ -358,7 +357,7 @@ package final class MemoryFile: Sendable {
 }
 
 extension LastingRefusal {
-    /// Ends a sentence that begins with the file's path.
+    /// The reason as the rest of a sentence that starts with the file's path.
     package var reason: String {
         switch self {
         case .foreign: "holds something else"

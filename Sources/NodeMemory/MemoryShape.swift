@@ -2,24 +2,24 @@
 internal import Glibc
 internal import Storage
 
-/// The settings that decide on a node's memory.
+/// The settings that determine a node's memory layout.
 package struct MemorySettings {
     /// Memory for items and index, in bytes.
     package let limitBytes: Int
-    /// Event loops, each of which has some shards.
+    /// The number of event loops, each of which maintains some of the shards.
     package let threads: Int
-    /// The largest value.
+    /// The maximum item size.
     package let itemSizeLimitBytes: Int
-    /// The file that items lie in, or nil for memory that ends with the process.
+    /// The file that holds the items, or nil for process memory.
     package let memoryFile: String?
-    /// The file that items are saved in at the end, or nil.
+    /// The file to which items are saved when the node stops, or nil.
     package let saveFile: String?
-    /// True if the node has no cluster.
+    /// True if the node is standalone.
     package let isAlone: Bool
     /// The longest time that a graceful stop takes, in seconds.
     package let stopSeconds: Int
 
-    /// Puts the settings together.
+    /// Creates the settings.
     package init(
         limitBytes: Int, threads: Int, itemSizeLimitBytes: Int, memoryFile: String?,
         saveFile: String?, isAlone: Bool, stopSeconds: Int
@@ -34,24 +34,25 @@ package struct MemorySettings {
     }
 }
 
-/// The division of a node's memory.
+/// The division of a node's memory into shards and segments.
 package struct MemoryShape {
     package let limitBytes: Int
     package private(set) var shards = 4
     package private(set) var segmentBytes = largestSegmentBytes
-    /// Slots that there are addresses for.
+    /// The number of slots for which address space is reserved.
     package private(set) var mostSlots = 0
     /// The address space reserved for each shard's index, and again for its overflow buckets.
     private(set) var mostIndexBytes = 0
 
-    /// Segments are at most this large: merging a few must not hold a shard's lock for long.
+    /// The maximum segment size, chosen so that a merge does not hold a shard's lock for long.
     private static let largestSegmentBytes = 256 << 10
     private static let smallestSegmentBytes = 32 << 10
-    /// Slots that there are, as a multiple of those that the memory limit allows, so that
-    /// neighbouring ones for large values are found without moving anything.
+    /// The ratio of reserved slots to those that fit in the memory limit.
+    ///
+    /// The surplus lets large values find adjacent free slots without moving anything.
     private static let slotFactor = 4
     private static let spareSlots = 64
-    /// An index word names a slot by 24 bits.
+    /// An index entry has 24 bits for the slot number.
     private static let slotNumbers = 1 << 24 - 1
     /// Address space left for code, the heap and helper threads, and for each event loop's stack.
     private static let (processBytes, stackBytes) = (768 << 20, 8 << 20)
@@ -60,7 +61,7 @@ package struct MemoryShape {
         let limit = settings.limitBytes
         limitBytes = limit
         while shards < settings.threads * 4 { shards *= 2 }
-        // A shard makes room from what it has itself: it has to have more than its largest item.
+        // A shard can only evict its own items, so its share must exceed the largest item.
         while shards > 1 && limit / shards < 2 * settings.itemSizeLimitBytes { shards /= 2 }
         while segmentBytes > Self.smallestSegmentBytes && segmentBytes > limit / (64 * shards) {
             segmentBytes /= 2
@@ -88,25 +89,24 @@ package struct MemoryShape {
         mostSlots = min(count + Self.spareSlots, Self.slotNumbers)
     }
 
-    /// The measures that a later process must share to go on with the memory.
+    /// The dimensions that must match for a later process to reuse the memory.
     var lasting: LastingShape {
         LastingShape(
             limitBytes: limitBytes, segmentBytes: segmentBytes, slotCount: mostSlots,
             shardCount: shards)
     }
 
-    /// Slots for a memory limit.
+    /// Returns the number of slots to use with a memory limit.
     package func slots(for limit: Int) -> Int {
         min(limit / segmentBytes * Self.slotFactor + Self.spareSlots, mostSlots)
     }
 
-    /// Bytes that a shard's index may take at a memory limit, and its overflow buckets again.
+    /// Returns the size limit of a shard's index, and separately of its overflow buckets.
     ///
-    /// A shard may hold twice its fair share of items; of the smallest there are two to an index
-    /// word.
+    /// The limit allows for a shard that holds twice its fair share of the smallest items.
     package func indexBytes(for limit: Int) -> Int { max(1 << 20, limit / shards) }
 
-    /// The highest memory limit that can be set: beyond it there are no addresses.
+    /// The highest memory limit that fits in the reserved address space.
     package var highestLimitBytes: Int { mostSlots * segmentBytes }
 
     /// The process's address space limit (`ulimit -v`), or nil if there is none.
@@ -118,11 +118,10 @@ package struct MemoryShape {
         return Int(clamping: limit.rlim_cur)
     }
 
-    /// The highest memory limit that makes sense: all of the machine's memory, rounded up to a
-    /// power of two.
+    /// The highest useful memory limit: the machine's memory, rounded up to a power of two.
     ///
-    /// A memory file is as long as this has it, and virtual machines are given memory, and lose it,
-    /// while they run.
+    /// This determines a memory file's length. The rounding keeps that length stable when a running
+    /// virtual machine gains or loses memory.
     private static var usefulLimitBytes: Int {
         let bytes = sysconf(Int32(_SC_PHYS_PAGES)) * sysconf(Int32(_SC_PAGESIZE))
         return 1 << (Int.bitWidth - (bytes - 1).leadingZeroBitCount)

@@ -1,4 +1,4 @@
-// The lock that the thread sanitizer understands goes before that of Synchronization.
+// In thread sanitizer builds, a mutex that the sanitizer understands shadows the standard one.
 #if KILN_THREAD_SANITIZER
     package import NodeTransport
 

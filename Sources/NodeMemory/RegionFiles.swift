@@ -1,20 +1,20 @@
-// Memory without a name that other processes map: they get its descriptors over a unix socket.
+// Anonymous shared memory; other processes receive its descriptors over a unix socket and map it.
 internal import CLinux
 internal import Glibc
 package import NearRegion
 package import NodeTransport
 
-/// The two files of a region: its copies, which only this process can write, and the counts, which
-/// its readers write.
+/// A region's two files: the copies, which only this process writes, and the readers' counts.
 ///
-/// `@unchecked Sendable`: the mappings live as long as this does, and others order what is written.
+/// `@unchecked Sendable`: the mappings live as long as this object, and their users synchronize
+/// their own writes.
 package final class RegionFiles: @unchecked Sendable {
     package let shape: RegionShape
     package let region: UnsafeMutableRawPointer
     package let counts: UnsafeMutableRawPointer
     package let descriptors: (region: Int32, counts: Int32)
 
-    /// Takes the memory; tens of milliseconds for a large region.
+    /// Allocates the memory, which takes tens of milliseconds for a large region.
     package init(_ shape: RegionShape) throws(NodeError) {
         self.shape = shape
         let (region, first) = try Self.map("kiln-near", shape.regionBytes, isReadOnly: true)
@@ -50,8 +50,7 @@ package final class RegionFiles: @unchecked Sendable {
         return (address, file)
     }
 
-    /// The number of the namespace by whose clock this process writes times; 0 where the kernel has
-    /// none.
+    /// The ID of this process's time namespace, or 0 if the kernel has no time namespaces.
     package static var timeNamespace: UInt32 {
         var status = stat()
         return stat("/proc/self/ns/time", &status) == 0

@@ -1,27 +1,27 @@
-// The file that items are saved in (`--save-to`): what lies where.
+// The layout of the `--save-to` file.
 //
-//   first page  ``SavedFile/Word``: the sizes of what follows, and checksums
-//   head        header and records of memory that outlives its process, see LastingMemory.swift
-//   list        an info and a checksum for each segment, the most read first
-//   segments    their items, in the order of the list
+//   first page  ``SavedFile/Word``: the sizes of the following parts, and checksums
+//   head        the memory's header and the shards' records, see LastingMemory.swift
+//   list        an info and a checksum for each segment, most read first
+//   segments    the items, in the order of the list
 internal import Glibc
 internal import NodeTransport
 internal import Primitives
 package import Storage
 
-/// The measures of such a file, and the calls by which it is read and written.
+/// The offsets in a saved file, and helpers that read and write it.
 package struct SavedFile {
-    /// Words of the first page.
+    /// The 64-bit words of the first page.
     package enum Word: Int {
         case magic, layout, headBytes, listLimit, count, headSum, listSum, ownSum
     }
 
-    /// The reason why a file is not read or written.
+    /// The reason why a file can't be read or written.
     package enum Problem: Error {
         case system(String, code: Int32)
         case refused(LastingRefusal)
 
-        /// Ends a sentence that begins with the file's path.
+        /// The reason as the rest of a sentence that starts with the file's path.
         package var reason: String {
             switch self {
             case .system(let what, let code): "\(what) (\(NodeError.text(code)))"
@@ -30,13 +30,13 @@ package struct SavedFile {
         }
     }
 
-    /// "KILNSAV" and a line end, so that `file` and people see what it is.
+    /// "KILNSAV" and a newline, so that the file type is easy to recognize.
     package static let magic: UInt64 = 0x0A56_4153_4E4C_494B
     package static let pageBytes = 4096
-    /// Behind the name while the file is written.
+    /// The suffix of the file's name while it is being written.
     package static let temporarySuffix = ".tmp"
     package static let entryBytes = SavedSegment.infoBytes + 8
-    /// As many as an index can name.
+    /// The number of segments that an index can address.
     static let mostSegments = 1 << 24
     /// An upper bound on the header and records, far above what the most threads need.
     static let mostHeadBytes = 1 << 30
@@ -48,12 +48,12 @@ package struct SavedFile {
     package var list: Int { Self.pageBytes + headBytes }
     package var segments: Int { list + listLimit * Self.entryBytes }
 
-    /// Opens what lies at a path to be read, or gives -1; a pipe is not waited for.
+    /// Opens a path for reading without blocking on a pipe, or returns -1.
     package static func open(_ path: String) -> Int32 {
         Glibc.open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK)
     }
 
-    /// Finds out whether something else lies at a path; false where nothing does.
+    /// Returns true unless the file is a regular file that is empty or was written by Kiln.
     package static func isForeign(_ descriptor: Int32) -> Bool {
         var (status, first) = (stat(), UInt64(0))
         guard fstat(descriptor, &status) == 0, status.st_mode & S_IFMT == S_IFREG else {
@@ -62,7 +62,7 @@ package struct SavedFile {
         return status.st_size > 0 && (pread(descriptor, &first, 8, 0) != 8 || first != magic)
     }
 
-    /// Finds out when the items of a file were served last; nil without such a file.
+    /// Returns the date at which a saved file's items were last served, or nil if there is none.
     static func lastUse(_ path: String) -> Int64? {
         let descriptor = open(path)
         guard descriptor >= 0 else { return nil }
@@ -78,7 +78,7 @@ package struct SavedFile {
         KeyHash(of: bytes.bytes).value
     }
 
-    /// Reads all of `bytes`; false where the file ends before, or can't be read.
+    /// Fills `bytes` from the file, and returns false on an error or a premature end.
     package static func read(
         _ descriptor: Int32, _ bytes: UnsafeMutableRawBufferPointer, at place: Int
     )
@@ -94,7 +94,7 @@ package struct SavedFile {
         return true
     }
 
-    /// Writes all of `bytes`, and returns 0, or else the error.
+    /// Writes all of `bytes`, and returns 0 or the error number.
     package static func write(_ descriptor: Int32, _ bytes: UnsafeRawBufferPointer, at place: Int)
         -> Int32
     {
@@ -116,12 +116,12 @@ package struct SavedFile {
         return overflow || bytes > UInt(Int.max / 2) ? nil : Int(bytes)
     }
 
-    /// Throws where a call that writes has returned an error.
+    /// Throws if `code`, the result of a write, is an error number.
     package static func check(_ code: Int32) throws(Problem) {
         guard code == 0 else { throw .system("can't be written", code: code) }
     }
 
-    /// Has the names in a file's folder on disk; false where that fails.
+    /// Syncs the directory that contains a file, and returns false if that fails.
     package static func synchronizeFolder(of path: String) -> Bool {
         let descriptor = Glibc.open(folder(of: path), O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard descriptor >= 0 else { return false }

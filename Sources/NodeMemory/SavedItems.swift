@@ -1,4 +1,4 @@
-// Items that a former process has saved to a disk (`--save-to`), on their way back into memory.
+// Loads the items that the previous process saved to disk (`--save-to`).
 internal import Glibc
 package import Logging
 package import NodeTransport
@@ -6,17 +6,15 @@ package import Primitives
 package import Storage
 internal import Synchronization
 
-/// The items in a file that is gone already: it may be read once, as clients change them from now
-/// on.
+/// The items of a saved file, which is removed on opening because clients will make it stale.
 ///
-/// A thread reads the segments, the most read first, while the node serves; each shard looks
-/// through its own as they come (``Arrival``).
+/// A thread reads the segments, most read first, while the node serves. Each shard indexes its own
+/// segments as they arrive (``Arrival``).
 package final class SavedItems: Sendable {
     private struct State {
-        /// For each shard, the segments that it has not taken yet: there are no more than memory
-        /// has room for.
+        /// The segments that each shard has yet to index; the memory limit bounds their number.
         var waiting: [[(slot: UInt32, count: Int)]]
-        /// Shards that want no more.
+        /// The shards that accept no more segments.
         var refusing: Set<Int> = []
         var outcome = Arrival.later
     }
@@ -39,22 +37,22 @@ package final class SavedItems: Sendable {
 
     // MARK: Opening
 
-    /// Opens the file, and removes it.
+    /// Opens a saved file and removes its name.
     ///
     /// - Parameters:
-    ///   - path: Where it is.
-    ///   - shape: The memory that the items go to.
-    ///   - isAlone: True if the node is.
-    ///   - clocks: The time.
-    ///   - head: Receives header and records; reads as zero before.
-    ///   - logger: Hears why the cache begins empty, where there is a file.
-    /// - Returns: The items, and the reading of the machine's clock at which the node's was 0; nil
-    ///   without any.
+    ///   - path: The file.
+    ///   - shape: The shape of the memory that receives the items.
+    ///   - isAlone: True if the node is standalone.
+    ///   - clocks: The current time.
+    ///   - head: The zeroed memory that receives the header and the records.
+    ///   - logger: Receives the reason if a file exists but can't be used.
+    /// - Returns: The items and the reading of the machine's clock at which the node's clock was 0,
+    ///   or nil if there are no usable items.
     package static func take(
         _ path: String, _ shape: LastingShape, isAlone: Bool, _ clocks: MachineClocks,
         into head: UInt, _ logger: Logger
     ) -> (SavedItems, origin: Int64)? {
-        // A process that was ended meanwhile has left half of it.
+        // A process that was killed while saving leaves a partial file.
         discard(path + SavedFile.temporarySuffix, logger)
         let descriptor = SavedFile.open(path)
         let code = errno
@@ -73,7 +71,7 @@ package final class SavedItems: Sendable {
         }
     }
 
-    /// Removes a file whose items are old.
+    /// Removes a saved file whose items are stale.
     package static func discard(_ path: String, _ logger: Logger) {
         let descriptor = SavedFile.open(path)
         guard descriptor >= 0 else { return }
@@ -84,7 +82,7 @@ package final class SavedItems: Sendable {
         }
     }
 
-    /// Sees to it that no later process finds the file, also after a crash of the machine.
+    /// Removes a file durably, so that it does not reappear after a power loss.
     private static func remove(_ path: String) throws(SavedFile.Problem) {
         if unlink(path) == 0, SavedFile.synchronizeFolder(of: path) { return }
         let code = errno
@@ -104,7 +102,7 @@ package final class SavedItems: Sendable {
 
     deinit { release() }
 
-    /// Lets the file go: the disk has its room back.
+    /// Closes the file, which frees its disk space.
     package func release() {
         let open = descriptor.exchange(-1, ordering: .relaxed)
         if open >= 0 { close(open) }
@@ -238,7 +236,7 @@ package final class SavedItems: Sendable {
 
     // MARK: For the shards
 
-    /// Returns the next segment that a shard has to look through.
+    /// Returns the next segment for a shard to index.
     package func next(for shard: Int) -> Arrival {
         state.withLock { state in
             guard !state.waiting[shard].isEmpty else { return state.outcome }
@@ -246,7 +244,7 @@ package final class SavedItems: Sendable {
         }
     }
 
-    /// Ends the segments of a shard that wants no more, and returns those that have come.
+    /// Stops queuing segments for a shard, and returns those already queued.
     package func refuse(for shard: Int) -> [(slot: UInt32, count: Int)] {
         state.withLock { state in
             state.refusing.insert(shard)

@@ -1,22 +1,22 @@
-// Telling a service manager how the node is: sd_notify(3), which is one datagram.
+// Reports the node's state to a service manager with sd_notify(3) datagrams.
 internal import CLinux
 internal import Glibc
 internal import NodeTransport
 internal import Primitives
 
-/// The service manager that started the node, if it wants to be told.
+/// The service manager that started the node and expects notifications.
 package struct ServiceManager {
     private var address = sockaddr_un()
     private var addressBytes: socklen_t
     private let descriptor: Int32
-    /// The time that the manager waits for a sign of life before it ends the process; 0: for ever.
+    /// The watchdog timeout after which the manager kills the process; 0 if there is none.
     private let patienceNanoseconds: Int64
 
-    /// Finds the manager that `NOTIFY_SOCKET` names; nil without one.
+    /// Finds the manager that `NOTIFY_SOCKET` names, or returns nil if there is none.
     package init?() {
         guard let name = getenv("NOTIFY_SOCKET") else { return nil }
         var path = Array(String(cString: name).utf8)
-        // `sockaddr_un` holds 108 bytes; a path and an abstract name begin differently.
+        // `sockaddr_un` holds 108 bytes. A path starts with "/" and an abstract name with "@".
         guard (2..<108).contains(path.count), path[0] == 0x2F || path[0] == 0x40 else { return nil }
         if path[0] == 0x40 { path[0] = 0 }
         descriptor = socket(
@@ -31,7 +31,7 @@ package struct ServiceManager {
         patienceNanoseconds = isMeant ? min(max(wanted, 0), Int64.max / 1000) * 1000 : 0
     }
 
-    /// Sends one state; a manager that is gone is no reason to stop.
+    /// Sends a notification, ignoring errors because the node can run without its manager.
     package func tell(_ state: String) {
         var address = address
         let bytes = Array(state.utf8)
@@ -42,7 +42,7 @@ package struct ServiceManager {
         }
     }
 
-    /// Sends one state, and a descriptor that belongs to it.
+    /// Sends a notification together with a file descriptor.
     package func tell(_ state: String, with file: Int32) {
         let bytes = Array(state.utf8)
         _ = withUnsafePointer(to: address) {
@@ -50,7 +50,7 @@ package struct ServiceManager {
         }
     }
 
-    /// Says that the settings are being read again; ``tell(_:)`` with `READY=1` ends it.
+    /// Reports that the settings are being reloaded; `READY=1` reports the end of the reload.
     package func tellReloading() {
         var now = timespec()
         clock_gettime(CLOCK_MONOTONIC, &now)
@@ -62,11 +62,11 @@ package struct ServiceManager {
         tell("EXTEND_TIMEOUT_USEC=\(seconds * 1_000_000)")
     }
 
-    /// Gives a sign of life, unless a loop hangs: then the manager may end the process.
+    /// Pings the watchdog unless an event loop is stuck, so that the manager kills a hung process.
     ///
     /// - Parameters:
-    ///   - turns: When each loop began its last turn; 0 for one that has not begun.
-    ///   - now: The time.
+    ///   - turns: The start of each loop's last iteration; 0 for a loop that has not started.
+    ///   - now: The current time.
     package func tellAlive(_ turns: [Int64], at now: Int64) {
         guard patienceNanoseconds > 0 else { return }
         let isAlive = turns.allSatisfy { $0 == 0 || now - $0 < patienceNanoseconds / 2 }

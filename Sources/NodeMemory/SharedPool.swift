@@ -1,4 +1,4 @@
-// The segments that all shards share, and the memory that they lie in.
+// The segments that all shards share, and the memory that backs them.
 internal import CLinux
 internal import Glibc
 internal import Logging
@@ -6,25 +6,26 @@ internal import NodeTransport
 package import Storage
 internal import Synchronization
 
-/// The pool behind its lock, and the addresses of its segments; shards take a segment a few times a
-/// second, not per request.
+/// The segment pool with its lock and address ranges.
+///
+/// Shards acquire a segment a few times a second, not on every request.
 package final class SharedPool: Sendable {
     private struct State {
         var pool: SegmentPool
         var segments: AddressRange
         var infos: AddressRange
-        /// The huge pages of a file that were made, or are not worth it.
+        /// The parts of the file that have already been tried as huge pages.
         var collapsed: Set<Int> = []
-        /// The next one to look at.
+        /// The next huge page to consider.
         var nextPage = 0
-        /// Attempts in a row that the system has refused.
+        /// The number of consecutive failures to create a huge page.
         var refusals = 0
         /// Decides when a shortage of space in the file system is logged.
         var shortage = SpaceShortage()
         /// The reasons for discarding items that have been logged; every shard may report each.
         var losses: Set<LoadingLoss> = []
 
-        /// Has the slots before `end` ready for use; false where the system has no memory for them.
+        /// Makes the slots before `end` usable, and returns false if the system is out of memory.
         mutating func makeUsable(_ end: Int) -> Bool {
             segments.makeUsable(end * pool.segmentBytes, ahead: SharedPool.usableAheadBytes)
                 && infos.makeUsable(end * StoreMemory.infoBytes)
@@ -34,12 +35,14 @@ package final class SharedPool: Sendable {
     private let state: Mutex<State>
     private let segments: UInt
     private let segmentBytes: Int
-    /// The file that the segments lie in; nil for memory that ends with the process.
+    /// The memory that survives a restart; nil if items are not preserved.
     private let file: MemoryFile?
-    /// Made ready at the least, so that a new node's clients do not wait for its first pages, and
-    /// at the most: what comes in a tenth of a second.
+    /// The minimum and maximum amount of memory that is faulted in ahead of use.
+    ///
+    /// The minimum spares a new node's clients the first page faults. The maximum is what clients
+    /// can store in a tenth of a second.
     private static let (leastPreparedBytes, mostPreparedBytes) = (4 << 20, 8 << 20)
-    /// Segments become usable so many bytes at a time: whoever touches new memory meanwhile waits.
+    /// Segments are committed in large steps, because page faults block during each step.
     private static let usableAheadBytes = 32 << 20
 
     package init(
@@ -52,7 +55,7 @@ package final class SharedPool: Sendable {
         updateCapacity()
     }
 
-    /// A shard's way to the pool, and to more room for its index.
+    /// Returns the callbacks through which a shard gets segments and memory for its index.
     package func source(shard: Int, _ indexes: IndexRanges) -> SegmentSource {
         var source = SegmentSource(
             acquire: { self.acquire($0, shard: shard) },
@@ -141,12 +144,12 @@ package final class SharedPool: Sendable {
         }
     }
 
-    /// Takes slots of a shard back.
+    /// Returns a shard's slots to the pool.
     package func release(_ first: UInt32, _ count: Int, shard: Int) {
         change { $0.pool.release(first, count: count, shard: shard) }
     }
 
-    /// Sees to it that slots have room in the file, and are looked for there by the next process.
+    /// Allocates file space for slots, and records in the header that they may hold items.
     private func hasRoom(_ first: UInt32, _ count: Int) -> Bool {
         guard let file else { return true }
         guard file.allocate(Int(first) * segmentBytes, count * segmentBytes) else { return false }
@@ -154,7 +157,7 @@ package final class SharedPool: Sendable {
         return true
     }
 
-    /// Notes whose items there are from now on, for the next process.
+    /// Records for the next process which cluster and boot ID the items belong to.
     package func noteOwner(cluster: UInt64, life: UInt64) {
         guard let file, file.header.owner != (cluster, life) else { return }
         file.header.owner = (cluster, life)
@@ -171,7 +174,7 @@ package final class SharedPool: Sendable {
 
     package var limitBytes: Int { state.withLock { $0.pool.limitBytes } }
 
-    /// Sets the memory limit, with `slotCount` slots to find neighbouring ones in.
+    /// Sets the memory limit, and the number of slots in which to search for adjacent free ones.
     package func setLimit(_ bytes: Int, slotCount: Int) {
         state.withLock { state in
             state.pool.extend(to: slotCount)
@@ -183,17 +186,18 @@ package final class SharedPool: Sendable {
     /// The address of a slot's bytes.
     package func address(of slot: Int) -> UInt { segments + UInt(slot * segmentBytes) }
 
-    /// Gives pages back to the system.
+    /// Returns pages to the system.
     private func giveBack(_ start: UInt, _ count: Int) {
         if let file { return file.giveBack(Int(start - segments), count) }
         madvise(UnsafeMutableRawPointer(bitPattern: start), count, MADV_DONTNEED)
     }
 
-    /// Has the pages of the segments that are handed out next cleared now, by who calls.
+    /// Faults in the pages of the next segments on the calling thread.
     ///
-    /// A loop that meets a new huge page waits for it: 0.2 ms, on virtual machines up to 7.
+    /// Otherwise an event loop would wait for each new huge page: 0.2 ms, or up to 7 ms on a
+    /// virtual machine.
     ///
-    /// - Parameter done: The end of what was made ready before, as an address.
+    /// - Parameter done: The end address of the memory prepared so far.
     package func prepareMemory(_ done: inout UInt) {
         file?.noteClocks()
         updateCapacity()
@@ -202,12 +206,12 @@ package final class SharedPool: Sendable {
         let (least, most) = (Self.leastPreparedBytes, Self.mostPreparedBytes)
         let (start, end) = state.withLock { state in
             let next = state.pool.upcoming(least / segmentBytes...most / segmentBytes)
-            // A page that a segment has begun is there already. Nothing lies in the first slot.
+            // A huge page that already holds a segment needs no preparing. Slot 0 is never used.
             let first =
                 next.lowerBound == 1
                 ? segments : (address(of: next.lowerBound) + size - 1) & ~(size - 1)
             if next.isEmpty && done > first {
-                // The limit was met: what is ready beyond it goes back.
+                // The limit has been reached, so release the pages prepared beyond it.
                 giveBack(first, Int(done - first))
                 done = first
             }
@@ -215,25 +219,25 @@ package final class SharedPool: Sendable {
             return (max(done, first), address(of: next.upperBound) & ~(size - 1))
         }
         guard start < end else { return }
-        // One at a time: others may want to change the process's memory meanwhile.
+        // One page per call, so that other threads can change the memory map in between.
         for page in stride(from: start, to: end, by: Int(size)) {
             _ = kiln_populate(UnsafeMutableRawPointer(bitPattern: page), size)
         }
         done = end
     }
 
-    /// Huge pages that are made in a tenth of a second: each takes a millisecond or more.
+    /// The number of huge pages created per tenth of a second; each takes a millisecond or more.
     private static let pagesAtOnce = 4
-    /// Looks at so many huge pages for one to make.
+    /// The number of candidates examined in one search for a huge page to create.
     private static let pagesPerLook = 512
-    /// A system that has refused so often will do so the next time, too: Linux before 6.1, or one
-    /// without huge pages.
+    /// After this many failures in a row, the kernel is assumed to be older than Linux 6.1 or to
+    /// lack huge pages.
     private static let mostRefusals = 16
 
-    /// Turns a part of the file that is full into a huge page, where there is one left.
+    /// Collapses the next fully used part of the file into a huge page.
     ///
-    /// A file has small pages unless its system is told otherwise, and each random access to them
-    /// costs a TLB miss. What has holes stays as it is: they would be filled.
+    /// A file has small pages unless its file system is configured otherwise, so each random access
+    /// costs a TLB miss. Parts with holes are skipped, because collapsing would fill the holes.
     private func collapseNext() {
         guard file?.hasSmallPages == true else { return }
         let size = AddressRange.hugePageBytes
@@ -258,8 +262,7 @@ package final class SharedPool: Sendable {
         state.withLock { $0.refusals = isDone ? 0 : $0.refusals + 1 }
     }
 
-    /// Changes the pool, and gives the pages it has dropped back to the system before anybody uses
-    /// them.
+    /// Changes the pool, and frees the pages that it dropped before their slots can be reused.
     private func change<R: Sendable>(_ body: (inout State) -> R) -> R {
         state.withLock { state in
             let result = body(&state)

@@ -1,4 +1,4 @@
-// The one place that reads a clock.
+// The only place that reads the system's clocks.
 internal import CLinux
 internal import Glibc
 package import Primitives
@@ -6,51 +6,50 @@ package import Storage
 
 /// The node's clocks: monotonic time since the node started, and the date.
 ///
-/// The monotonic one is CLOCK_BOOTTIME: unlike CLOCK_MONOTONIC it goes on while the machine is
-/// suspended, so that nothing outlives its end by a nap.
+/// The monotonic clock is CLOCK_BOOTTIME. Unlike CLOCK_MONOTONIC it advances while the machine is
+/// suspended, so a suspend can't delay the expiry of an item or a lease.
 package struct NodeClock: Sendable {
-    /// The reading of the machine's clock at which this one was 0.
+    /// The reading of the machine's clock at which this clock was 0.
     package let origin: Int64
 
-    /// A clock that goes on from a former process's.
+    /// Creates a clock that continues from the previous process's clock.
     package init(origin: Int64) { self.origin = origin }
 
     package init() {
-        // A little in the past: no moment the node sees is the zero of its clock.
+        // The origin is a second in the past, so that the node never sees time 0.
         origin = Self.nanoseconds(CLOCK_BOOTTIME) - 1_000_000_000
     }
 
     package var now: Instant { Instant(nanoseconds: Self.nanoseconds(CLOCK_BOOTTIME) - origin) }
 
-    /// The nanoseconds that the system's own clock is ahead of this one.
+    /// The nanoseconds by which the system's clock is ahead of this clock.
     package var systemDistance: Int64 { origin }
 
-    /// A moment as the system's own clock (CLOCK_BOOTTIME) has it, for other processes.
+    /// Converts an instant to CLOCK_BOOTTIME, for use by other processes.
     package func systemNanoseconds(at moment: Instant) -> UInt64 {
         let (sum, isBeyond) = moment.nanoseconds.addingReportingOverflow(origin)
         return isBeyond ? .max : UInt64(max(0, sum))
     }
 
-    /// Both clocks; the date is read coarsely, it serves whole seconds only.
+    /// A reading of both clocks; the date comes from the coarse clock, as only seconds are needed.
     package var reading: ClockReading {
         ClockReading(
             instant: now, unixSeconds: Self.nanoseconds(CLOCK_REALTIME_COARSE) / 1_000_000_000)
     }
 
-    /// The processor time of the calling thread; a system call.
+    /// The CPU time of the calling thread; reading it is a system call.
     package var threadNanoseconds: Int64 { Self.nanoseconds(CLOCK_THREAD_CPUTIME_ID) }
 
-    /// The date in microseconds, for the lines of watchers.
+    /// The date in microseconds, for the output of `watch`.
     package var wallMicroseconds: Int64 { Self.nanoseconds(CLOCK_REALTIME) / 1000 }
 
-    /// The date at which ``now`` was 0, to the nearest second: a moment of one clock added to it is
-    /// a date.
+    /// The date at which ``now`` was 0, to the nearest second, for converting instants to dates.
     package var originSeconds: Int64 {
         let distance = Self.nanoseconds(CLOCK_REALTIME) - now.nanoseconds
         return (distance + 500_000_000) / 1_000_000_000
     }
 
-    /// Tells this start of the machine from others.
+    /// A hash of the kernel's boot ID, or 0 if that can't be read.
     private static let boot: UInt64 = {
         guard let file = fopen("/proc/sys/kernel/random/boot_id", "r") else { return 0 }
         defer { fclose(file) }
@@ -59,7 +58,7 @@ package struct NodeClock: Sendable {
         return count == text.count ? KeyHash(of: text.span.bytes).value : 0
     }()
 
-    /// The machine's clocks, for memory that outlives the process.
+    /// The machine's clocks, for memory that survives a restart.
     package static var machine: MachineClocks {
         MachineClocks(
             boot: boot, sinceBoot: nanoseconds(CLOCK_BOOTTIME), date: nanoseconds(CLOCK_REALTIME))

@@ -1,7 +1,7 @@
 import ArgumentParser
 import CacheNode
 
-/// The places where items outlive the process.
+/// The options that let items survive a restart.
 struct SurvivalOptions: ParsableArguments {
     @Option(
         name: [.customShort("e"), .customLong("memory-file")],
