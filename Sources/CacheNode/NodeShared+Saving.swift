@@ -73,11 +73,11 @@ extension NodeShared {
         // A file that has appeared since the start lacks this process's changes.
         SavedItems.discard(path, logger)
         if let cluster, !cluster.knows(memory.header.owner.life) {
-            return logger.notice("no items are saved: other nodes own this one's keys now")
+            return logger.notice("no items are saved: other nodes have taken over the keys")
         }
         if let cluster = configuration.cluster, cluster.dataDirectory == nil {
             return logger.notice(
-                "no items are saved: a node of a cluster needs --data-dir to restore them")
+                "no items are saved: a cluster node needs --data-dir to restore them")
         }
         // Ranking the segments counts toward the timeout.
         let end = clock.now.advanced(by: .seconds(configuration.saveSeconds))

@@ -34,7 +34,7 @@ extension MemoryFile {
             SavedItems.discard(temporary, logger)
             let flags = O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW
             let descriptor = Glibc.open(temporary, flags, 0o600)
-            guard descriptor >= 0 else { throw .system("can't be made", code: errno) }
+            guard descriptor >= 0 else { throw .system("can't be created", code: errno) }
             defer { close(descriptor) }
             try write(
                 segments, to: descriptor, from: pool, infos: infos, until: end, clock, logger)

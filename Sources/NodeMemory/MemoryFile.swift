@@ -24,7 +24,7 @@ package final class MemoryFile: Sendable {
             switch self {
             case .system(let what, let code): "\(what) (\(String(cString: strerror(code))))"
             case .noManager: "the process was not started by it"
-            case .noFile: "it is no regular file"
+            case .noFile: "it is not a regular file"
             case .foreign: "it holds something else, and is left as it is"
             }
         }
@@ -125,12 +125,13 @@ package final class MemoryFile: Sendable {
             guard descriptor >= 0 else { throw .system("it can't be opened", code: code) }
             return try MemoryFile(path, descriptor, settings, lock, logger)
         } catch {
-            logger.warning("items end with the process: \(path) can't hold them, \(error.reason)")
+            logger.warning(
+                "items won't survive a restart: \(path) can't hold them, \(error.reason)")
             guard descriptor >= 0 else { return nil }
             // The node will serve without the file, so its items would be stale for the next
             // process.
             if isOwn(descriptor), ftruncate(descriptor, 0) != 0 {
-                logger.warning("\(path) could not be emptied, and its items are old: delete it")
+                logger.warning("\(path) has stale items and could not be emptied: delete it")
             }
             close(descriptor)
             return nil
@@ -267,14 +268,14 @@ package final class MemoryFile: Sendable {
         var mark = LastingHeader.magic
         guard ftruncate(file, 0) == 0, pwrite(file, &mark, 8, 0) == 8,
             ftruncate(file, off_t(shape.byteCount)) == 0
-        else { throw .system("it can't be begun", code: errno) }
+        else { throw .system("it can't be initialized", code: errno) }
         try makeRoom(file, shape)
     }
 
     /// Allocates space for the header and the shards' records.
     private static func makeRoom(_ file: Int32, _ shape: LastingShape) throws(Problem) {
         let code = kiln_allocate(file, 0, shape.infos)
-        guard code == 0 else { throw .system("there is no room", code: code) }
+        guard code == 0 else { throw .system("there is no space", code: code) }
     }
 
     /// Returns the boot ID of the process whose items this cluster node inherits.
@@ -363,10 +364,10 @@ extension LastingRefusal {
         case .foreign: "holds something else"
         case .otherLayout(let layout): "is of another release (layout \(layout))"
         case .damaged: "is damaged"
-        case .otherNode: "was made by a node of a cluster"
+        case .otherNode: "was written by a cluster node"
         case .otherShape: "was made with another -m, -t or -I"
-        case .machineRestarted: "may lack changes: the machine was started since"
-        case .dateWentBack: "is from the future, by this machine's clock"
+        case .machineRestarted: "may lack recent changes: the machine has rebooted"
+        case .dateWentBack: "has a date that is ahead of this machine's clock"
         case .outdated: "is older than the saved items"
         case .unknownBoot:
             "may predate a reboot: /proc/sys/kernel/random/boot_id is or was unreadable"

@@ -89,7 +89,7 @@ package final class SaveLock: Sendable {
         _ path: String
     ) throws(SavedFile.Problem) -> (descriptor: Int32, isLocked: Bool) {
         let descriptor = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK, 0o600)
-        guard descriptor >= 0 else { throw .system("can't be made", code: errno) }
+        guard descriptor >= 0 else { throw .system("can't be created", code: errno) }
         guard flock(descriptor, LOCK_EX | LOCK_NB) == 0 else {
             let code = errno
             if code == EWOULDBLOCK { return (descriptor, false) }

@@ -78,7 +78,7 @@ package final class SavedItems: Sendable {
         defer { close(descriptor) }
         guard !SavedFile.isForeign(descriptor) else { return }
         do throws(SavedFile.Problem) { try remove(path) } catch {
-            logger.warning("\(path) has old items, and \(error.reason): delete it")
+            logger.warning("\(path) has stale items and \(error.reason): delete it")
         }
     }
 

@@ -6,19 +6,20 @@ struct SurvivalOptions: ParsableArguments {
     @Option(
         name: [.customShort("e"), .customLong("memory-file")],
         help: ArgumentHelp(
-            "File to keep items in, so that they survive the process; in memory, as /dev/shm/kiln"
-                + " is, or the word systemd for one that it keeps.", valueName: "path"))
+            "Keep items in this file so that they survive a restart. Use a file in RAM, such as"
+                + " /dev/shm/kiln, or the word systemd to let systemd hold the memory.",
+            valueName: "path"))
     var memoryFile: String?
 
     @Option(
         help: ArgumentHelp(
-            "Write items to this file when the node is told to stop, the most read first; the next"
-                + " start reads them back, once.", valueName: "path"))
+            "Save items to this file on a graceful stop, most read first. The next start loads"
+                + " them and removes the file.", valueName: "path"))
     var saveTo: String?
 
     @Option(
         help: ArgumentHelp(
-            "How long that may take: what is not written by then is lost. (default: 10)",
+            "Time limit for saving items; those not written by then are lost. (default: 10)",
             valueName: "seconds"))
     var saveTimeout: Int?
 

@@ -160,6 +160,27 @@ import Testing
         last.checkInvariants(pool: third)
     }
 
+    @Test("items that a killed process had not loaded are counted as discarded")
+    func killWhileLoading() throws {
+        var bed = StoreBed(limitBytes: 4 << 20, isLasting: true)
+        for number in 0..<6_000 { bed.set("key \(number)", 100) }
+        let (second, third) = (bed.pool.another(), bed.pool.another())
+        Snapshot.prepare()
+        Snapshot.ask(from: bed.pool, to: second)
+        Snapshot.takeNow()
+        var store = second.reopen()
+        _ = store.maintain(at: bed.clock.now)
+        let loaded = store.statistics.items
+        Snapshot.ask(from: second, to: third)
+        Snapshot.takeNow()
+        let lasting = try #require(third.lasting)
+        let remains = third.pool.withLock {
+            $0.reopen(
+                infos: lasting.start + UInt(lasting.shape.infos), slotEnd: third.slotCount + 1)
+        }
+        #expect(loaded > 0 && remains[0].discardedItems == 6_000 - loaded)
+    }
+
     @Test("flushes of a cluster survive with their numbers, and are judged as before")
     func clusterFlushes() throws {
         var bed = StoreBed(limitBytes: 4 << 20, isLasting: true)
