@@ -2,6 +2,7 @@
 //
 // A stopping node closes its ports first and saves last. Without the lock, its successor could
 // start in between and change items, and the file would later bring back their stale values.
+internal import CLinux
 internal import Glibc
 internal import Logging
 internal import NodeTransport

@@ -4,6 +4,7 @@
 //   head        the memory's header and the shards' records, see LastingMemory.swift
 //   list        an info and a checksum for each segment, most read first
 //   segments    the items, in the order of the list
+internal import CLinux
 internal import Glibc
 internal import NodeTransport
 internal import Primitives
