@@ -21,10 +21,30 @@ let switched: [SwiftSetting] =
     Context.environment["KILN_TEST_SWITCHES"] == nil ? [] : [.define("KILN_TEST_SWITCHES")]
 
 /// Tests are not optimised, even in a release build: it takes longer than it saves.
-let tests = strict + [.unsafeFlags(["-Onone"])]
+let unoptimised = strict + [.unsafeFlags(["-Onone"])]
 
 /// Binary searches and the like.
 let algorithms = Target.Dependency.product(name: "Algorithms", package: "swift-algorithms")
+let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
+let argumentParser = Target.Dependency.product(
+    name: "ArgumentParser", package: "swift-argument-parser")
+
+/// Returns a module in Sources.
+func module(
+    _ name: String, _ dependencies: [Target.Dependency] = [], settings: [SwiftSetting] = []
+) -> Target {
+    .target(name: name, dependencies: dependencies, swiftSettings: strict + settings)
+}
+
+/// Returns a test target in a folder of Tests.
+func tests(
+    _ name: String, _ dependencies: [Target.Dependency] = [], in folder: String = "Unit",
+    exclude: [String] = []
+) -> Target {
+    .testTarget(
+        name: name, dependencies: dependencies, path: "Tests/\(folder)/\(name)", exclude: exclude,
+        swiftSettings: unoptimised)
+}
 
 let package = Package(
     name: "kiln",
@@ -58,7 +78,7 @@ let package = Package(
             .upToNextMinor(from: "2.101.2")),
     ],
     targets: [
-        // r0
+        // Rank 0
         .systemLibrary(name: "CXXHash"),
         .systemLibrary(name: "CIntrinsics"),
         .systemLibrary(name: "CLinux"),
@@ -67,128 +87,97 @@ let package = Package(
         // The reader of a node's shared memory, also used by C programs and the Python package.
         .target(name: "CNearClient", cSettings: [.headerSearchPath("../CNear/include")]),
         .systemLibrary(name: "COpenSSL", pkgConfig: "libssl", providers: [.apt(["libssl-dev"])]),
-        // r1
-        .target(
-            name: "Primitives", dependencies: ["CXXHash", "CIntrinsics"], swiftSettings: strict),
-        // r2
-        .target(
-            name: "MemcacheProtocol", dependencies: ["Primitives", "CIntrinsics"],
-            swiftSettings: strict),
-        .target(
-            name: "Storage", dependencies: ["Primitives", "CIntrinsics", algorithms],
-            swiftSettings: strict),
-        .target(
-            name: "HotKeys", dependencies: ["Primitives", algorithms], swiftSettings: strict),
-        .target(
-            name: "Placement", dependencies: ["Primitives", algorithms], swiftSettings: strict),
-        .target(
-            name: "SWIM", dependencies: ["Primitives", algorithms], swiftSettings: strict),
-        .target(name: "Coherence", dependencies: ["Primitives", "CNear"], swiftSettings: strict),
-        .target(name: "Raft", dependencies: ["Primitives"], swiftSettings: strict),
-        .target(name: "NearRegion", dependencies: ["Primitives", "CNear"], swiftSettings: strict),
-        .target(name: "TextFiles", swiftSettings: strict),
-        // r3
-        .target(
-            name: "DataPlane",
-            dependencies: [
-                "Primitives", "MemcacheProtocol", "Storage", "Coherence", "NearRegion", "Placement",
-            ],
-            swiftSettings: strict),
-        .target(
-            name: "ControlPlane",
-            dependencies: ["Primitives", "Placement", "SWIM", "Raft", algorithms],
-            swiftSettings: strict),
-        .target(name: "TLS", dependencies: ["COpenSSL", "TextFiles"], swiftSettings: strict),
-        // r4
-        .target(
-            name: "Routing",
-            dependencies: [
+        // Rank 1
+        module("Primitives", ["CXXHash", "CIntrinsics"]),
+        // Rank 2
+        module("MemcacheProtocol", ["Primitives", "CIntrinsics"]),
+        module("Storage", ["Primitives", "CIntrinsics", algorithms]),
+        module("HotKeys", ["Primitives", algorithms]),
+        module("Placement", ["Primitives", algorithms]),
+        module("SWIM", ["Primitives", algorithms]),
+        module("Coherence", ["Primitives", "CNear"]),
+        module("Raft", ["Primitives"]),
+        module("NearRegion", ["Primitives", "CNear"]),
+        module("TextFiles"),
+        // Rank 3
+        module(
+            "DataPlane",
+            ["Primitives", "MemcacheProtocol", "Storage", "Coherence", "NearRegion", "Placement"]),
+        module("ControlPlane", ["Primitives", "Placement", "SWIM", "Raft", algorithms]),
+        module("TLS", ["COpenSSL", "TextFiles"]),
+        // Rank 4
+        module(
+            "Routing",
+            [
                 "Primitives", "MemcacheProtocol", "Storage", "Placement", "Coherence", "DataPlane",
                 algorithms,
-            ],
-            swiftSettings: strict),
-        // r5
-        .target(
-            name: "NodeTransport",
-            dependencies: [
+            ]),
+        // Rank 5
+        module(
+            "NodeTransport",
+            [
                 "Primitives", "Storage", "Placement", "SWIM", "Raft", "Coherence", "ControlPlane",
-                "Routing", "TLS", "TextFiles", "CLinux", "COpenSSL",
-                .product(name: "Logging", package: "swift-log"),
-            ], swiftSettings: strict + sanitized + switched),
-        .target(
-            name: "LoadGenerator",
-            dependencies: [
+                "Routing", "TLS", "TextFiles", "CLinux", "COpenSSL", logging,
+            ], settings: sanitized + switched),
+        module(
+            "LoadGenerator",
+            [
                 "Primitives", "MemcacheProtocol", "Placement", "TLS", "TextFiles", "CLinux",
-                "CIntrinsics",
-                .product(name: "DequeModule", package: "swift-collections"),
+                "CIntrinsics", .product(name: "DequeModule", package: "swift-collections"),
                 .product(name: "Histogram", package: "hdrhistogram-swift"),
-            ], swiftSettings: strict),
-        // r6
-        .target(
-            name: "NodeControl",
-            dependencies: [
-                "Primitives", "MemcacheProtocol", "Storage", "HotKeys", "Placement", "SWIM",
-                "Raft", "Coherence", "ControlPlane", "Routing", "TLS", "NodeTransport", "CLinux",
-                .product(name: "Logging", package: "swift-log"),
-            ], swiftSettings: strict + sanitized + switched),
-        .target(
-            name: "NodeMemory",
-            dependencies: [
-                "Primitives", "Storage", "NearRegion", "NodeTransport", "CLinux",
-                .product(name: "Logging", package: "swift-log"),
-            ], swiftSettings: strict + sanitized),
-        .target(
-            name: "NodeViews",
-            dependencies: [
+            ]),
+        // Rank 6
+        module(
+            "NodeControl",
+            [
+                "Primitives", "MemcacheProtocol", "Storage", "HotKeys", "Placement", "SWIM", "Raft",
+                "Coherence", "ControlPlane", "Routing", "TLS", "NodeTransport", "CLinux", logging,
+            ], settings: sanitized + switched),
+        module(
+            "NodeMemory",
+            ["Primitives", "Storage", "NearRegion", "NodeTransport", "CLinux", logging],
+            settings: sanitized),
+        module(
+            "NodeViews",
+            [
                 "Primitives", "Storage", "HotKeys", "Placement", "Coherence", "MemcacheProtocol",
                 "ControlPlane", "NodeTransport", "CLinux",
-            ], swiftSettings: strict + sanitized),
-        .target(
-            name: "Console",
-            dependencies: [
-                "LoadGenerator", "Primitives", "TLS", "TextFiles", "CLinux", algorithms,
-            ],
-            swiftSettings: strict),
-        .target(name: "KilnNear", dependencies: ["CNearClient"], swiftSettings: strict),
-        // r7
-        .target(
-            name: "CacheNode",
-            dependencies: [
+            ], settings: sanitized),
+        module(
+            "Console", ["LoadGenerator", "Primitives", "TLS", "TextFiles", "CLinux", algorithms]),
+        module("KilnNear", ["CNearClient"]),
+        // Rank 7
+        module(
+            "CacheNode",
+            [
                 "Primitives", "MemcacheProtocol", "Storage", "HotKeys", "Placement", "Raft",
                 "Coherence", "NearRegion", "DataPlane", "ControlPlane", "Routing", "TLS",
                 "TextFiles", "NodeTransport", "NodeControl", "NodeMemory", "NodeViews", "CLinux",
-                "COpenSSL", "CIntrinsics",
-                .product(name: "Logging", package: "swift-log"),
-            ], swiftSettings: strict + sanitized),
-        // r8
+                "COpenSSL", "CIntrinsics", logging,
+            ], settings: sanitized),
+        // Rank 8
         .target(
             name: "Admin",
             dependencies: [
                 "CacheNode", .product(name: "NIOHTTP1", package: "swift-nio"),
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
-                .product(name: "Logging", package: "swift-log"),
+                logging,
             ],
             resources: ["page.html", "style.css"].map { .embedInCode("Dashboard/\($0)") }
                 + ["tools", "charts", "hotkeys", "usage", "nodes", "page"].map {
                     .embedInCode("Dashboard/\($0).js")
                 },
             swiftSettings: strict),
-        .target(
-            name: "KilnNode",
-            dependencies: [
-                "CacheNode", "NodeTransport", "NodeViews",
-                .product(name: "Logging", package: "swift-log"),
-            ],
-            swiftSettings: strict),
-        // r9
+        module("KilnNode", ["CacheNode", "NodeTransport", "NodeViews", logging]),
+        // Rank 9
         .executableTarget(
             name: "kiln",
             dependencies: [
                 "Admin", "CacheNode", "NodeControl", "NodeTransport", "NodeViews", "LoadGenerator",
                 "Console", "HotKeys", "Placement", "Routing", "TLS", "TextFiles", "CLinux",
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-                .product(name: "Logging", package: "swift-log"),
+                argumentParser,
+                logging,
             ], swiftSettings: strict),
         // Benchmarks
         .executableTarget(
@@ -199,27 +188,22 @@ let package = Package(
             path: "Benchmarks/Micro",
             swiftSettings: strict),
         // Tests
-        .testTarget(name: "PrimitivesTests", dependencies: ["Primitives"], swiftSettings: tests),
-        .testTarget(name: "TextFilesTests", dependencies: ["TextFiles"], swiftSettings: tests),
-        .testTarget(
-            name: "MemcacheProtocolTests", dependencies: ["MemcacheProtocol", "Primitives"],
-            swiftSettings: tests),
-        .testTarget(
-            name: "StorageTests", dependencies: ["Storage", "Primitives"], swiftSettings: tests),
-        .testTarget(
-            name: "DataPlaneTests",
-            dependencies: [
+        tests("PrimitivesTests", ["Primitives"]),
+        tests("TextFilesTests", ["TextFiles"]),
+        tests("MemcacheProtocolTests", ["MemcacheProtocol", "Primitives"]),
+        tests("StorageTests", ["Storage", "Primitives"]),
+        tests(
+            "DataPlaneTests",
+            [
                 "DataPlane", "MemcacheProtocol", "Storage", "Coherence", "Placement", "Primitives",
                 "TestScripts",
-            ],
-            swiftSettings: tests),
-        .testTarget(
-            name: "RoutingTests",
-            dependencies: [
+            ]),
+        tests(
+            "RoutingTests",
+            [
                 "Routing", "DataPlane", "Storage", "Coherence", "MemcacheProtocol", "Placement",
                 "Primitives",
-            ],
-            swiftSettings: tests),
+            ]),
         // Runs the targets of `make fuzz` on the saved corpus.
         .testTarget(
             name: "FuzzTests",
@@ -228,78 +212,55 @@ let package = Package(
                 "TLS", "Coherence", "Placement", "SWIM", "Raft", "Storage", "MemcacheProtocol",
                 "Primitives", "TextFiles", "TestScripts",
             ],
-            path: "Tests/Fuzz", exclude: ["Corpus", "RequestParser.dict"], swiftSettings: tests),
-        .testTarget(
-            name: "HotKeysTests", dependencies: ["HotKeys", "Primitives"], swiftSettings: tests),
-        .testTarget(
-            name: "PlacementTests", dependencies: ["Placement", "Primitives", "SchemaChecks"],
-            exclude: ["Golden"],
-            swiftSettings: tests),
-        .testTarget(
-            name: "SWIMTests", dependencies: ["SWIM", "TestScripts", "Primitives", "SchemaChecks"],
-            exclude: ["Scenarios"],
-            swiftSettings: tests),
-        .testTarget(
-            name: "CoherenceTests", dependencies: ["Coherence", "Primitives", "SchemaChecks"],
-            swiftSettings: tests),
-        .testTarget(
-            name: "NearRegionTests", dependencies: ["NearRegion", "Primitives", "CNear"],
-            swiftSettings: tests),
-        .testTarget(
-            name: "RaftTests", dependencies: ["Raft", "TestScripts", "Primitives", "SchemaChecks"],
-            exclude: ["Scenarios"],
-            swiftSettings: tests),
-        .testTarget(
-            name: "ControlPlaneTests",
-            dependencies: [
-                "ControlPlane", "Placement", "SWIM", "Raft", "Primitives", "SchemaChecks",
-            ],
-            swiftSettings: tests),
-        .testTarget(name: "TLSTests", dependencies: ["TLS"], swiftSettings: tests),
-        .testTarget(
-            name: "NodeTransportTests", dependencies: ["NodeTransport", "Primitives", "Routing"],
-            swiftSettings: tests),
-        .testTarget(
-            name: "NodeControlTests",
-            dependencies: [
+            path: "Tests/Fuzz", exclude: ["Corpus", "RequestParser.dict"],
+            swiftSettings: unoptimised),
+        tests("HotKeysTests", ["HotKeys", "Primitives"]),
+        tests("PlacementTests", ["Placement", "Primitives", "SchemaChecks"], exclude: ["Golden"]),
+        tests(
+            "SWIMTests", ["SWIM", "TestScripts", "Primitives", "SchemaChecks"],
+            exclude: ["Scenarios"]),
+        tests("CoherenceTests", ["Coherence", "Primitives", "SchemaChecks"]),
+        tests("NearRegionTests", ["NearRegion", "Primitives", "CNear"]),
+        tests(
+            "RaftTests", ["Raft", "TestScripts", "Primitives", "SchemaChecks"],
+            exclude: ["Scenarios"]),
+        tests(
+            "ControlPlaneTests",
+            ["ControlPlane", "Placement", "SWIM", "Raft", "Primitives", "SchemaChecks"]),
+        tests("TLSTests", ["TLS"]),
+        tests("NodeTransportTests", ["NodeTransport", "Primitives", "Routing"]),
+        tests(
+            "NodeControlTests",
+            [
                 "NodeControl", "NodeTransport", "Coherence", "ControlPlane", "Placement", "Raft",
                 "Primitives",
-            ],
-            swiftSettings: tests),
-        .testTarget(
-            name: "NodeViewsTests",
-            dependencies: [
+            ]),
+        tests(
+            "NodeViewsTests",
+            [
                 "NodeViews", "Coherence", "HotKeys", "NodeTransport", "Placement", "Primitives",
                 "Storage",
-            ],
-            swiftSettings: tests),
-        .testTarget(
-            name: "CacheNodeTests",
-            dependencies: [
+            ]),
+        tests(
+            "CacheNodeTests",
+            [
                 "CacheNode", "NodeControl", "NodeTransport", "Coherence", "Placement", "Primitives",
                 "Routing", "NodeMemory",
-            ],
-            swiftSettings: tests),
-        .testTarget(name: "KilnNodeTests", dependencies: ["KilnNode"], swiftSettings: tests),
+            ]),
+        tests("KilnNodeTests", ["KilnNode"]),
         // Writes a region as a node does. The Python tests of near clients also use it.
         .target(
-            name: "ToyRegion", path: "Tests/ToyRegion",
-            cSettings: [.headerSearchPath("../../Sources/CNear/include")]),
-        .testTarget(
-            name: "KilnNearTests", dependencies: ["KilnNear", "ToyRegion"], swiftSettings: tests),
-        .testTarget(
-            name: "LoadGeneratorTests",
-            dependencies: ["LoadGenerator", "Placement", "Primitives", "TextFiles"],
-            swiftSettings: tests),
-        .testTarget(
-            name: "ConsoleTests", dependencies: ["Console", "LoadGenerator"],
-            swiftSettings: tests),
+            name: "ToyRegion", path: "Tests/Support/ToyRegion",
+            cSettings: [.headerSearchPath("../../../Sources/CNear/include")]),
+        tests("KilnNearTests", ["KilnNear", "ToyRegion"]),
+        tests("LoadGeneratorTests", ["LoadGenerator", "Placement", "Primitives", "TextFiles"]),
+        tests("ConsoleTests", ["Console", "LoadGenerator"]),
         // Compares what we write with the schemas in proto.
-        .target(name: "SchemaChecks", path: "Tests/SchemaChecks", swiftSettings: strict),
+        .target(name: "SchemaChecks", path: "Tests/Support/SchemaChecks", swiftSettings: strict),
         // Runs scripted scenarios against a single state machine.
-        .target(name: "TestScripts", path: "Tests/TestScripts", swiftSettings: strict),
+        .target(name: "TestScripts", path: "Tests/Support/TestScripts", swiftSettings: strict),
         // Programs that read a simulated node's memory.
-        .systemLibrary(name: "CNearReader", path: "Tests/CNearReader"),
+        .systemLibrary(name: "CNearReader", path: "Tests/Simulation/CNearReader"),
         // Clusters of the pure protocols on a virtual network, clock and disk.
         .target(
             name: "ClusterSimulator",
@@ -308,25 +269,22 @@ let package = Package(
                 "HotKeys", "Coherence", "NearRegion", "DataPlane", "ControlPlane", "Routing",
                 "CNearReader",
             ],
-            path: "Tests/ClusterSimulator", swiftSettings: strict),
+            path: "Tests/Simulation/ClusterSimulator", swiftSettings: strict),
         .executableTarget(
             name: "kiln-simulate", dependencies: ["ClusterSimulator"],
-            path: "Tests/Simulate", swiftSettings: strict),
-        .testTarget(
-            name: "SimulationTests",
-            dependencies: ["ClusterSimulator", "SWIM", "Raft", "Placement", "Primitives"],
-            swiftSettings: tests),
-        .testTarget(
-            name: "KilnCommandTests",
-            dependencies: [
+            path: "Tests/Simulation/Simulate", swiftSettings: strict),
+        tests(
+            "SimulationTests", ["ClusterSimulator", "SWIM", "Raft", "Placement", "Primitives"],
+            in: "Simulation"),
+        tests(
+            "KilnCommandTests",
+            [
                 "kiln", "CacheNode", "NodeControl", "NodeTransport", "NodeViews", "LoadGenerator",
-                "TextFiles", "TLS",
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-                .product(name: "Logging", package: "swift-log"),
-            ], swiftSettings: tests),
+                "TextFiles", "TLS", argumentParser, logging,
+            ]),
         // These tests start the built executable, so they depend on it.
-        .testTarget(name: "NodeTests", dependencies: ["kiln"], swiftSettings: tests),
-        .testTarget(name: "TidyTests", swiftSettings: tests),
+        tests("NodeTests", ["kiln"], in: "System"),
+        tests("TidyTests"),
     ],
     swiftLanguageModes: [.v6]
 )

@@ -18,7 +18,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
-sys.path.insert(1, str(Path(__file__).resolve().parents[2] / "Tests"))
+sys.path.insert(1, str(Path(__file__).resolve().parents[2] / "Tests/Support"))
 from common.redis import RedisServer
 from common.report import cluster_arguments, finish, progress, spread, verdict
 from common.servers import REPOSITORY
@@ -130,9 +130,9 @@ def from_c(program, *words):
 
 def build_reader(folder):
     """Compiles near_reads with the C library in it."""
-    includes = ["Sources/CNear/include", "Sources/CNearClient/include", "Tests/ToyRegion/include"]
+    includes = ["Sources/CNear/include", "Sources/CNearClient/include", "Tests/Support/ToyRegion/include"]
     sources = ["Benchmarks/Peers/near_reads.c", "Sources/CNearClient/kiln_near.c",
-               "Tests/ToyRegion/toy_region.c"]
+               "Tests/Support/ToyRegion/toy_region.c"]
     subprocess.run(["cc", "-O2", *(f"-I{folder}" for folder in includes), *sources, "-lmemcached",
                     "-lm", "-pthread", "-o", folder / "near_reads"], cwd=REPOSITORY, check=True)
     return folder / "near_reads"

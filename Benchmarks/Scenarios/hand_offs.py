@@ -15,7 +15,7 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests")]
+sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests/Support")]
 
 from blackbox.faults import POINTS, go_through  # noqa: E402
 from common.report import cluster_arguments, progress  # noqa: E402

@@ -20,7 +20,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests")]
+sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests/Support")]
 
 from blackbox.cluster import Cluster  # noqa: E402
 from blackbox.servers import Server  # noqa: E402

@@ -1,0 +1,60 @@
+"""Tests that Benchmarks/record.py labels a result truthfully, and records nothing that it cannot label."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+RECORD = Path(__file__).resolve().parents[3] / "Benchmarks/record.py"
+REPORT = """print('{"passed": false}')"""
+
+
+def record(folder, program, *words, commit=("--commit", "abc1234"), **environment):
+    command = [sys.executable, RECORD, *commit, "--directory", folder, "sample", sys.executable, "-c", program, *words]
+    environment = {**os.environ, "KILN_BINARY": "kiln", **environment}
+    return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=60)
+
+
+def test_a_result_names_its_commit_machine_command_and_the_memcached_that_ran(tmp_path):
+    peer = tmp_path / "other-memcached"
+    peer.write_text("#!/bin/sh\necho memcached 9.8.7\n")
+    peer.chmod(0o755)
+    program = (
+        "import os, pathlib, subprocess; ran = subprocess.check_output(['memcached'], text=True);"
+        " pathlib.Path(os.environ['BENCH_MARKDOWN']).write_text('# Title\\n\\nran ' + ran)"
+    )
+    done = record(tmp_path, program, MEMCACHED_BINARY=str(peer))
+    assert done.returncode == 0, done.stderr
+    page = (tmp_path / "sample.md").read_text()
+    assert page.startswith("# Title\n\n- **Commit:** `abc1234`\n")
+    assert f"{os.cpu_count()} CPUs" in page
+    assert "- **Compared with:** memcached 9.8.7\n- **Command:** `Benchmarks/record.py sample " in page
+    assert page.endswith("\n\nran memcached 9.8.7\n")
+
+
+def test_a_missed_target_is_recorded_from_the_printed_table(tmp_path):
+    done = record(tmp_path, f"print('rate  7  MISSED'); {REPORT}; raise SystemExit(1)")
+    assert done.returncode == 1
+    page = (tmp_path / "sample.md").read_text()
+    assert page.endswith("\n```\nrate  7  MISSED\n```\n")
+    assert "Compared with" not in page
+
+
+@pytest.mark.parametrize(
+    ("program", "words", "options", "reason"),
+    [
+        ("print('half a table'); 1 / 0", (), {}, "nothing was recorded"),
+        (f"{REPORT}; raise SystemExit(2)", (), {}, "nothing was recorded"),
+        ("", ("--ours", "other"), {}, "cannot be recorded"),
+        ("", ("--peer=other",), {}, "cannot be recorded"),
+        ("", (), {"commit": ()}, "must be given together"),
+        ("", (), {"MEMCACHED_BINARY": "/no/such/memcached"}, "not an executable"),
+    ],
+)
+def test_a_failed_or_mislabelled_run_keeps_the_previous_result(tmp_path, program, words, options, reason):
+    (tmp_path / "sample.md").write_text("previous")
+    done = record(tmp_path, program, *words, **options)
+    assert done.returncode != 0 and reason in done.stderr
+    assert (tmp_path / "sample.md").read_text() == "previous"

@@ -1,0 +1,114 @@
+"""The examples of the guides are run as they stand, and their links lead somewhere."""
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+
+from blackbox.servers import REPOSITORY, kiln_binary
+from settings import on_this_machine
+
+
+def example(guide: str, kind: str) -> str:
+    """The first block of code of a kind."""
+    found = re.search(rf"```{kind}\n(.*?)```", (REPOSITORY / "docs" / guide).read_text(), re.DOTALL)
+    assert found, f"{guide} has no example"
+    return found[1]
+
+
+def test_a_program_can_have_a_node_of_its_own() -> None:
+    client = """import socket
+with socket.create_connection(("127.0.0.1", port), 20) as connection:
+    connection.sendall(b"set a 0 0 1\\r\\nx\\r\\n")
+    assert connection.recv(100) == b"STORED\\r\\n"
+"""
+    program = re.sub(r"(?m)^# \.\.\. any memcached client.*\n", lambda _: client, example("embedding.md", "python"))
+    assert client in program
+    environment = {**os.environ, "KILN": str(kiln_binary())}
+    done = subprocess.run([sys.executable, "-c", program], env=environment, capture_output=True, text=True, timeout=30)
+    assert done.returncode == 0, done.stderr
+
+
+def test_the_alerts_for_the_prometheus_operator_are_those_of_the_rules_file(tmp_path: Path) -> None:
+    kubectl = tmp_path / "kubectl"
+    kubectl.write_text("#!/bin/sh\nexec cat\n")
+    kubectl.chmod(0o755)
+    environment = {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    done = subprocess.run(
+        ["sh", "-c", example("service-reference.md", "sh")],
+        cwd=REPOSITORY, env=environment, capture_output=True, text=True, check=True, timeout=20,
+    )  # fmt: skip
+    resource = yaml.safe_load(done.stdout)
+    assert resource["kind"] == "PrometheusRule"
+    assert resource["spec"] == yaml.safe_load((REPOSITORY / "docker/prometheus/kiln.rules.yml").read_text())
+
+
+def test_the_example_of_a_file_of_settings_is_good(tmp_path: Path) -> None:
+    file = tmp_path / "kiln.conf"
+    file.write_text(on_this_machine(example("configuration.md", ""), tmp_path))
+    done = subprocess.run([kiln_binary(), "config", "check", file], capture_output=True, text=True, timeout=20)
+    assert done.returncode == 0, done.stderr
+    assert ": 5 settings, good" in done.stdout
+
+
+FOLDERS = ["", "docs", "Benchmarks", "Benchmarks/Results"]
+PAGES = [page for folder in FOLDERS for page in sorted((REPOSITORY / folder).glob("*.md"))]
+
+
+def prose(page: Path) -> str:
+    """A page without its blocks of code."""
+    return re.sub(r"```.*?```", "", page.read_text(), flags=re.DOTALL)
+
+
+def anchors(page: Path) -> set[str]:
+    """What links can name in a page: its headings, as GitHub spells them."""
+    headings = re.findall(r"(?m)^#+ (.*)$", prose(page))
+    texts = (re.sub(r"\[([^]]*)\]\([^)]*\)", r"\1", heading) for heading in headings)
+    return {re.sub(r"[^\w\- ]", "", text.lower()).replace(" ", "-") for text in texts}
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+def test_links_lead_somewhere(page: Path) -> None:
+    for link in re.findall(r"\]\(([^)\s]+)\)", re.sub(r"`[^`\n]*`", "", prose(page))):
+        if "://" in link:
+            continue
+        name, _, anchor = link.partition("#")
+        target = page.parent / name if name else page
+        assert target.exists(), link
+        assert not anchor or anchor in anchors(target), link
+
+
+def test_pages_that_other_files_mention_exist() -> None:
+    """Help texts, logs, alerts and comments name pages by their path, with or without a heading."""
+    folders = [".ci", "Benchmarks", "Sources", "Tests", "clients", "docker", "docs", "packaging", "proto", "scripts"]
+    files = [*REPOSITORY.glob("*"), *(file for folder in folders for file in (REPOSITORY / folder).rglob("*"))]
+    invented = REPOSITORY / "Tests/Unit/TidyTests/Samples.swift"  # Its file names are sample input.
+    mentions = {
+        (str(file.relative_to(REPOSITORY)), name, anchor)
+        for file in files
+        if file.is_file() and file != invented and "__pycache__" not in file.parts
+        for name, anchor in re.findall(r"\b(docs/[\w-]+\.md)(?:#([\w-]+))?", file.read_text(errors="replace"))
+    }
+    assert {file.partition("/")[0] for file, _, _ in mentions} >= {"README.md", "Sources", "docker"}
+    broken = [
+        (file, name, anchor)
+        for file, name, anchor in sorted(mentions)
+        if not (REPOSITORY / name).exists() or (anchor and anchor not in anchors(REPOSITORY / name))
+    ]
+    assert broken == []
+
+
+def test_the_index_lists_every_page() -> None:
+    listed = set(re.findall(r"\]\(([\w-]+\.md)\)", (REPOSITORY / "docs/README.md").read_text()))
+    assert {page.name for page in (REPOSITORY / "docs").glob("*.md")} - listed == {"README.md"}
+
+
+def test_the_map_names_files_that_exist() -> None:
+    names = re.findall(r"`([\w/+]+\.swift)`", (REPOSITORY / "ARCHITECTURE.md").read_text())
+    files = [str(file) for folder in ("Sources", "Tests") for file in (REPOSITORY / folder).glob("**/*.swift")]
+    assert len(names) > 20
+    assert [name for name in names if not any(file.endswith(f"/{name}") for file in files)] == []
