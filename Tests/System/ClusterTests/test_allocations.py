@@ -13,7 +13,7 @@ from blackbox.servers import REPOSITORY
 
 VALUE = b"v" * 100
 ROUNDS = 1000
-#: A loop also allocates a little by the clock. One allocation for each request, or for each pipeline, is far above this.
+#: A loop's periodic work may allocate a little. One allocation for each request or pipeline is far above this.
 ALLOWED_PER_ROUND = 0.2
 
 

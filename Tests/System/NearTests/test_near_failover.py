@@ -174,8 +174,9 @@ def test_a_path_that_is_too_long_is_logged_and_bypassed(client_class, clean_serv
 
 
 def test_an_endless_reply_to_a_check_is_cut_off(package):
-    from kiln_near._connection import QUERY_LIMIT_BYTES, Connection
     from pymemcache.exceptions import MemcacheUnknownError
+
+    from kiln_near._connection import QUERY_LIMIT_BYTES, Connection
 
     connection = Connection("/unused")
     connection.sock, peer = socket.socketpair()

@@ -33,7 +33,7 @@ enum Repository {
     /// Names of folders that are not part of the project: built, fetched or generated.
     static let skippedNames = [
         ".git", ".venv", ".hypothesis", ".pytest_cache", ".ruff_cache", "dist", "node_modules",
-        "__pycache__",
+        "__pycache__", ".mypy_cache",
     ]
     /// Files above this size are data, not text to keep tidy.
     static let sizeLimitBytes = 1 << 20

@@ -22,6 +22,7 @@ _MULTILINE_REPLIES = (b"STAT ", b"VALUE ", b"CONFIG ")
 class Connection(base.Client):
     """pymemcache's client, with a login and with pipelines that report each command's result."""
 
+    connect_timeout: float | None
     _raises_errors = True
 
     def open(self, login: tuple[str, str] | None, limit: float | None) -> None:

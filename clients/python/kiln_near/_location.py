@@ -168,7 +168,7 @@ def _resolve(address: ServerSpec) -> set[ServerSpec]:
     if isinstance(address, str):
         return set()
     try:
-        found = socket.getaddrinfo(*address, type=socket.SOCK_STREAM)
+        found = socket.getaddrinfo(address[0], address[1], type=socket.SOCK_STREAM)
     except OSError:
         found = []  # The name itself may still be a member's address.
     return {address, *(entry[4][:2] for entry in found)}
