@@ -1,6 +1,6 @@
 # Every task of the project by name; each is a script in scripts/ that can be run by itself.
 
-.PHONY: test-asan test-tsan fuzz-night help build package package-test run demo test clients bench bench-peers lint setup install completions manuals asan tsan fuzz simulate soak mutants torture torture-teeth soak-node
+.PHONY: test-asan test-tsan fuzz-night help build package package-test run demo test check clients bench bench-peers lint setup install completions manuals asan tsan fuzz simulate soak mutants torture torture-teeth soak-node
 .DEFAULT_GOAL := help
 
 ARGS ?=
@@ -29,6 +29,9 @@ demo:  ## a short tour of a cluster of three: a hot key is copied, a node is kil
 test:  ## install what the tests need, lint, build, every test; ends with "N passed, N failed"
 	scripts/test
 
+check:  ## the quick check for everyday work: lint, the Swift tests and a few simulated seeds
+	scripts/check
+
 bench:  ## measure beside memcached
 	scripts/bench $(ARGS)
 
@@ -38,7 +41,7 @@ bench-peers:  ## measure Kiln, memcached and Redis side by side; writes Benchmar
 clients:  ## run clients' own test suites on memcached and through a cluster, and compare; ARGS=limits for one
 	scripts/client-suites $(ARGS)
 
-lint:  ## the style checks alone
+lint: setup  ## the style checks alone
 	scripts/lint
 
 setup:  ## install what the tests need: Debian packages and a Python environment in .venv
@@ -48,6 +51,7 @@ install:  ## install what `make build` made; PREFIX=/usr/local, SYSCONFDIR=/etc 
 	scripts/install
 
 manuals:  ## write the manual pages to dist/man and the settings' tables to docs/configuration.md
+	scripts/manuals
 	scripts/manuals --pages dist/man
 
 completions:  ## write the shells' completion scripts to dist/completions
