@@ -1,4 +1,4 @@
-// What a node is told about its cluster before it starts.
+// A node's cluster options.
 public import NodeTransport
 public import Placement
 
@@ -6,44 +6,43 @@ public import Placement
 public struct ClusterConfiguration: Equatable, Sendable {
     /// The node's unique name (`--node-name`); nil for its advertised address.
     public var nodeName: String?
-    /// The host that others are told (`--advertise`); nil for the listen address.
+    /// The host advertised to other nodes (`--advertise`); nil for the listen address.
     public var advertise: String?
     /// The address for other nodes (`--peer-listen`); nil for the client host and port + 10000.
     public var peerListen: ListenAddress?
-    /// Members, or names that lead to some, to join through (`--join`).
+    /// Seed addresses or DNS names to join through (`--join`).
     public var join: [NodeAddress] = []
     /// The number of nodes that found the cluster together (`--bootstrap-expect`); 0 if one founds
     /// alone.
     public var bootstrapExpect = 0
-    /// The directory of term, vote, log and identity (`--data-dir`); nil for a node without a disk.
+    /// The directory for Raft state and identity (`--data-dir`); nil for a diskless node.
     public var dataDirectory: String?
     /// The file of the cluster's key (`--cluster-key-file`).
     public var keyFile: String?
-    /// The encryption of links to other nodes (`--peer-tls-cert` and its like).
+    /// TLS settings for peer links (`--peer-tls-cert` and related options).
     public var peerTLS = PeerTLSSettings()
     /// This node's share of the keys (`--weight`).
     public var weight = 1
-    /// The zone that it fails together with (`--zone`).
+    /// The node's failure zone (`--zone`).
     public var zone = ""
-    /// The placement of keys, for a founder (`--placement`, `--range-splits`).
+    /// Key placement, used only when founding a cluster (`--placement`, `--range-splits`).
     public var ring = RingSettings()
-    /// The number of servers that vote (`--voters`); 0 for as many as suit the size.
+    /// The number of Raft voters (`--voters`); 0 chooses it by cluster size.
     public var voters = 0
-    /// Seconds that the node may take to give its items away when it is told to stop
-    /// (`--drain-timeout`).
+    /// Seconds allowed for handing off items at shutdown (`--drain-timeout`).
     public var drainSeconds = 10
 
-    /// The proof that nodes give when they open an encrypted link; nil where links are plain.
+    /// The authentication method of encrypted links; nil if links are plaintext.
     public var linkProof: PeerTLSSettings.Proof? {
         if peerTLS.mode == .off { return nil }
         if peerTLS.certificates != nil { return .certificates }
         return keyFile == nil ? nil : .clusterKey
     }
 
-    /// A node that founds a cluster alone, with defaults for all else.
+    /// Creates the default configuration, which founds a one-node cluster.
     public init() {}
 
-    /// Throws what is out of range.
+    /// Throws if a setting is invalid.
     package func validate() throws(NodeError) {
         func check(
             _ setting: String, _ value: Int, _ allowed: ClosedRange<Int>

@@ -1,4 +1,4 @@
-// The rules of starting: from what a node was told to a control plane that runs.
+// Startup of a clustered node, from its configuration to a running control plane.
 internal import ControlPlane
 package import Glibc
 package import Logging
@@ -10,21 +10,20 @@ internal import Routing
 internal import SWIM
 internal import TLS
 
-/// Items that a former process of a node has left, as far as the cluster has to know of them.
+/// The cluster's view of the items saved by this node's previous process.
 package protocol FormerItems {
-    /// The life whose items a node of a cluster has found; 0 where it has none that the cluster may
-    /// still know of: they are forgotten then.
+    /// Returns the boot ID that saved the items, or discards them and returns 0 if the cluster
+    /// cannot know that process.
     func heritage(in cluster: UInt64, _ logger: Logger) -> UInt64
-    /// The number up to which the shards know the flushes of the cluster; 0 where they have no
-    /// items.
+    /// The latest cluster flush applied to the saved items; 0 if there are no items.
     var knownFlush: UInt64 { get }
 }
 
-/// A clustered node between its configuration and its control thread.
+/// A clustered node that is configured but whose control thread has not started yet.
 package final class ClusterStart {
-    /// Other nodes connect to the client port and this, unless told otherwise.
+    /// The default peer port is the client port plus this offset.
     static let peerPortDistance = 10_000
-    /// Nodes whose greeting is not over, at most, where there are descriptors enough.
+    /// The maximum number of concurrent peer greetings, given enough file descriptors.
     package static let greetingLimit = 256
 
     package let cluster: ClusterShared
@@ -33,16 +32,16 @@ package final class ClusterStart {
     private let instance: ControlPlaneInstance
     private let effects: [ControlPlaneInstance.Effect]
 
-    /// Opens the sockets for other nodes.
+    /// Opens the peer sockets.
     ///
     /// - Parameters:
-    ///   - cluster: What the node was told.
-    ///   - client: The first address for clients.
-    ///   - opening: Whether they are opened, or only looked up.
-    ///   - isInsecure: True if whoever reaches them may belong to the cluster.
-    ///   - asksClients: True if clients have to say who they are.
+    /// - cluster: The node's cluster options.
+    /// - client: The first client listener.
+    /// - opening: Selects between opening the sockets and only resolving their addresses.
+    /// - isInsecure: True if anyone who can reach the sockets may join the cluster.
+    /// - asksClients: True if clients must authenticate.
     /// - Returns: The sockets.
-    /// - Throws: ``NodeError`` where there are none, or where strangers could join the cluster.
+    /// - Throws: ``NodeError`` if opening fails, or if unauthenticated nodes could join.
     package static func openSockets(
         _ cluster: ClusterConfiguration, client: Listener, _ opening: Opening, isInsecure: Bool,
         asksClients: Bool
@@ -54,15 +53,15 @@ package final class ClusterStart {
         guard cluster.keyFile == nil, !isInsecure else { return sockets }
         let place = "\(address.host):\(port)"
         guard sockets.areLoopback else { throw .needsClusterKey(address: place) }
-        // Other nodes do whatever their clients ask for.
+        // Without a cluster key, a client could bypass the login by joining as a node.
         if asksClients { throw .needsClusterKeyForAccounts(address: place) }
         return sockets
     }
 
-    /// Makes the control plane of a node that takes part in a cluster.
+    /// Creates the control plane of a clustered node.
     ///
-    /// `pages` gives the address of its admin pages that others are told, for the host that it
-    /// advertises; `former` stands for the items of a former process.
+    /// `pages` returns the admin pages' address for the advertised host; `former` represents the
+    /// items saved by the previous process.
     package init(
         _ told: ClusterConfiguration, client: Listener, sockets: PeerSockets,
         pages: (_ host: String) -> NodeAddress?, _ clock: NodeClock, loops: Int, isNear: Bool,
@@ -71,8 +70,8 @@ package final class ClusterStart {
         var member = try Self.member(told, client, sockets)
         member.isNear = isNear
         member.http = pages(member.client.host)
-        // A date tells lives apart where no disk does; where one does, they rise even if the date
-        // was set back.
+        // The boot ID is the start time. With a data directory, it increases even if the clock was
+        // set back.
         let date = UInt64(clamping: clock.wallMicroseconds / 1_000)
         var identity = Identity(name: member.name, life: date)
         var persisted: RaftInstance.PersistedState?
@@ -111,7 +110,7 @@ package final class ClusterStart {
         self.effects = effects
     }
 
-    /// Refuses what a start would refuse, and leaves everything as it is.
+    /// Runs the startup checks without changing anything.
     package static func check(
         _ told: ClusterConfiguration, client: Listener, sockets: PeerSockets
     ) throws(NodeError) {
@@ -133,7 +132,7 @@ package final class ClusterStart {
         return try ControlThread.start(control)
     }
 
-    // MARK: What others are told
+    // MARK: Advertised addresses
 
     private static func member(
         _ told: ClusterConfiguration, _ client: Listener, _ sockets: PeerSockets
@@ -159,7 +158,7 @@ package final class ClusterStart {
             ? .expect(told.bootstrapExpect, seeds, told.ring) : .join(seeds)
     }
 
-    /// Refuses what the cluster would refuse later, and silently.
+    /// Rejects settings early that the cluster would otherwise reject later without an error.
     private static func check(
         _ member: Member, _ start: Start, _ identity: Identity
     ) throws(NodeError) {
@@ -168,7 +167,7 @@ package final class ClusterStart {
         if case .found(let wanted) = start, identity.cluster == 0 {
             ring = wanted
         } else {
-            // Whoever joins others may own nothing.
+            // A joining node may have weight 0.
             sample.weight = max(1, sample.weight)
         }
         if case .expect(_, _, let wanted) = start { ring = wanted }
@@ -179,7 +178,7 @@ package final class ClusterStart {
 }
 
 extension Identity {
-    /// Becomes the next life of the node that a directory belongs to; nil for a new directory.
+    /// Continues the identity stored in a data directory; `known` is nil for a new directory.
     fileprivate mutating func goOn(from known: Identity?, in path: String) throws(NodeError) {
         guard let known else { return }
         guard known.name == name else {

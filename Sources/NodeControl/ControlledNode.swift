@@ -1,58 +1,57 @@
-// The rest of the node, as its control thread sees it.
+// The control thread's interface to the rest of the node.
 internal import Coherence
 package import Logging
 package import NodeTransport
 package import Primitives
 package import TLS
 
-/// A node whose membership, consensus and table the control thread looks after.
+/// A node whose membership, consensus and routing table are managed by a control thread.
 package protocol ControlledNode: Sendable {
     var clock: NodeClock { get }
     var logger: Logger { get }
-    /// Event loops, which are numbered from 0.
+    /// The number of event loops, which are numbered from 0.
     var loopCount: Int { get }
     /// Addresses that clients connect to.
     var listeners: [Listener] { get }
-    /// Clients that are served at once, at most.
+    /// The maximum number of client connections.
     var connectionLimit: Int { get }
-    /// Descriptors that no client gets.
+    /// The number of file descriptors reserved for uses other than clients.
     var reservedDescriptors: Int { get }
-    /// The latest that the loops have said of themselves.
+    /// The latest status reported by the event loops.
     var upkeep: LoopUpkeep { get }
-    /// Lines for `stats cluster`, of what loops count of requests to other nodes.
+    /// The event loops' counters of forwarded requests, for `stats cluster`.
     var clusterStatistics: [(String, String)] { get }
 
     /// Leaves an order in a loop's mailbox.
     func tell(_ order: LoopOrder, loop: Int)
-    /// Lets a loop look after requests that have been answered.
+    /// Wakes an event loop so that it sends the replies to completed requests.
     func ring(loop: Int)
-    /// A key as it is shown to people.
+    /// Returns a key's display name.
     func shownName(_ key: [UInt8]) -> String
     /// Returns the nodes that are to hold copies of a hot key, of this node or another.
     func holders(of hash: UInt64, isOwn: Bool) -> [NodeID]
-    /// Tells all holders of copies of this node's keys that these are over.
+    /// Starts invalidating all copies of this node's keys.
     func recallCopies()
-    /// True once none of them is served any more.
+    /// True once no recalled copy can be served.
     var areCopiesRecalled: Bool { get }
-    /// Forgets a `flush_all` that is to come later.
+    /// Cancels a pending delayed `flush_all`.
     func cancelFlush()
     /// Stops the node as SIGTERM does.
     func askToStop()
-    /// Logs something of each address for clients.
+    /// Logs `words` followed by the address, for each client listener.
     func announce(_ words: String)
 }
 
-/// The latest news of a node's loops, taken together.
+/// The combined status of a node's event loops.
 package struct LoopUpkeep {
-    /// A loop that has not ended a turn for so long hangs: its node serves nobody.
+    /// An event loop that finishes no turn for this long is considered hung.
     package static let hangNanoseconds: Int64 = 1_000_000_000
 
-    /// The last turn of the loop that has been silent for longest; nil before any has said
-    /// something.
+    /// The oldest of the event loops' last turn times; nil until one has reported.
     package var oldestTurn: Instant?
     /// Bytes of items.
     package var storedBytes: Int
-    /// The flush up to which all items that were flushed are gone; nil while nobody can tell.
+    /// The latest flush whose items have all been removed; nil if not known yet.
     package var sweptFlush: UInt64?
 
     package init(oldestTurn: Instant?, storedBytes: Int, sweptFlush: UInt64?) {
@@ -62,21 +61,22 @@ package struct LoopUpkeep {
     }
 }
 
-/// An order of the control thread to a loop.
+/// A command from the control thread to an event loop.
 package enum LoopOrder: Sendable {
-    /// Serve this node of the cluster, whose greeting is over.
+    /// Take over a peer link whose greeting is complete.
     case adoptPeer(GreetedPeer)
     /// Use this table from now on.
     case install(ClusterTable)
     /// Mint versions in this epoch from now on.
     case adoptEpoch(UInt64)
-    /// Ask nothing of that member, or do so again.
+    /// Stop (true) or resume (false) sending requests to a member.
     case suspect(NodeID, Bool)
 }
 
-/// A node that has opened a link, on its way from the control thread to a loop.
+/// A peer link that the control thread passes to an event loop.
 ///
-/// Unchecked, as a session belongs to one thread: this one has forgotten it when the other gets it.
+/// `@unchecked Sendable` is safe because the control thread drops the TLS session when passing it
+/// on.
 package struct GreetedPeer: @unchecked Sendable {
     package let descriptor: Int32
     package let node: NodeID

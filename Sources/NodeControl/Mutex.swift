@@ -1,4 +1,4 @@
-// The lock that the thread sanitizer understands goes before that of Synchronization.
+// Under the thread sanitizer, replace Synchronization's `Mutex` with one that it understands.
 #if KILN_THREAD_SANITIZER
     package import NodeTransport
 

@@ -1,29 +1,28 @@
-// Answers of the control thread, as values, and the text of each: programs decide by it, so that it
-// stays as it is.
+// The control thread's answers and their reply texts. Programs match these texts, so keep them.
 package import ControlPlane
 
 /// The answer to a ``ControlRequest``.
 package enum ControlAnswer: Equatable, Sendable {
     /// The result of a verb of `kiln`, as JSON.
     case json(String)
-    /// A verb that nothing can be made of, or that this client may not use.
+    /// The verb is invalid, or this client is not allowed to use it.
     case refused(String)
-    /// A verb that can't be answered, or obeyed, at the moment.
+    /// The verb cannot be carried out at the moment.
     case unavailable(String)
     /// All nodes have flushed.
     case flushed
-    /// The flush is agreed on, but not every node is known to have done it.
+    /// The flush is committed, but not every node has confirmed it.
     case flushIncomplete
-    /// Lines of statistics, with their end.
+    /// Statistics lines, including the final `END`.
     case statistics(String)
     /// The result of a request about a lock.
     case lock(LockAnswer)
-    /// The request about a lock makes no sense.
+    /// The lock request is invalid.
     case badLock
-    /// A flush, or a request about a lock, that was not done, or may not have been.
+    /// A flush or lock request failed, or its outcome is unknown.
     case failed(String)
 
-    /// The error where no further prefix can be flushed.
+    /// The error text for too many prefix flushes in progress.
     package static let flushesAreFull = "too many prefixes are being flushed, try again"
 
     /// The reply to a client.
@@ -44,8 +43,7 @@ package enum ControlAnswer: Equatable, Sendable {
         }
     }
 
-    /// True if the request was carried out; a client that wants no answer learns of a failure by
-    /// the end of its connection.
+    /// True if the request succeeded; a failed `noreply` request closes the connection.
     package var isSuccess: Bool {
         switch self {
         case .json, .flushed, .statistics, .lock: true

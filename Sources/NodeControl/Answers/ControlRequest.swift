@@ -1,22 +1,21 @@
-// A client's request to the control plane on its way from a loop and back.
+// A client request that an event loop passes to the control thread.
 package import ControlPlane
 package import NodeTransport
 
-/// A question that only the control thread can answer.
+/// A request that only the control thread can answer.
 package enum ControlQuestion: Sendable {
-    /// `flush_all`, or the same for the keys under a prefix, by its number among those of this
-    /// node.
+    /// `flush_all` or a prefix flush, with its sequence number on this node.
     case flush(number: UInt64, prefix: [UInt8])
-    /// Another epoch for versions: the numbers of this one run out.
+    /// Requests a new epoch, because the current one is running out of item versions.
     case renewal
-    /// `kiln <verb> [words]`; whether the asker may change something.
+    /// `kiln <verb> [words]`; `mayChange` is true if the client is an administrator.
     case verb([String], mayChange: Bool)
     /// `stats cluster`.
     case statistics
     /// `ml` and `mu`.
     case lock(LockRequest)
 
-    /// The control thread will never hear of it.
+    /// Cleans up after a request that could not be delivered to the control thread.
     package func giveUp(in cluster: ClusterShared?) {
         if case .flush(let number, _) = self { cluster?.flushes.end(number) }
     }

@@ -1,9 +1,9 @@
-// What happened in a cluster lately, as this node saw it: for `kiln events`.
+// Recent cluster events as seen by this node, for `kiln events`.
 internal import Coherence
 internal import NodeTransport
 package import Primitives
 
-/// The kind of an event; a word of the JSON, and of `kiln events --kind`.
+/// An event's category, as spelled in the JSON and in `kiln events --kind`.
 package enum EventKind: String {
     /// The cluster as a whole: it was founded or joined, or this node has caught up.
     case cluster
@@ -11,9 +11,9 @@ package enum EventKind: String {
     case member
     /// The leader and the voters.
     case leader
-    /// This node may serve what it owns, or may not any more.
+    /// This node gained or lost its serve lease.
     case serving
-    /// Keys that go to other nodes, or are to.
+    /// Key moves between nodes, running or planned.
     case move
     case flush
     case hotKey = "hot-key"
@@ -22,16 +22,16 @@ package enum EventKind: String {
 
 /// Recent events.
 package struct EventLog {
-    /// Something that happened.
+    /// One event.
     package struct Entry {
         package var unixSeconds: Int64
         package var kind: EventKind
         package var text: String
-        /// The event for programs, if it was a decision on a hot key.
+        /// Machine-readable details, if the event is a hot-key decision.
         package var hotKey: JSONLine?
     }
 
-    /// Events remembered.
+    /// The maximum number of events kept.
     package static let limit = 256
 
     private(set) var events: [Entry] = []
@@ -43,7 +43,7 @@ package struct EventLog {
         events.append(Entry(unixSeconds: seconds, kind: kind, text: text, hotKey: hotKey))
     }
 
-    /// All logs' events in the order of time; at the same second this one's come first.
+    /// Merges the logs in time order; within one second, this log's events come first.
     func merged(with others: [EventLog]) -> [Entry] {
         let all = events + others.flatMap(\.events)
         return all.indices.sorted { left, right in
@@ -54,7 +54,7 @@ package struct EventLog {
 }
 
 extension ControlThread {
-    /// Notes a decision on a hot key, of this node's or another's.
+    /// Records a hot-key decision made by any node.
     func note(_ decision: CoherenceMessage.Decision, by id: NodeID, isActedOn: Bool) {
         let (owner, key) = (name(of: id), node.shownName(decision.key))
         var entry = JSONLine()
@@ -70,12 +70,12 @@ extension ControlThread {
 }
 
 extension CoherenceMessage.Decision {
-    /// The decision as a line.
+    /// Formats the decision as one line.
     ///
     /// - Parameters:
-    ///   - owner: The name of the node that has decided.
-    ///   - key: The key as it is shown.
-    ///   - isActedOn: Whether anything follows: a node that only observes says what it would do.
+    /// - owner: The name of the node that made the decision.
+    /// - key: The key's display name.
+    /// - isActedOn: False if the node only observes and reports what it would do.
     /// - Returns: One sentence.
     package func text(owner: String, key: String, isActedOn: Bool) -> String {
         let others = max(0, copies - 1)

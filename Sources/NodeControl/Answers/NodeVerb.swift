@@ -1,24 +1,24 @@
-// The one list of what a node can be asked for with `kiln <verb>` on its client port.
+// The list of all `kiln <verb>` requests that a node accepts on its client port.
 internal import MemcacheProtocol
 internal import HotKeys
 internal import MemcacheProtocol
 
-/// A question to a node, or an order.
+/// A query or command that a node accepts.
 package struct NodeVerb: Equatable {
     /// Clients that may use a verb.
     package enum Access {
-        /// All that may see statistics.
+        /// Every client that may read statistics.
         case anybody
-        /// Those of the node's own machine, and users with the right `admin`.
+        /// Clients on the node's machine, and users with the `admin` right.
         case administrators
     }
 
     /// The verb: one word, or two.
     package let words: [String]
-    /// The arguments as a person reads them.
+    /// The arguments, as shown in usage text.
     package let arguments: String
     package let access: Access
-    /// True if it is about the cluster, and a node that is alone has no answer.
+    /// True if the verb needs a cluster, so that a standalone node cannot answer it.
     package let isOfCluster: Bool
 
     private init(
@@ -43,7 +43,7 @@ package struct NodeVerb: Equatable {
         NodeVerb("ring locate", "KEY.."), NodeVerb("ring split", "KEY", .administrators),
         NodeVerb("raft"), NodeVerb("events"), NodeVerb("locks"),
         NodeVerb("locks break", "NAME", .administrators), NodeVerb("rebalance"),
-        // A plan takes much work.
+        // Restricted because computing a plan is expensive.
         NodeVerb("rebalance plan", "[drain=NAME] [weight=NAME:W]", .administrators),
         NodeVerb("rebalance pause", "", .administrators),
         NodeVerb("rebalance resume", "", .administrators),
@@ -52,28 +52,28 @@ package struct NodeVerb: Equatable {
         NodeVerb("forget", "NAME", .administrators), NodeVerb("leave", "", .administrators),
     ]
 
-    /// The verb that a request begins with; nil where there is none.
+    /// Finds the verb that a request starts with; nil if there is none.
     package init?(of request: [String]) {
         let found = Self.all.filter { request.starts(with: $0.words) }
         guard let verb = found.max(by: { $0.words.count < $1.words.count }) else { return nil }
         self = verb
     }
 
-    /// The verb with what stands behind it.
+    /// The verb followed by its arguments.
     package var usage: String {
         (words + (arguments.isEmpty ? [] : [arguments])).joined(separator: " ")
     }
 
-    /// All verbs, as the answer to an unknown one.
+    /// The error text for an unknown verb, which lists all verbs.
     package static let known = all.map(\.usage).joined(separator: ", ") + " are known"
 
-    /// The refusal for who may not use a verb here.
+    /// The error text for a client that may not use this verb.
     package var refusal: String {
         "\(words.joined(separator: " ")) is for administrators: ask through 127.0.0.1 on the node's"
             + " own machine, or as a user with the right admin"
     }
 
-    /// The bytes of a percent-encoded key; nil where it is none.
+    /// Decodes a percent-encoded key; nil if it is not a valid key.
     package static func key(_ word: String) -> [UInt8]? {
         percentDecoded(word).flatMap {
             (1...ProtocolLimits.keyBytes).contains($0.count) ? $0 : nil

@@ -1,11 +1,11 @@
-// Reports to operators of what their commands have changed.
+// Replies that tell an operator what a command changed.
 internal import ControlPlane
 internal import NodeTransport
 internal import Placement
 internal import Primitives
 
 extension ControlThread {
-    /// Says since which epoch a change holds, and what it was; `reason` says why there was none.
+    /// Replies with the change and its epoch; `reason` is set if nothing changed.
     func changed(
         _ epoch: UInt64, _ request: ControlRequest, unlessAs reason: Outcome.Reason? = nil
     ) {
@@ -26,27 +26,27 @@ extension ControlThread {
     }
 }
 
-/// The change that a verb has made, for its caller.
+/// A description of the change that a verb made.
 struct ChangeText: Equatable {
     /// The change as a sentence.
     let done: String
-    /// The same where nothing had to be changed.
+    /// The sentence used if nothing needed to change.
     let wasSo: String
 
     private init(_ done: String, orElse wasSo: String) {
         (self.done, self.wasSo) = (done, wasSo)
     }
 
-    /// Describes a verb with its arguments; nil for one that changes nothing.
+    /// Describes a verb with its arguments; nil for a read-only verb.
     ///
     /// - Parameters:
-    ///   - words: The verb and its arguments, as they were sent.
-    ///   - key: The name under which a percent-encoded key is shown.
+    /// - words: The verb and its arguments, as received.
+    /// - key: Returns the display name of a percent-encoded key.
     init?(_ words: [String], key: (String) -> String) {
         let last = words.last ?? ""
         switch (words.first ?? "", words.dropFirst().first ?? "") {
         case ("forget", let name):
-            // A member that is not in the table is forgotten all the same.
+            // A member is forgotten even if it was not in the routing table.
             let text = "\(name) is forgotten: no node lists it any more, and its vote is free"
             self.init(text, orElse: text)
         case ("weight", let name):

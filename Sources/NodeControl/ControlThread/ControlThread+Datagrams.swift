@@ -1,4 +1,4 @@
-// Gossip: one sealed message to a datagram.
+// Gossip over UDP, with one sealed message per datagram.
 internal import ControlPlane
 internal import Glibc
 internal import NodeTransport
@@ -7,9 +7,9 @@ internal import Primitives
 internal import SWIM
 
 extension ControlThread {
-    /// Datagrams taken at a time: links and clients come in between.
+    /// The maximum datagrams read per turn, so that links and clients are not starved.
     private static let datagramsPerTurn = 256
-    /// The longest datagram that is looked at.
+    /// The maximum datagram size.
     private static let datagramBytes = 2_048
 
     func receiveDatagrams(_ descriptor: Int32) {
@@ -27,7 +27,7 @@ extension ControlThread {
             }
             counters.datagramsReceived += 1
             counters.datagramBytesReceived += UInt64(count)
-            // Who has another key, or none, gets no answer at all.
+            // A sender with a wrong or missing cluster key gets no reply.
             let address = sender.text
             guard let text = cluster.keyring.open(buffer[..<count], .datagram, from: address),
                 let message = try? Message(protobuf: text), case .swim = message.body
@@ -41,7 +41,7 @@ extension ControlThread {
 
     func sendDatagram(_ message: Message, to address: SWIMInstance.Address) {
         guard let place = NodeAddress(text: address.text) else { return }
-        // A name may have addresses of a kind that this node has no socket for.
+        // A name may resolve to an address family for which this node has no socket.
         let targets = cluster.resolver.addresses(of: place.host, port: place.port)
         guard
             let (target, descriptor) = targets.lazy.compactMap({ target in

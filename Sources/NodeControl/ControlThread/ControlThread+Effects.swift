@@ -1,4 +1,4 @@
-// What the control plane asks for, done.
+// Carries out the control plane's effects.
 internal import ControlPlane
 internal import Glibc
 internal import Logging
@@ -50,7 +50,7 @@ extension ControlThread {
         }
     }
 
-    /// A member's name, or its number where nobody knows it any more.
+    /// Returns a member's name, or its ID if the name is no longer known.
     func name(of id: NodeID) -> String {
         if id == instance.id { return cluster.member.name }
         if let known = memberNames[id] { return known }

@@ -1,4 +1,4 @@
-// Events of the cluster, in words for the log and for `kiln events`.
+// The wording of cluster events in the log and in `kiln events`.
 internal import ControlPlane
 internal import Logging
 internal import NodeTransport
@@ -10,24 +10,24 @@ internal import SWIM
 internal import Synchronization
 
 extension ControlThread {
-    /// Notes what happened; what was before this start is no news for the log, or for metrics.
+    /// Records an event; events from before this process started are not logged or counted.
     func note(_ event: Event, _ time: EventTime) {
         learnNames(from: event)
         let date = time.unixMilliseconds.map { $0 / 1_000 }
         let seconds = date ?? node.clock.reading.unixSeconds
-        // A hand-off that is called off is described before it is forgotten.
+        // Describe first, because `remember` forgets an aborted hand-off.
         let text = describe(event)
         if case .tableChanged(let epoch, let command) = event, date != nil || !time.isHistory {
             remember(command, epoch: epoch, unixSeconds: seconds)
         }
         guard let text else { return }
         if case .flushed = event {
-            // Applications flush as often as they like: that is no news for the log.
+            // Applications may flush very often, so flushes are not logged.
             guard date != nil || !time.isHistory else { return }
             return flushEvents.add(text, atUnixSeconds: seconds, kind: .flush)
         }
         if time.isHistory {
-            // Entries of earlier releases have no date: nobody could tell when it was.
+            // Entries written by earlier releases have no timestamp, so they are not listed.
             if date != nil { events.add(text, atUnixSeconds: seconds, kind: event.kind) }
             return
         }
@@ -40,13 +40,13 @@ extension ControlThread {
         log(text, isWarning: event.isWarning)
     }
 
-    /// Logs what happened; where it repeats, now and then how often it did.
+    /// Logs an event, unless it has repeated so often that it is only counted.
     private func log(_ text: String, isWarning: Bool) {
         guard lines.isNews(text, isWarning: isWarning, at: now) else { return }
         node.logger.log(level: isWarning ? .warning : .notice, "\(text)")
     }
 
-    /// Says how often lines were left out of the log.
+    /// Logs how often each suppressed line was repeated.
     func logRepetitions() {
         for line in lines.takeDue(at: now) {
             let times = line.count == 1 ? "once" : "\(line.count) times"
@@ -56,7 +56,7 @@ extension ControlThread {
         }
     }
 
-    /// Names remembered: twice as many as a cluster has members.
+    /// The maximum number of names kept: twice the maximum cluster size.
     private static let nameLimit = 2_048
 
     private func learnNames(from event: Event) {
@@ -70,9 +70,9 @@ extension ControlThread {
         memberNames[Member.id(ofName: name)] = name
     }
 
-    // MARK: Words
+    // MARK: Wording
 
-    /// The event as a line; nil where another event tells of it.
+    /// Formats an event as one line; nil if another event already reports it.
     private func describe(_ event: Event) -> String? {
         switch event {
         case .founded(let cluster): "founded cluster \(hexadecimal(cluster))"
@@ -155,7 +155,7 @@ extension ControlThread {
 
     // MARK: Moves
 
-    /// Keeps what moves for whoever asks why.
+    /// Records hand-offs and their reasons for `kiln why` and `kiln rebalance`.
     private func remember(_ command: Command, epoch: UInt64, unixSeconds: Int64) {
         if let move = move(command, epoch: epoch, unixSeconds: unixSeconds) {
             cluster.moves.withLock { $0.add(move) }
@@ -194,7 +194,7 @@ extension ControlThread {
 }
 
 extension Member {
-    /// The change to this member, whom the table had as `former` or not at all.
+    /// Describes how this member differs from `former`, its previous table entry (nil if new).
     package func change(from former: Member?, isDrained: Bool) -> String {
         guard let former else { return "\(name) joins, weight \(weight)" }
         var changes: [String] = []
@@ -216,7 +216,7 @@ extension Member {
 }
 
 extension Event {
-    /// True if an operator has to look after it.
+    /// True if the event needs an operator's attention.
     fileprivate var isWarning: Bool {
         switch self {
         case .voteGivenUp, .removalsFrozen(true), .leaseHeld(false), .memberRefused, .deaf(true),

@@ -1,4 +1,4 @@
-// What clients are told of locks, and what persons are.
+// Replies to lock requests and to `kiln locks`.
 internal import ControlPlane
 internal import NodeTransport
 internal import Placement
@@ -6,7 +6,7 @@ internal import Primitives
 internal import Synchronization
 
 extension ControlThread {
-    /// A client has gone before it had its answer: what it was to get is given back.
+    /// Cancels the request of a client that disconnected, releasing any lock granted to it.
     func abandon(_ request: ControlRequest) {
         let ticket = request.ticket.load(ordering: .relaxed)
         guard requests.removeValue(forKey: ticket) != nil || request.take() != nil else { return }
@@ -27,7 +27,7 @@ extension ControlThread {
 
     // MARK: kiln locks
 
-    /// The locks that are held, and who waits, as this node knows them.
+    /// Lists the held locks and their waiter counts, as known to this node.
     func locks() -> JSONLine {
         var json = header()
         let locks = instance.state.locks.locks
@@ -48,7 +48,7 @@ extension ControlThread {
         return json
     }
 
-    /// Locks listed, at most.
+    /// The maximum number of locks listed.
     private static let shownLocks = 1_000
 
     func breakLock(_ word: String, _ request: ControlRequest) {

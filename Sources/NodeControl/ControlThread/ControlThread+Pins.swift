@@ -1,4 +1,4 @@
-// Pinning: keys that are to have copies, whatever their traffic is.
+// Pinned keys, which are replicated regardless of their traffic.
 internal import ControlPlane
 
 extension ControlThread {

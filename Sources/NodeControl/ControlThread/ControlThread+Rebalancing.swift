@@ -1,4 +1,4 @@
-// Rebalancing as persons see and steer it: what moves, what has yet to, and who is to own how much.
+// The verbs that show and control rebalancing: `rebalance`, `drain` and `weight`.
 internal import ControlPlane
 internal import NodeTransport
 internal import Placement
@@ -6,7 +6,7 @@ internal import Primitives
 internal import Synchronization
 
 extension ControlThread {
-    /// Plans that may wait: rings are built for each, of any weights.
+    /// The maximum number of queued plan requests; each one builds rings, which is expensive.
     static let planLimit = 8
 
     static func isPlan(_ words: [String]) -> Bool {
@@ -81,7 +81,7 @@ extension ControlThread {
         }
     }
 
-    /// Answers which arcs would move after a change of wishes: `drain=NAME`, `weight=NAME:W`.
+    /// Reports which arcs would move after the given changes: `drain=NAME`, `weight=NAME:W`.
     private func plan(_ words: ArraySlice<String>, _ request: ControlRequest) {
         var operatorOverrides = instance.state.operatorOverrides
         for word in words {
@@ -114,7 +114,7 @@ extension ControlThread {
         guard let topology = instance.topology else {
             return complete(request, .unavailable(text(.noCluster)))
         }
-        // By the weights as they will be: the table has them only when it costs nothing.
+        // Use the target weights: the table adopts a weight only once that moves no keys.
         let rebalancing = Rebalancing(
             topology.weighed(operatorOverrides), operatorOverrides,
             counts: instance.rangeCounts(at: now))
@@ -143,7 +143,7 @@ extension ControlThread {
         answer(request, json)
     }
 
-    /// Returns each member's share, its share by the operators' wishes, and the bytes it stores.
+    /// Returns each member's current share, target share and stored bytes.
     private func holdings(
         _ topology: Topology, _ operatorOverrides: OperatorOverrides
     ) -> [RebalancingCost.Holding] {
@@ -160,7 +160,7 @@ extension ControlThread {
         }
     }
 
-    /// A table has followed another: a hand-off may have begun or ended by it.
+    /// Updates the measured hand-off speed if a table change starts or ends a hand-off.
     func learnPace(_ epoch: UInt64, _ command: Command) {
         switch command {
         case .beginHandOff(let arcs, let source, _, _):
@@ -176,23 +176,23 @@ extension ControlThread {
         }
     }
 
-    /// The part of the ring that arcs are; under `range`, of all ranges.
+    /// Returns the arcs' fraction of the ring, or of all ranges under `range` placement.
     private func share(of arcs: [Arc], of topology: Topology) -> Double {
         topology.ring.kind == .range
             ? Double(arcs.count) / Double(topology.ring.splits.count + 1)
             : arcs.reduce(0) { $0 + $1.share }
     }
 
-    /// Hand-offs that followed the load and are shown, at most.
+    /// The maximum number of load-driven hand-offs listed.
     private static let shownMoves = 20
 
-    /// A hand-off that runs; a node that came later does not know why.
+    /// Describes a running hand-off; `move` is nil if this node joined after it started.
     private func describe(
         _ handOff: HandOff, of topology: Topology, _ move: ArcMove?,
         _ holdings: [RebalancingCost.Holding]
     ) -> JSONLine {
         let share = share(of: handOff.arcs, of: topology)
-        // The target has the arcs after the switch, and most of their items before.
+        // The target owns the arcs after the switch, and by then has most of their items.
         let owner = handOff.phase == .copying ? handOff.source : handOff.target
         let cost = RebalancingCost.cost(of: share, from: owner, holdings, pace)
         var line = JSONLine()

@@ -1,5 +1,5 @@
-// What persons and programs ask a node about its cluster: answered here, where the cluster's state
-// is, and sent by the loop that was asked.
+// Cluster queries and commands. The control thread answers them because it owns the cluster state,
+// and the event loop that received the request sends the reply.
 internal import Coherence
 internal import ControlPlane
 internal import Glibc
@@ -17,7 +17,7 @@ extension ControlThread {
         case .renewal: ask(.renew, request)
         case .statistics: complete(request, .statistics(statistics()))
         case .verb(let words, _):
-            // One in each turn: some take long, and heartbeats and leases must not wait for all.
+            // Answer one verb per turn, so that slow verbs do not delay heartbeats and leases.
             guard !Self.isPlan(words) || plansWaiting < Self.planLimit else {
                 return complete(request, .unavailable("too many plans are being made"))
             }
@@ -26,13 +26,13 @@ extension ControlThread {
             }
             verbs.append(request)
         case .lock(let wanted):
-            // Time is counted from here: not from before the client asked.
+            // Refresh the clock, so that the lock's time does not start before the request.
             now = node.clock.now
             ask(.lock(wanted), request)
         }
     }
 
-    /// Questions that may wait: who asks may have hung up long ago.
+    /// The maximum number of queued verbs; their clients may have disconnected long ago.
     private static let verbLimit = 256
 
     /// Answers the verb that has waited longest.
@@ -86,8 +86,7 @@ extension ControlThread {
         step(.request(request, ticket: ticket))
     }
 
-    /// Asks the coordinator for replicas of an arc; refused, it is asked for again when the arc is
-    /// judged the next time.
+    /// Asks the coordinator to replicate an arc; the arc's next evaluation retries a refusal.
     func replicate(_ mark: ArcMark, _ replicas: [NodeID]) {
         step(.request(.replicate(mark, replicas), ticket: nextTicket))
         nextTicket += 1
@@ -96,7 +95,7 @@ extension ControlThread {
     func complete(_ ticket: UInt64, _ outcome: Answer) {
         guard let request = requests.removeValue(forKey: ticket) else { return }
         if case .flush(let number, let prefix) = request.question {
-            // A client's replaces one that is to come later.
+            // A client's immediate `flush_all` cancels a pending delayed one.
             if case .done = outcome, request.loop != nil, prefix.isEmpty { node.cancelFlush() }
             cluster.flushes.end(number)
             for loop in 0..<node.loopCount { node.ring(loop: loop) }
@@ -260,7 +259,7 @@ extension ControlThread {
         return json
     }
 
-    /// The whole table, for programs that compute owners by themselves.
+    /// Replies with the whole routing table, for programs that compute owners themselves.
     private func table(_ request: ControlRequest) {
         guard let topology = instance.topology else {
             return complete(request, .unavailable(text(.noCluster)))
@@ -306,7 +305,7 @@ extension ControlThread {
         answer(request, json)
     }
 
-    /// The nodes that may hold copies of a key: for its own sake, or for that of its arc.
+    /// Returns the nodes that may hold copies of a key, as a hot key or in a replicated arc.
     private func copies(
         of hash: KeyHash, _ route: RoutingTable.Route, _ table: RoutingTable
     ) -> [NodeID] {
@@ -337,7 +336,7 @@ extension ControlThread {
 
     private func statistics() -> String {
         let raft = instance.raft
-        // Rounded up: 0 says that nothing is served any more, not that little time is left.
+        // Round up, so that 0 always means that the lease has expired.
         let left = instance.lease.end.nanoseconds - now.nanoseconds
         let leftMilliseconds = max(0, (left + 999_999) / 1_000_000)
         let live = instance.swim.members.count { $0.status == .alive } + 1

@@ -1,4 +1,4 @@
-// Log lines of a node of a cluster until it serves for the first time: that it waits, and why.
+// Log lines that explain why a newly started node is not serving yet.
 internal import ControlPlane
 internal import Logging
 internal import NodeTransport
@@ -7,32 +7,29 @@ internal import Primitives
 internal import SWIM
 internal import Synchronization
 
-/// The progress of a node that has started.
+/// Rate-limits the log lines of a node that is waiting to serve.
 struct StartReport {
-    /// Until the first look at what is missing: after a restart a node serves within two seconds.
+    /// The delay before the first warning; a restarted node normally serves within two seconds.
     static let patience: Duration = .seconds(3)
-    /// A cause that lasts is told again after this time.
+    /// The interval at which an unchanged cause is logged again.
     private static let longestPause: Duration = .seconds(60)
 
-    /// True once it has served.
+    /// True once the node has started serving.
     var isOver = false
-    /// The time from which on a new cause may be logged, and the time at which the present one is
-    /// logged again.
+    /// The earliest times at which a new cause and the current cause may be logged.
     private var nextNews: Instant
     private var nextReminder: Instant
     private var pause: Duration = .seconds(1)
     private var lastCause = ""
-    /// True if a link of this node has led back to it.
+    /// True if an outgoing link turned out to connect to this node itself.
     var meetsItself = false
 
-    /// Begins at `now`.
     init(at now: Instant) {
         nextNews = now.advanced(by: Self.patience)
         nextReminder = nextNews
     }
 
-    /// Returns true if a cause is to be logged now: less often from time to time, as some come and
-    /// go.
+    /// Returns true if a cause should be logged now, with backoff because causes can flap.
     mutating func isNews(_ cause: String, at now: Instant) -> Bool {
         guard now >= nextNews, cause != lastCause || now >= nextReminder else { return false }
         lastCause = cause
@@ -42,12 +39,12 @@ struct StartReport {
         return true
     }
 
-    /// Returns true if it is worth while to look for the cause.
+    /// Returns true if enough time has passed to log another cause.
     func mayTell(at now: Instant) -> Bool { now >= nextNews }
 }
 
 extension ControlThread {
-    /// Says that the node serves, or what it waits for.
+    /// Logs that the node is serving, or what it is waiting for.
     func reportStart() {
         guard !start.isOver, cluster.isAnnounced.load(ordering: .acquiring) else { return }
         guard now >= instance.lease.end else {
@@ -86,20 +83,20 @@ struct WaitingCause {
     struct Link {
         var address: String
         var isOpen = false
-        /// The reason why it ended last; empty if it never did.
+        /// The reason for the link's last failure; empty if it has never failed.
         var failure = ""
     }
 
     /// The addresses of `--join`.
     var join: [NodeAddress]
-    /// The address that this node gives to others.
+    /// This node's advertised peer address.
     var own: NodeAddress
-    /// True if `--advertise` names it.
+    /// True if `own` comes from `--advertise`.
     var isAdvertised = false
     var meetsItself = false
     var links: [Link] = []
 
-    /// The cause that is most likely, and what to do.
+    /// The most likely cause and its remedy.
     var text: String {
         let others = join.filter { $0 != own }
         if !join.isEmpty, others.isEmpty {

@@ -1,4 +1,4 @@
-// The control thread: sockets, clock and disk around the control plane, which has none.
+// The control thread provides sockets, clock and disk to the control plane, which does no I/O.
 internal import CLinux
 internal import Coherence
 internal import ControlPlane
@@ -12,20 +12,19 @@ internal import Storage
 internal import Synchronization
 internal import TLS
 
-/// Runs a ``ControlPlaneInstance``; lives on one thread.
+/// Runs a ``ControlPlaneInstance`` on a single thread.
 final class ControlThread {
-    /// The interval of the control plane's ticks while anything is in flight; its own deadlines may
-    /// come sooner.
+    /// The tick interval while work is in flight; a deadline may cause an earlier tick.
     static let tickNanoseconds: Int64 = 20_000_000
-    /// And how often where nothing is.
+    /// The tick interval while idle.
     ///
-    /// At 10 ms an idle node cost more than 1 % of a core, most of it for waking up.
+    /// At 10 ms, an idle node used more than 1 % of a core, mostly for wakeups.
     private static let idleTickNanoseconds: Int64 = 100_000_000
-    /// A wake-up for something else takes a tick along that is due so soon.
+    /// If the thread is awake anyway, it runs a tick that is due within this time.
     private static let earlyNanoseconds: Int64 = 10_000_000
-    /// It does not do so more often, either.
+    /// The minimum interval between ticks.
     private static let shortestTickNanoseconds: Int64 = 5_000_000
-    /// The interval of the upkeep of loops and links.
+    /// The interval of periodic maintenance for event loops and links.
     private static let careNanoseconds: Int64 = 100_000_000
     private static let eventLimit = 64
 
@@ -34,40 +33,41 @@ final class ControlThread {
     let disk: DiskThread?
     var instance: ControlPlaneInstance
     var events = EventLog()
-    /// The latest lines of the log.
+    /// Recent log lines, used to suppress repeats.
     var lines = RepeatedLines()
-    /// Decisions on hot keys, and flushes of prefixes: both are many, and must not push out others.
+    /// Hot-key decisions and prefix flushes have separate logs, so they cannot displace other
+    /// events.
     var hotKeyEvents = EventLog()
     var flushEvents = EventLog()
-    /// Log lines of the start.
+    /// The state of the startup warnings.
     var start: StartReport
-    /// Names that events have told, also of members that are gone.
+    /// Member names learned from events, including those of departed members.
     var memberNames: [NodeID: String] = [:]
 
     var counters = ControlCounters()
-    /// The time that hand-offs have taken.
+    /// The measured speed of hand-offs.
     var pace = HandOffPace()
 
     let epoll: Int32
     let datagrams: [DatagramSocket]
     let listeners: [Listener]
     var incoming: [Int32: IncomingLink] = [:]
-    /// True while connections of other nodes wait until there are descriptors again.
+    /// True while accepting peer connections is paused for lack of file descriptors.
     var acceptsPaused = false
     var outgoing: [SWIMInstance.Address: OutgoingLink] = [:]
-    /// Opens them.
+    /// Opens the outgoing links.
     let caller: PeerCaller
     var refusals: [String] = []
-    /// For all encrypted links of this thread; nil where there are none.
+    /// Shared by this thread's encrypted links; nil without TLS.
     let workspace: TLSWorkspace?
-    /// Handshakes that may go on in this turn: leases and heartbeats wait for them.
+    /// The TLS handshake steps left in this turn, limited because they delay leases and heartbeats.
     var handshakesLeft = 0
 
-    /// The way of tables to the loops and the shards.
+    /// Tracks the installation of routing tables on the event loops and shards.
     var tables = TableInstaller()
-    /// Questions of persons and programs, in the order in which they came.
+    /// Queued verbs, in arrival order.
     var verbs: [ControlRequest] = []
-    /// Requests under way, by ticket.
+    /// Requests in flight, by ticket.
     var requests: [UInt64: ControlRequest] = [:]
     var nextTicket: UInt64 = 1
     var nextDataLoop = 0
@@ -136,11 +136,11 @@ final class ControlThread {
                 kiln_epoll_events(events + position))
         }
         answerVerb()
-        // What came while the thread did not run has been fed: now time may pass.
-        // A tick that is due soon is taken along: waking up costs more than it does.
+        // Tick only after handling the input that arrived while the thread was not running. A tick
+        // that is almost due runs now, which is cheaper than another wakeup.
         let early = ready > 0 ? Self.earlyNanoseconds : 0
         guard now.nanoseconds >= nextTick.nanoseconds - early else {
-            // What has come in may have made it more urgent.
+            // The input may have brought the deadline forward.
             nextTick = min(nextTick, deadline)
             return
         }
@@ -174,9 +174,9 @@ final class ControlThread {
         return max(soonest, min(latest, isIdle ? next : latest, probe))
     }
 
-    /// Returns the next deadlines of the instance and of membership in it.
+    /// Returns the next deadlines of the control plane and of its SWIM instance.
     ///
-    /// Asked by way of the property, they would have a reference to each part of it counted.
+    /// Reading them through the `instance` property would retain and release each of its fields.
     private static func deadlines(
         _ instance: inout ControlPlaneInstance
     ) -> (next: Instant, probe: Instant) {
@@ -195,7 +195,7 @@ final class ControlThread {
         }
     }
 
-    /// Lets the control plane take one step, and carries out what it asks for.
+    /// Feeds one input to the control plane and carries out the resulting effects.
     func step(_ input: ControlPlaneInstance.Input) {
         var effects: [ControlPlaneInstance.Effect] = []
         instance.step(input, at: now, effects: &effects)
@@ -230,13 +230,13 @@ final class ControlThread {
             case .decided(let decisions, let owner, let isActedOn):
                 for decision in decisions { note(decision, by: owner, isActedOn: isActedOn) }
             case .leave:
-                // A lone node has nobody to say good-bye to.
+                // A node without peers has no one to notify.
                 step(.leave)
             }
         }
     }
 
-    /// A process whose loops hang answers no pings: others would send it requests for nothing.
+    /// Stops answering pings while an event loop hangs, so that peers stop sending requests.
     private func watchLoops(_ upkeep: LoopUpkeep) {
         let silence = now.nanoseconds - (upkeep.oldestTurn ?? now).nanoseconds
         let isAlive = silence < LoopUpkeep.hangNanoseconds
@@ -245,7 +245,7 @@ final class ControlThread {
         step(.serving(isAlive))
     }
 
-    /// Hands on what the loops have counted.
+    /// Passes the event loops' per-range counts to the control plane.
     private func collectRanges() {
         guard !tables.isBusy, let table = cluster.table.withLock({ $0 })?.gate.table,
             table.topology.ring.kind == .range, let samples = cluster.ranges.take(table)
@@ -255,7 +255,7 @@ final class ControlThread {
 
     // MARK: Tables
 
-    /// Gives all loops a table, and the flushes that came before it or under it.
+    /// Sends all event loops a routing table and the flushes up to and including its epoch.
     func tellLoops(_ news: TableNews) {
         let former = cluster.table.withLock { $0 }
         let made =
@@ -273,14 +273,14 @@ final class ControlThread {
             let topology = UnsafeSwitches.active.topology(topology)
             return try RoutingTable(topology, for: instance.id)
         } catch {
-            // The state machine has checked it: this is a bug, and serving on would be another.
+            // The state machine validated this table, so this is a bug and serving is unsafe.
             node.logger.critical(
                 "this node exits on a bug: it can't use table \(topology.epoch): \(error)")
             exit(70)
         }
     }
 
-    /// Goes on with a table as all loops have done what they were told last.
+    /// Advances the table installation once all event loops have acknowledged the last order.
     private func continueInstalling() {
         guard case .telling = tables.state else { return finishInstalling() }
         let hasFlushedCopies = cluster.hasFlushedCopies.exchange(
@@ -291,14 +291,14 @@ final class ControlThread {
         endRecall()
     }
 
-    /// Goes on with a table once no copy is served any more.
+    /// Advances the table installation once all copies have been invalidated.
     func endRecall() {
         guard case .recalling = tables.state, node.areCopiesRecalled else { return }
         guard let epoch = tables.copiesHaveEnded() else { return finishInstalling() }
         tellAllLoops(.adoptEpoch(epoch))
     }
 
-    /// Gives an order whose end loops acknowledge.
+    /// Sends all event loops an order that they must acknowledge.
     private func tellAllLoops(_ order: LoopOrder) {
         cluster.expectLoops(node.loopCount)
         for loop in 0..<node.loopCount { node.tell(order, loop: loop) }

@@ -1,5 +1,5 @@
-// Connections that other nodes have opened to this one, until their greeting is over and, for those
-// of control planes, from then on.
+// Incoming peer connections. Data links stay here until their greeting completes; control links
+// stay for good.
 internal import CLinux
 internal import ControlPlane
 internal import Glibc
@@ -15,48 +15,48 @@ internal import TLS
 /// A connection that another node has opened.
 struct IncomingLink {
     enum State {
-        /// Not a byte has come: by the first ones TLS is told from frames.
+        /// No bytes have arrived; the first ones show whether the peer uses TLS.
         case new
-        /// Nothing has been said, or not all of it.
+        /// The peer's hello has not fully arrived.
         case silent
-        /// It has said who it is, and has to prove it.
+        /// The peer has identified itself and must answer the challenge.
         case challenged(PeerGreeting, nonce: [UInt8], version: UInt16)
-        /// Its control plane's messages come over it.
+        /// The link carries the peer's control plane messages.
         case control(NodeID)
     }
 
     let descriptor: Int32
     let address: String
     var state = State.new
-    /// The session that its bytes come and go by; nil where they travel as they are.
+    /// The TLS session; nil for a plaintext link.
     var tls: TLSStream?
     var input = InputBuffer()
-    /// The time by which the greeting has to be over.
+    /// The deadline for completing the greeting.
     let deadline: Instant
-    /// The time of the last message for this very node, or of the link's opening.
+    /// The time of the last message addressed to this node, or of the link's opening.
     var meantAt: Instant
 
     var isGreeting: Bool { if case .control = state { false } else { true } }
 }
 
 extension ControlThread {
-    /// Links that a node may open at once: one for each loop, and its control plane's.
+    /// The most links one node may open at once: one per event loop and one control link.
     private static let callsOfOneNode = NodeThread.loopLimit + 1
-    /// Heartbeats wait meanwhile; of the rest epoll tells again.
+    /// Limited because accepting delays heartbeats; epoll reports the remaining connections again.
     private static let acceptsPerTurn = 64
     private static let greetingTime: Duration = .seconds(2)
-    /// So long a greeting is let alone, whoever else calls; and one of which nothing has come.
+    /// The grace periods before a greeting may be evicted: in general, and if no byte has arrived.
     private static let (undisturbedTime, firstByteTime): (Duration, Duration) = (
         .milliseconds(500), .milliseconds(50)
     )
-    /// The longest message of a control plane: a push-pull of 1,024 members, a piece of a snapshot.
+    /// The maximum control message size, enough for a 1,024-member push-pull or a snapshot chunk.
     static let messageLimit = 16 << 20
     private static let receiveBytes = 64 << 10
 
-    /// Nodes whose greeting may go on now.
+    /// The maximum number of concurrent greetings.
     ///
-    /// Strangers get a quarter of the descriptors that this node keeps for itself, and what clients
-    /// leave.
+    /// Unauthenticated peers may use a quarter of the reserved file descriptors, plus any that the
+    /// client limit leaves over.
     private var greetingLimit: Int {
         var limit = rlimit()
         getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
@@ -69,11 +69,11 @@ extension ControlThread {
         let limit = greetingLimit
         for _ in 0..<Self.acceptsPerTurn {
             let greeting = incoming.values.filter(\.isGreeting)
-            // Further ones wait in the kernel until the next tick.
+            // Further connections wait in the kernel's backlog until the next tick.
             if greeting.count >= limit && areTimely(greeting) { return listen(false) }
             let descriptor = kiln_accept(listener)
             guard descriptor >= 0 else {
-                // It would be told again at once, over and over.
+                // Otherwise epoll would report the listener again immediately, in a busy loop.
                 if errno == EMFILE || errno == ENFILE { listen(false) }
                 return
             }
@@ -93,10 +93,10 @@ extension ControlThread {
         }
     }
 
-    /// Returns true if all of them are on their way, and no machine has more than its part.
+    /// Returns true if all greetings are within their grace period and no host has too many.
     ///
-    /// All loops of all nodes call one that has just started: it would end greetings for others
-    /// that it would end in turn.
+    /// Every event loop of every node connects to a node that has just started. Without this check,
+    /// those legitimate greetings would keep evicting each other.
     private func areTimely(_ greeting: [IncomingLink]) -> Bool {
         let most = Dictionary(grouping: greeting, by: \.address).values.map(\.count).max() ?? 0
         return most <= min(Self.callsOfOneNode, greeting.count / 4)
@@ -107,8 +107,8 @@ extension ControlThread {
             }
     }
 
-    /// Ends the oldest greeting of the machine with most of them, of those without a byte if there
-    /// are any: who only opens connections must not keep other nodes out.
+    /// Evicts the oldest greeting of the host that has the most, preferring silent ones, so that
+    /// idle connections cannot lock out real nodes.
     private func makeRoom(among greeting: [IncomingLink]) {
         let silent = greeting.filter { if case .new = $0.state { true } else { false } }
         let choices = silent.isEmpty ? greeting : silent
@@ -120,7 +120,7 @@ extension ControlThread {
         drop(&link)
     }
 
-    /// Takes connections of other nodes, or lets them wait.
+    /// Resumes or pauses accepting peer connections.
     private func listen(_ isListening: Bool) {
         acceptsPaused = !isListening
         for listener in listeners {
@@ -131,12 +131,12 @@ extension ControlThread {
     }
 
     func receive(from descriptor: Int32) {
-        // Taken out, so that its buffer has one owner.
+        // Remove the link from the dictionary, so that its buffer is uniquely referenced.
         guard var link = incoming.removeValue(forKey: descriptor) else { return }
         if case .new = link.state, !beginGreeting(&link) { return }
         if let stream = link.tls, !stream.isReady {
             guard handshakesLeft > 0 else {
-                // The socket stays readable: its turn comes.
+                // The socket stays readable, so a later turn handles it.
                 incoming[descriptor] = link
                 return
             }
@@ -144,7 +144,7 @@ extension ControlThread {
         }
         link.input.reserve(Self.receiveBytes)
         guard let base = link.input.base else { return }
-        // More than a session gives at once: nothing is left behind in it.
+        // The buffer is larger than one TLS read, so no data stays in the session.
         let room = UnsafeMutableRawBufferPointer(
             start: base + link.input.count, count: link.input.capacity - link.input.count)
         let count =
@@ -165,18 +165,18 @@ extension ControlThread {
         incoming[descriptor] = link
     }
 
-    /// Tells by the first bytes how the caller speaks; false where it may not speak so.
+    /// Detects TLS or plaintext from the first bytes; false if the link cannot proceed.
     private func beginGreeting(_ link: inout IncomingLink) -> Bool {
         link.state = .silent
         errno = 0
         guard let speaksTLS = PeerTLS.isSession(link.descriptor) else {
             if errno == EAGAIN {
-                // The event was for a link that had this number before.
+                // The event was for an earlier link with the same file descriptor.
                 link.state = .new
                 incoming[link.descriptor] = link
                 return false
             }
-            // It has hung up without a word.
+            // The peer closed the connection without sending anything.
             drop(&link)
             return false
         }
@@ -194,8 +194,7 @@ extension ControlThread {
         return false
     }
 
-    /// Refuses a caller whose first bytes lie unread: closed like that, a connection takes the
-    /// answer with it.
+    /// Reads pending input before refusing, because closing with unread data would lose the reply.
     private func turnAway(_ link: inout IncomingLink, _ reason: String) -> Bool {
         link.input.reserve(Self.receiveBytes)
         _ = recv(link.descriptor, link.input.base, link.input.capacity, 0)
@@ -208,7 +207,7 @@ extension ControlThread {
         close(link.descriptor)
     }
 
-    /// Takes what has come in full; false where the link is not this thread's any more.
+    /// Processes all complete frames; false if the link was closed or handed to an event loop.
     private func takeFrames(_ link: inout IncomingLink) -> Bool {
         while let base = link.input.base {
             if case .control = link.state {
@@ -233,7 +232,7 @@ extension ControlThread {
         return true
     }
 
-    /// Takes one frame of a greeting; the reason where it ends there.
+    /// Processes one greeting frame, and returns the reason if the link must be refused.
     private func take(
         _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, _ link: inout IncomingLink
     ) -> String? {
@@ -261,7 +260,7 @@ extension ControlThread {
             welcome(greeting, &link)
             return nil
         case (.refused, .silent) where link.tls != nil:
-            // Logged as it is: only who has a certificate or the key gets here.
+            // Safe to log verbatim: only a peer with a certificate or the key gets this far.
             return "it refuses this node: \(String(decoding: payload, as: UTF8.self))"
         default: return "it asks before it has said who it is"
         }
@@ -272,14 +271,14 @@ extension ControlThread {
             return reason
         }
         let own = instance.identity.cluster
-        // Who does not know its cluster yet may ask to join one.
+        // A node that has no cluster yet may open a control link to join one.
         let mayBeStranger = greeting.purpose == .control
         guard greeting.cluster == own || (mayBeStranger && (greeting.cluster == 0 || own == 0))
         else { return "it belongs to another cluster" }
         return nil
     }
 
-    /// The greeting is over: a control plane's link stays here, a loop's goes to a loop.
+    /// Completes a greeting: a control link stays here, and a data link goes to an event loop.
     private func welcome(_ greeting: PeerGreeting, _ link: inout IncomingLink) {
         let caller = Member.id(ofName: greeting.name)
         if caller == instance.id, greeting.life == cluster.life { start.meetsItself = true }
@@ -297,7 +296,7 @@ extension ControlThread {
             descriptor: -1, address: link.address, deadline: link.deadline, meantAt: now)
     }
 
-    /// Sends a frame of a greeting; the kernel's buffer of a new connection has room for it.
+    /// Sends a greeting frame, which always fits in a new connection's send buffer.
     private func reply(
         _ kind: PeerFrame.Kind, _ payload: [UInt8], _ link: IncomingLink, version: UInt16 = 0
     ) {
@@ -315,7 +314,7 @@ extension ControlThread {
         }
     }
 
-    /// Tells a node why it may not go on, and hangs up.
+    /// Sends the peer the reason for refusing it, and closes the link.
     private func refuse(_ link: inout IncomingLink, _ reason: String) {
         reply(.refused, Array(reason.utf8), link)
         note(reason, link)
@@ -323,7 +322,7 @@ extension ControlThread {
     }
 
     private func note(_ reason: String, _ link: IncomingLink) {
-        // Numbers in it are the other end's own: each would make it news.
+        // Ignore digits: the peer chooses them, and could make every refusal look new.
         let kind = "\(link.address) \(reason.filter { !$0.isNumber })"
         guard !refusals.contains(kind) else { return }
         if refusals.count >= Self.refusalLimit { refusals.removeFirst() }
@@ -331,7 +330,7 @@ extension ControlThread {
         node.logger.warning("a control link from \(link.address) is refused: \(reason)")
     }
 
-    /// Refusals remembered: a node that tries again is not news.
+    /// The number of refusals remembered, so that retries are not logged again.
     private static let refusalLimit = 64
 
     // MARK: Messages
@@ -339,7 +338,7 @@ extension ControlThread {
     /// The time for which a link may carry nothing but messages for another node.
     private static let strangerPatience: Duration = .seconds(3)
 
-    /// Takes the sealed messages that have come in full; false where the link is gone.
+    /// Processes all complete sealed messages; false if the link was closed.
     private func takeMessages(_ link: inout IncomingLink) -> Bool {
         while link.input.count >= 4, let base = link.input.base {
             let count = Int(UInt32(littleEndian: base.loadUnaligned(as: UInt32.self)))
@@ -363,8 +362,8 @@ extension ControlThread {
                 refuse(&link, "it speaks in another node's name")
                 return false
             }
-            // Where another node had this address, its caller would go on talking to it for ever.
-            // One that talks to this node as well has yet to forget the other.
+            // If another node used to have this address, the peer would keep sending to it forever,
+            // so close the link. Keep it if the peer also sends messages for this node.
             if let receiver = message.receiver {
                 if receiver == instance.id {
                     link.meantAt = now
@@ -375,14 +374,14 @@ extension ControlThread {
                     continue
                 }
             }
-            // A clock read before it came could be behind by as long as this thread stood still.
+            // Refresh the clock, which is stale if this thread stalled before the message arrived.
             if message.isTimed { now = node.clock.now }
             step(.received(message, from: SWIMInstance.Address(link.address)))
         }
         return true
     }
 
-    /// Ends greetings that take too long.
+    /// Closes links whose greeting has timed out.
     func expireIncoming() {
         if acceptsPaused { listen(true) }
         let late = incoming.values.filter { $0.isGreeting && now >= $0.deadline }

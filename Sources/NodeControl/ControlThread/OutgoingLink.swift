@@ -1,4 +1,4 @@
-// The control plane's own connections to other nodes: one for each address it sends to.
+// The control plane's outgoing connections, one per destination address.
 internal import CLinux
 internal import ControlPlane
 internal import Glibc
@@ -12,11 +12,11 @@ internal import TLS
 
 /// A connection to another node's control plane.
 final class OutgoingLink: PeerConnection {
-    /// Bytes that wait for a connection or for the kernel; beyond it messages are lost.
+    /// The maximum bytes buffered per link; further messages are dropped.
     static let outputLimit = 32 << 20
 
     let address: SWIMInstance.Address
-    /// Messages that wait for the end of the greeting.
+    /// Messages queued until the greeting completes.
     var waiting = ByteWriter(capacity: 1_024)
     /// The time of the last send.
     var lastUsed = Instant(nanoseconds: 0)
@@ -28,16 +28,16 @@ final class OutgoingLink: PeerConnection {
 }
 
 extension ControlThread {
-    /// A link that was not used for so long is closed: its member is gone, or has moved.
+    /// A link unused for this long is closed, because its member has left or moved.
     private static let idleTime: Duration = .seconds(120)
-    /// Links at once: members and what they are also called.
+    /// The maximum number of links, allowing for members known under several addresses.
     private static let linkLimit = 2_048
 
     func sendStream(_ message: Message, to address: SWIMInstance.Address) {
         guard let link = link(to: address) else { return }
         link.lastUsed = now
         if link.state == .down {
-            // Nobody waits for a message that may be lost: until the next attempt, it is.
+            // Control messages may be lost, so drop them until the next connection attempt.
             guard now >= link.due else { return }
             use(link) { () throws(PeerFailure) in try link.open(at: now) }
             guard link.state != .down else { return }
@@ -68,14 +68,14 @@ extension ControlThread {
         return link
     }
 
-    /// Does something with a link, which is given up where it fails.
+    /// Runs an action on a link, and drops the link if the action fails.
     private func use(_ link: OutgoingLink, _ action: () throws(PeerFailure) -> Void) {
         do throws(PeerFailure) { try action() } catch { drop(link, error.reason) }
     }
 
     func handle(_ link: OutgoingLink, _ events: UInt32) {
         if link.state == .securing {
-            // The socket stays readable: its turn comes.
+            // The socket stays readable, so a later turn handles it.
             guard handshakesLeft > 0 else { return }
             handshakesLeft -= 1
         }
@@ -88,10 +88,10 @@ extension ControlThread {
         }
     }
 
-    /// Gives a link up until there is something to be sent again.
+    /// Closes a link; the next message to its address reopens it.
     private func drop(_ link: OutgoingLink, _ reason: String) {
         let wasOpen = link.state == .open
-        // Another release may be there now, which understands the older form only.
+        // The peer may come back with a release that understands only the older format.
         if let target = link.target { cluster.keyring.forgetForm(at: target.text) }
         link.waiting.removeAll()
         if link.reset(reason, at: now), !isEnding {
@@ -106,15 +106,16 @@ extension ControlThread {
         instance.swim.members.first { $0.metadata.peer == address && $0.status.isLive }?.id
     }
 
-    /// Returns the names of the nodes that may be there: two, while one that has just died is still
-    /// thought alive and another has taken its place; none, and so any node, behind an address of
-    /// `--join`.
+    /// Returns the names of the nodes that may be at an address.
+    ///
+    /// There are two if a dead node is still considered alive and another has replaced it. For a
+    /// `--join` address there may be none, which allows any node.
     private func names(at address: SWIMInstance.Address) -> [String] {
         instance.swim.members.filter { $0.metadata.peer == address && $0.status.isLive }
             .map(\.metadata.name)
     }
 
-    /// Ends greetings that take too long, and links that nobody uses.
+    /// Closes links whose greeting has timed out, and removes idle ones.
     func expireLinks() {
         expireIncoming()
         for link in Array(outgoing.values) {
@@ -124,7 +125,7 @@ extension ControlThread {
                 if now >= end, now >= link.due { outgoing[link.address] = nil }
             case .connecting, .securing, .greeting, .proving:
                 guard now >= link.due else { continue }
-                // A client port waits for the end of a line.
+                // The address may be a client port, which would be waiting for a line ending.
                 let isStranger = link.state != .connecting && names(at: link.address).isEmpty
                 drop(
                     link,

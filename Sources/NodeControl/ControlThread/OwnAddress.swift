@@ -1,25 +1,23 @@
-// Which IP address belongs to the name that this node advertises: clients of cloud caches want
-// both.
+// Resolves this node's advertised name, because auto-discovery clients need both name and IP.
 internal import Glibc
 internal import NodeTransport
 internal import Placement
 internal import Primitives
 
-/// Looks up where clients reach this node, again and again: a name may be known to the name server
-/// only some time after the start, and may move.
+/// Resolves the node's client address periodically, because DNS records can appear late or change.
 struct OwnAddress {
-    /// The intervals between look-ups of a name that is known, and of one that is not.
+    /// The lookup intervals after a successful and after a failed lookup.
     private static let (knownSeconds, unknownSeconds): (Int64, Int64) = (60, 5)
 
     private let client: NodeAddress
-    /// The address on which the node listens, in numbers; nil for every address.
+    /// The numeric listen address; nil for a wildcard.
     private let bound: String?
-    /// True if only this machine is to reach it.
+    /// True if the node is meant to be reached only from this machine.
     private let isLocal: Bool
     private var text = ""
     private var nextLook = Instant(nanoseconds: .min)
 
-    /// Begins with a client address as others are told it.
+    /// Creates the lookup for an advertised client address.
     init(_ client: NodeAddress, _ listener: Listener) {
         self.client = client
         let near = PeerAddress(nearEndOf: listener.descriptor)
@@ -27,7 +25,7 @@ struct OwnAddress {
         isLocal = listener.isLocal || client.host == "localhost"
     }
 
-    /// The address, where it is another one than at the last call; nothing waits for it.
+    /// Returns the IP address if it has changed since the last call, without blocking.
     mutating func change(_ resolver: Resolver, at now: Instant) -> String? {
         guard !NodeAddress.isNumeric(client.host), now >= nextLook,
             let found = resolver.lastAnswer(for: client.host, port: client.port)
@@ -41,9 +39,9 @@ struct OwnAddress {
         return next
     }
 
-    /// The address to tell, of those that the name has; empty where none is of use.
+    /// Chooses the address to advertise among those found; empty if none is usable.
     ///
-    /// Many machines know their own name by a loopback address, which leads others to themselves.
+    /// Many machines resolve their own name to a loopback address, which is useless to other hosts.
     static func choose(
         among found: [String], present: String, bound: String?, isLocal: Bool
     ) -> String {
@@ -51,7 +49,7 @@ struct OwnAddress {
             let address = PeerAddress(numbers: host)
             return !address.isWildcard && (isLocal || !address.isOfThisMachine)
         }
-        // Name servers change the order of a name's addresses.
+        // Keep the current choice, because DNS servers rotate the order of addresses.
         if useful.contains(present) { return present }
         if let bound, useful.isEmpty || useful.contains(bound) { return bound }
         let isIPv6 = { (host: String) in host.utf8.contains(UInt8(ascii: ":")) }

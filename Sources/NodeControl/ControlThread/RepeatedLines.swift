@@ -1,9 +1,9 @@
-// Lines that repeat: the log has the first few, and then their number.
+// Suppresses repeated log lines: the first few are logged, and the rest are counted.
 internal import Primitives
 
-/// The lines of the log that may be repetitions.
+/// Recent log lines and their repeat counts.
 struct RepeatedLines {
-    /// A line that was left out.
+    /// A tracked log line.
     struct Line {
         let text: String
         let isWarning: Bool
@@ -14,16 +14,16 @@ struct RepeatedLines {
         fileprivate var due: Instant
     }
 
-    /// The number of times that a line may come before it is only counted.
+    /// The number of times a line is logged before further repeats are only counted.
     static let patience = 3
-    /// Lines remembered; of others each one is news.
+    /// The maximum number of lines tracked; untracked lines are always logged.
     static let limit = 64
     /// The time for which repetitions are counted before their number is logged.
     private static let window: Duration = .seconds(60)
 
     private var lines: [Line] = []
 
-    /// Notes a line; whether it has to be logged.
+    /// Records a line and returns true if it should be logged.
     mutating func isNews(_ text: String, isWarning: Bool, at now: Instant) -> Bool {
         guard let place = lines.firstIndex(where: { $0.text == text }) else {
             if lines.count < Self.limit {
@@ -40,7 +40,7 @@ struct RepeatedLines {
         return false
     }
 
-    /// The lines whose minute is over and that were left out meanwhile; they are counted on.
+    /// Returns the suppressed lines whose window has ended, and starts a new window for them.
     mutating func takeDue(at now: Instant) -> [Line] {
         guard lines.contains(where: { now >= $0.due }) else { return [] }
         let due = lines.filter { now >= $0.due && $0.count > 0 }

@@ -1,22 +1,22 @@
-// Whether a node hears enough of those that vote, and whom to start where it does not.
+// Checks whether a node can reach a majority of voters, and names the voters to restart if not.
 internal import ControlPlane
 internal import Raft
 internal import SWIM
 
-/// The voters as one node hears them.
+/// The voters' reachability, as seen by one node.
 package struct VoterCount: Equatable, Sendable {
-    /// All of them, this node included where it votes.
+    /// The number of voters, including this node if it is one.
     package var voters = 0
-    /// The names of those that do not answer.
+    /// The names of the voters that do not respond.
     var silent: [String] = []
 
-    /// True if most of them answer; otherwise nothing is decided, and no node may serve.
+    /// True if a majority responds; without one, nothing commits and no node may serve.
     var isMajority: Bool { 2 * (voters - silent.count) > voters }
 
     /// The number of voters that have to come back.
     var missing: Int { max(0, voters / 2 + 1 - (voters - silent.count)) }
 
-    /// The reason why a node may not serve what it owns, and the remedy.
+    /// The reason why the node cannot serve its keys, and the remedy.
     package var whyNothingIsServed: String {
         guard !isMajority else {
             return "no leader has confirmed this node lately, so it serves nothing it owns: see"
@@ -37,7 +37,7 @@ package struct VoterCount: Equatable, Sendable {
 }
 
 extension ControlThread {
-    /// The voters as this node hears them.
+    /// The voters' reachability, as seen by this node.
     var voterCount: VoterCount {
         let voters = instance.raft.configuration.voters
         let silent = voters.filter { voter in

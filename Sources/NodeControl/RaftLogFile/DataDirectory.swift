@@ -1,4 +1,4 @@
-// The directory that a node finds again after a restart: who it is, and what it promised.
+// The data directory, which keeps a node's identity and Raft state across restarts.
 internal import CLinux
 internal import ControlPlane
 internal import Glibc
@@ -16,7 +16,7 @@ struct DataDirectory: ~Copyable {
 
     private let directory: LogDirectory
     private let lock: Int32
-    /// The name, cluster and lives that the directory belongs to; nil in a new one.
+    /// The stored identity; nil in a new directory.
     let identity: Identity?
 
     private init(_ directory: consuming LogDirectory, lock: Int32, _ identity: Identity?) {
@@ -25,7 +25,7 @@ struct DataDirectory: ~Copyable {
         self.identity = identity
     }
 
-    /// Opens the directory, or makes it.
+    /// Opens the directory, creating it if needed.
     static func open(path: String) throws(NodeError) -> DataDirectory {
         let directory = try LogDirectory(path: path, calls: .system)
         let bytes = try directory.read(identityName)
@@ -43,11 +43,11 @@ struct DataDirectory: ~Copyable {
         return DataDirectory(directory, lock: lock, known)
     }
 
-    /// Refuses a directory that could not be opened, or whose log could not, and changes nothing.
+    /// Checks that the directory and its log could be opened, without changing anything.
     ///
-    /// One that is in use is that of the node itself.
+    /// A locked directory is accepted, because the running node itself may be using it.
     ///
-    /// - Returns: The identity in it.
+    /// - Returns: The stored identity.
     static func check(path: String) throws(NodeError) -> Identity? {
         guard access(path, F_OK) == 0 else {
             try Listener.checkFolder(of: path)
@@ -62,7 +62,7 @@ struct DataDirectory: ~Copyable {
         guard bytes == nil || known != nil else {
             throw .damagedIdentity(path: directory.path(of: identityName))
         }
-        // Whoever holds the lock is writing to the log.
+        // Skip the log if another process holds the lock and may be writing to it.
         let lock = Glibc.open(directory.path(of: "lock"), O_RDWR | O_CLOEXEC)
         defer { if lock >= 0 { close(lock) } }
         if lock >= 0, flock(lock, LOCK_EX | LOCK_NB) == 0,
@@ -78,7 +78,7 @@ struct DataDirectory: ~Copyable {
     /// The path of the log.
     var logPath: String { directory.path(of: "raft") }
 
-    /// Has the identity on disk when it returns.
+    /// Writes the identity durably.
     func store(_ identity: Identity) throws(NodeError) {
         try directory.replace(Self.identityName, with: identity.framed)
     }

@@ -3,8 +3,7 @@ internal import Glibc
 internal import NodeTransport
 internal import Raft
 
-/// Writes to the disk on a thread of its own: neither clients nor gossip nor heartbeats wait for
-/// it.
+/// Writes to disk on a separate thread, so that clients, gossip and heartbeats never wait for it.
 final class DiskThread: Sendable {
     enum Work: Sendable {
         case persist(RaftInstance.Persistence)
@@ -15,7 +14,7 @@ final class DiskThread: Sendable {
     private let mailbox: Mailbox<Work>
     private let cluster: ClusterShared
 
-    /// Opens the directory and starts the thread; gives what was on disk.
+    /// Opens the Raft log, starts the thread, and returns it with the persisted state.
     static func start(
         _ directory: consuming DataDirectory, _ cluster: ClusterShared
     ) throws(NodeError) -> (DiskThread, RaftInstance.PersistedState) {
@@ -31,7 +30,7 @@ final class DiskThread: Sendable {
         mailbox = try Mailbox(isPolled: false)
     }
 
-    /// Leaves work; a control plane waits for the end of each write before it asks for many more.
+    /// Queues work; the control plane bounds the queue by waiting for its writes to finish.
     func add(_ work: Work) { mailbox.post(work) { _ in true } }
 
     private struct Disk: ~Copyable {

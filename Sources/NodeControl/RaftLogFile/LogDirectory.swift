@@ -1,5 +1,4 @@
-// The directory of the consensus log: reading files whole, and changing them so that a crash leaves
-// the old or the new.
+// File operations for the Raft log. After a crash, a file has either its old or its new contents.
 
 import Glibc
 internal import NodeTransport
@@ -10,7 +9,7 @@ struct LogDirectory: ~Copyable {
     let calls: FileCalls
     private let descriptor: Int32
 
-    /// Opens the directory, and makes it if it does not exist; only its owner may look into it.
+    /// Opens the directory, creating it with mode 0700 if needed.
     init(path: String, calls: FileCalls) throws(NodeError) {
         if mkdir(path, 0o700) != 0, errno != EEXIST {
             throw .logFileFailed(call: "mkdir", path: path, code: errno)
@@ -28,7 +27,7 @@ struct LogDirectory: ~Copyable {
 
     func path(of name: String) -> String { "\(path)/\(name)" }
 
-    /// The names in it, in ascending order.
+    /// Returns the directory's file names, sorted.
     func names() throws(NodeError) -> [String] {
         guard let stream = opendir(path) else {
             throw .logFileFailed(call: "opendir", path: path, code: errno)
@@ -44,7 +43,7 @@ struct LogDirectory: ~Copyable {
         return names.sorted()
     }
 
-    /// All bytes of a file; nil where there is none.
+    /// Returns a file's contents; nil if it does not exist.
     func read(_ name: String) throws(NodeError) -> [UInt8]? {
         let file = open(path(of: name), O_RDONLY | O_CLOEXEC)
         guard file >= 0 else {
@@ -52,8 +51,8 @@ struct LogDirectory: ~Copyable {
             throw .logFileFailed(call: "open", path: path(of: name), code: errno)
         }
         defer { close(file) }
-        // A process that ended before its write was on the disk, or because that failed, leaves
-        // the bytes in memory only: what counts is what the disk gives back.
+        // An interrupted or failed sync can leave bytes only in the page cache. Sync and drop the
+        // cache, so that we read what is really on disk.
         _ = fdatasync(file)
         posix_fadvise(file, 0, 0, POSIX_FADV_DONTNEED)
         var status = stat()
@@ -76,12 +75,13 @@ struct LogDirectory: ~Copyable {
         return bytes
     }
 
-    /// The time-out for a descriptor.
+    /// The maximum time to wait for a free file descriptor.
     private static let patienceSeconds = 10
 
-    /// Opens a file to write to; where all descriptors are taken, as soon as there is one again.
+    /// Opens a file for writing, retrying while file descriptors are exhausted.
     ///
-    /// Nothing has been written yet: strangers that take them all must not end the node.
+    /// Retrying is safe because nothing is written yet, and a connection flood must not stop the
+    /// node.
     private static func openPatiently(_ path: String, _ flags: Int32) -> Int32 {
         var triesLeft = patienceSeconds * 100
         while true {
@@ -92,7 +92,7 @@ struct LogDirectory: ~Copyable {
         }
     }
 
-    /// Puts a file in the place of the one of that name, whole or not at all.
+    /// Replaces a file atomically.
     func replace(_ name: String, with bytes: [UInt8]) throws(NodeError) {
         let temporary = path(of: name + Self.temporarySuffix)
         let file = Self.openPatiently(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC)
@@ -107,7 +107,7 @@ struct LogDirectory: ~Copyable {
         try synchronizeNames()
     }
 
-    /// A file that is not whole yet has this after its name.
+    /// The suffix of a file that is still being written.
     static let temporarySuffix = ".new"
 
     /// Opens a file to append to it.
@@ -119,7 +119,7 @@ struct LogDirectory: ~Copyable {
         return file
     }
 
-    /// Writes bytes at a file's end and has them on disk before it returns.
+    /// Appends bytes to a file and syncs it.
     func append(
         _ bytes: [UInt8], to file: Int32, _ path: String
     ) throws(NodeError) {
@@ -139,7 +139,7 @@ struct LogDirectory: ~Copyable {
         }
     }
 
-    /// Cuts off what a crash left behind the last whole record.
+    /// Truncates the partial record that a crash left at the end of a file.
     func truncate(_ name: String, to length: Int) throws(NodeError) {
         let file = try openForAppending(name)
         defer { close(file) }
@@ -157,7 +157,7 @@ struct LogDirectory: ~Copyable {
         }
     }
 
-    /// Has created, renamed and removed names on disk.
+    /// Syncs the directory, making creations, renames and removals durable.
     func synchronizeNames() throws(NodeError) {
         guard calls.synchronize(descriptor) == 0 else {
             throw .logFileFailed(call: "fsync", path: path, code: errno)

@@ -10,20 +10,19 @@ import Glibc
 public import NodeTransport
 public import Raft
 
-/// The disk of one Raft server: it has what it is given on disk before a call returns.
+/// The durable storage of one Raft server; every write is synced before it returns.
 ///
-/// A failed write or sync is final (Rebello et al., USENIX ATC 2020: after a failed `fsync` the
-/// kernel may have dropped the data and a second one succeed): every later call fails as well, and
-/// the node must stop.
+/// A failed write or sync is fatal: every later call fails too, and the node must stop. After a
+/// failed `fsync`, the kernel may drop the data and let a retry succeed (Rebello et al., USENIX ATC
+/// 2020).
 public struct RaftLogFile: ~Copyable {
     private struct Segment {
         let number: UInt64
-        /// The highest index of its entries, also of those that others replaced since.
+        /// The highest entry index in the segment, including entries overwritten since.
         var highestIndex: UInt64
     }
 
-    /// A segment that has grown to so many bytes is followed by another one, so that what a
-    /// snapshot makes superfluous can go in pieces.
+    /// The size at which a new segment starts, so that old entries can be deleted after a snapshot.
     public static let segmentBytes = 4 << 20
 
     private let directory: LogDirectory
@@ -40,10 +39,10 @@ public struct RaftLogFile: ~Copyable {
     /// True if nothing had been written to the directory.
     public let isNew: Bool
 
-    /// Opens the log in `path`, or begins one there.
+    /// Opens the log in `path`, creating it if needed.
     ///
-    /// - Throws: ``NodeError/damagedLog(path:_:)`` and ``NodeError/missingLogFile(path:)`` where
-    ///   what is there is not what was once acknowledged: such a server must not go on.
+    /// - Throws: ``NodeError/damagedLog(path:_:)`` or ``NodeError/missingLogFile(path:)`` if
+    ///   acknowledged data is damaged or missing. The server must not start in that case.
     public init(path: String) throws(NodeError) {
         try self.init(path: path, segmentLimit: Self.segmentBytes, calls: .system)
     }
@@ -65,14 +64,14 @@ public struct RaftLogFile: ~Copyable {
         if file >= 0 { close(file) }
     }
 
-    /// Refuses a log that can't be opened, and leaves it as it is.
+    /// Checks that the log can be opened, without changing it.
     static func check(path: String) throws(NodeError) {
         _ = try open(LogDirectory(path: path, calls: .system), mends: false)
     }
 
-    /// Has all of `persistence` on disk when it returns.
+    /// Writes `persistence` durably.
     ///
-    /// - Throws: ``NodeError/logFileFailed(call:path:code:)``; the node must stop then.
+    /// - Throws: ``NodeError/logFileFailed(call:path:code:)``, after which the node must stop.
     public mutating func write(
         _ persistence: RaftInstance.Persistence
     ) throws(NodeError) {
@@ -98,7 +97,7 @@ public struct RaftLogFile: ~Copyable {
         }
     }
 
-    /// Entries in records of at most as many as a reader takes, each synced before the next.
+    /// Appends entries in records of at most `WireLimits.entries`, syncing each record.
     private mutating func append(_ entries: [RaftInstance.Entry]) throws(NodeError) {
         var start = 0
         while start < entries.count {
@@ -160,13 +159,13 @@ extension RaftLogFile {
         var lastBytes = 0
     }
 
-    /// Reads what there is; `mends` says whether what a crash left unfinished is removed.
+    /// Reads the directory; if `mends` is true, also removes partial writes left by a crash.
     private static func open(
         _ directory: borrowing LogDirectory, mends: Bool = true
     ) throws(NodeError) -> Opened {
         var names = try directory.names()
         for name in names where mends && name.hasSuffix(LogDirectory.temporarySuffix) {
-            try directory.remove(name)  // A replacement that a crash cut short.
+            try directory.remove(name)  // A replacement interrupted by a crash.
         }
         names.removeAll { $0.hasSuffix(LogDirectory.temporarySuffix) }
         let vote = try directory.read(voteName)

@@ -1,11 +1,11 @@
-// Which arcs changed hands lately, and why: for whoever asks why a key is where it is.
+// Recent hand-offs and their reasons, used to explain why a key is on its node.
 package import ControlPlane
 package import Placement
 package import Primitives
 
 /// One hand-off, as this node heard of it.
 package struct ArcMove: Sendable {
-    /// The epoch that began it, which is its number.
+    /// The hand-off's ID, which is the epoch that started it.
     package let id: UInt64
     package let arcs: [Arc]
     package let from: String
@@ -13,7 +13,7 @@ package struct ArcMove: Sendable {
     package let reason: HandOffReason
     package let unixSeconds: Int64
 
-    /// A word for programs.
+    /// The reason as a machine-readable word.
     package var kind: String {
         switch reason {
         case .balance: "balance"
@@ -23,7 +23,7 @@ package struct ArcMove: Sendable {
         }
     }
 
-    /// The reason for a person.
+    /// The reason as human-readable text.
     package var because: String {
         switch reason {
         case .balance: return "so that everybody owns its part of the keys"
@@ -53,7 +53,7 @@ package struct ArcMove: Sendable {
 }
 
 extension [ArcMove] {
-    /// Hand-offs that are remembered.
+    /// The maximum number of hand-offs kept.
     private static var limit: Int { 64 }
 
     package mutating func add(_ move: ArcMove) {
@@ -61,7 +61,7 @@ extension [ArcMove] {
         append(move)
     }
 
-    /// One was called off: nothing has moved.
+    /// Removes an aborted hand-off.
     package mutating func forget(_ id: UInt64) { removeAll { $0.id == id } }
 
     /// Returns a hand-off's name for a log line, with its nodes if they are remembered.
@@ -69,7 +69,7 @@ extension [ArcMove] {
         "hand-off \(id)" + (last { $0.id == id }.map { " from \($0.from) to \($0.to)" } ?? "")
     }
 
-    /// The last one that took this position along.
+    /// Returns the latest hand-off that moved this ring position.
     package func last(with position: UInt64) -> ArcMove? {
         last { move in move.arcs.contains { $0.contains(.position(position)) } }
     }

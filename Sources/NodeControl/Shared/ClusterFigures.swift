@@ -1,4 +1,4 @@
-// What the control thread tells everybody ten times a second, so that nobody has to ask it.
+// Cluster metrics, which the control thread publishes ten times a second for other threads.
 internal import ControlPlane
 internal import NodeTransport
 internal import Placement
@@ -8,22 +8,22 @@ internal import Synchronization
 
 /// Counts of the control thread since it started.
 package struct ControlCounters: Sendable {
-    /// Gossip between nodes; what could not be read counts as refused.
+    /// Gossip traffic; unreadable datagrams count as refused.
     package var datagramsSent: UInt64 = 0
     package var datagramBytesSent: UInt64 = 0
     package var datagramsReceived: UInt64 = 0
     package var datagramBytesReceived: UInt64 = 0
     package var datagramsRefused: UInt64 = 0
-    /// Changes of the leader, including those to none.
+    /// Leader changes, including the loss of a leader.
     package var leaderChanges: UInt64 = 0
     /// Times that the node lost its serve lease.
     package var leasesLost: UInt64 = 0
-    /// Hand-offs by what became of them.
+    /// Hand-offs by outcome.
     package var handOffsCompleted: UInt64 = 0
     package var handOffsAborted: UInt64 = 0
     package var handOffsLost: UInt64 = 0
 
-    /// Counts what has happened.
+    /// Counts an event.
     mutating func note(_ event: Event) {
         switch event {
         case .leaderChanged: leaderChanges += 1
@@ -39,8 +39,7 @@ package struct ControlCounters: Sendable {
 /// Membership and consensus as one node sees them.
 package struct ClusterFigures: Sendable {
     package var counters = ControlCounters()
-    /// Members by what is thought of them, this node among them; not those that only the programs
-    /// of their own machines would miss.
+    /// Member counts by state, including this node but excluding near nodes.
     package var members: [(state: String, count: Int)] = []
     package var leader: String?
     package var role = ""
@@ -50,27 +49,26 @@ package struct ClusterFigures: Sendable {
     package var snapshotIndex: UInt64 = 0
     package var voters = VoterCount()
     package var epoch: UInt64 = 0
-    /// The factor by which this node waits longer for others than usual, as it seems to be slow
-    /// itself.
+    /// The factor by which this node extends its probe timeouts because it appears slow itself.
     package var healthMultiplier = 0
-    /// Rumours still to be passed on.
+    /// Gossip updates waiting to be sent.
     package var rumours = 0
-    /// Locks that are held, and who waits for them.
+    /// The numbers of held locks and of waiters.
     package var locks = 0
     package var lockWaiters = 0
-    /// Hand-offs that run, by their phases.
+    /// Running hand-offs, by phase.
     package var handOffsCopying = 0
     package var handOffsSwitched = 0
     package var isRebalancingPaused = false
-    /// Members that are to own nothing.
+    /// The number of members being drained.
     package var draining = 0
 }
 
 extension ControlThread {
-    /// The states of members, as people read them.
+    /// Member states with their display names.
     private static let states = SWIMInstance.Status.allCases.map { (status: $0, text: "\($0)") }
 
-    /// Tells everybody how the cluster is.
+    /// Publishes the current cluster metrics.
     func publishFigures() {
         let (raft, swim) = (instance.raft, instance.swim)
         var figures = ClusterFigures()

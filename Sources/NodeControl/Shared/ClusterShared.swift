@@ -1,5 +1,4 @@
-// What the loops and the control thread of a clustered node share: the two doors between the
-// planes.
+// The state shared between a clustered node's event loops and its control thread.
 internal import CLinux
 package import Coherence
 package import ControlPlane
@@ -11,16 +10,16 @@ package import Routing
 package import Synchronization
 package import TLS
 
-/// A table on its way to the loops, and in use by them.
+/// A routing table as installed on the event loops.
 package final class ClusterTable: Sendable {
     /// The gate of the table; each loop takes a copy.
     package let gate: ServeGate
-    /// Arcs that go from this node to others, or come from them.
+    /// The hand-offs in which this node is the source or the target.
     package let handOffs: OwnHandOffs
-    /// The flushes of prefixes that came before it or under it.
+    /// The prefix flushes up to and including this table's epoch.
     package let flushes: ClusterFlushes
 
-    /// A table as the process of that life takes it.
+    /// Prepares a table for the process with boot ID `life`.
     init(_ table: RoutingTable, _ flushes: ClusterFlushes, life: UInt64) {
         gate = ServeGate(table)
         handOffs = OwnHandOffs(table, life: life)
@@ -38,31 +37,31 @@ package final class ClusterTable: Sendable {
     package var epoch: UInt64 { gate.table.epoch }
 }
 
-/// Messages of other threads to the control thread.
+/// Messages from other threads to the control thread.
 package enum ControlMail: Sendable {
     /// The oldest write to the log is on disk.
     case persisted
     /// The disk is full.
     case diskFull
-    /// The disk failed: what is on it is not known any more.
+    /// The disk failed, so its contents are unknown.
     case diskFailed(NodeError)
     /// No copy of this node's keys is served any more.
     case copiesRecalled
-    /// All loops have done what they were told last.
+    /// All event loops have acknowledged the last order.
     case loopsAcknowledged
     /// A loop's link to that member closed or timed out.
     case linkClosed(NodeID)
     /// The progress of a hand-off on this node.
     case handOff(HandOffReport)
-    /// The owner of this arc would have it replicated on these nodes.
+    /// Requests replicas of one of this node's arcs on the given nodes.
     case replicate(ArcMark, [NodeID])
     /// The load of this node.
     case heatCounted(operations: UInt64, arcs: [HeatReport.Arc])
     /// A client asks for something.
     case request(ControlRequest)
-    /// The client that asked this has gone before it had its answer.
+    /// The client disconnected before its request was answered.
     case abandoned(ControlRequest)
-    /// A node has decided that about keys of its own; where it only observes, nothing follows.
+    /// A node's decisions about its hot keys; `isActedOn` is false if it only observes.
     case decided([CoherenceMessage.Decision], by: NodeID, isActedOn: Bool)
     /// Leave the cluster.
     case leave
@@ -75,14 +74,14 @@ package final class ClusterShared: Sendable {
     /// The TLS settings of links; nil if they are not encrypted.
     package let tls: PeerTLS?
     package let resolver: Resolver
-    /// This node, as others are told of it.
+    /// This node, as advertised to others.
     package let member: Member
-    /// The life of the node.
+    /// This process's boot ID.
     package let life: UInt64
 
-    /// Mails for the control thread.
+    /// The control thread's mailbox.
     let mailbox: Mailbox<ControlMail>
-    /// Mails that wait, at most, beside those that must not be lost.
+    /// The queue length above which droppable messages are rejected.
     private static let mailLimit = 4_096
 
     /// End of the serve lease, in nanoseconds of the node's clock.
@@ -91,27 +90,27 @@ package final class ClusterShared: Sendable {
     private let deliveredHandOff = Atomic<UInt64>(0)
     /// Flushes that clients of this node have asked for.
     package let flushes = FlushesUnderWay()
-    /// Set where other nodes may have copies of items that the newest flushes have ended.
+    /// Set if other nodes may hold copies of items invalidated by the latest flushes.
     package let hasFlushedCopies = Atomic<Bool>(false)
-    /// The newest table that loops were given; for what is told to people.
+    /// The latest table sent to the event loops, used for status reports.
     package let table = Mutex<ClusterTable?>(nil)
-    /// Keys that are to have copies, as the cluster has agreed; the owners see to it.
+    /// The committed pins; each key's owner replicates it.
     package let pins = Mutex<[Pin]>([])
-    /// Arcs that changed hands lately, the newest last.
+    /// Recent hand-offs, newest last.
     package let moves = Mutex<[ArcMove]>([])
-    /// The loops' progress with arcs that change their owner.
+    /// The event loops' progress on hand-offs.
     package let handOffs = Mutex(HandOffProgress())
     /// The loops' counts of the node's ranges.
     package let ranges: RangeStatistics
-    /// The latest figures of the cluster.
+    /// The latest cluster metrics.
     package let figures = Mutex(ClusterFigures())
-    /// Loops that have not yet done what they were told last.
+    /// The number of event loops that have not acknowledged the last order.
     private let loopsLeft = Atomic<Int>(0)
-    /// The cluster's number, once it is known: it is part of greetings.
+    /// The cluster ID sent in greetings; 0 until it is known.
     package let clusterID = Atomic<UInt64>(0)
-    /// Raised when the log says where the node listens.
+    /// Set once the node has logged its listen addresses.
     package let isAnnounced = Atomic<Bool>(false)
-    /// Raised when the control thread has ended: the node has left, or will not.
+    /// Set once the control thread has exited, whether or not the node left the cluster.
     package let hasEnded = Atomic<Bool>(false)
 
     init(
@@ -131,7 +130,7 @@ package final class ClusterShared: Sendable {
         mailbox = try Mailbox()
     }
 
-    /// Returns what a thread opens connections to other nodes with: `epoll` tells it of them.
+    /// Returns a connector for outgoing peer links that registers them with `epoll`.
     package func caller(
         _ epoll: Int32, for purpose: PeerGreeting.Purpose, _ workspace: TLSWorkspace?
     ) -> PeerCaller {
@@ -143,10 +142,10 @@ package final class ClusterShared: Sendable {
 
     // MARK: The lease
 
-    /// The lease as the control thread last said.
+    /// The serve lease last published by the control thread.
     ///
-    /// The numbers may be of different leases: any mixture is one that the node may serve by,
-    /// since an end holds whatever is settled, and what is settled or delivered stays so.
+    /// The fields may come from different leases. Any mix is safe: an expiry time is valid for any
+    /// settled epoch, and `settled` and `delivered` never go back.
     package var lease: ServeLease {
         UnsafeSwitches.active.lease(
             ServeLease(
@@ -161,9 +160,9 @@ package final class ClusterShared: Sendable {
         leaseEnd.store(lease.end.nanoseconds, ordering: .releasing)
     }
 
-    // MARK: Up
+    // MARK: From event loops to the control thread
 
-    /// Leaves a mail; false where too many wait.
+    /// Posts a message; false if it was dropped because the mailbox is full.
     @discardableResult
     package func post(_ mail: ControlMail) -> Bool {
         mailbox.post(mail) { waiting in
@@ -175,14 +174,14 @@ package final class ClusterShared: Sendable {
         }
     }
 
-    // MARK: Down
+    // MARK: From the control thread to event loops
 
-    /// Begins something that all loops have to do.
+    /// Sets the number of acknowledgements expected for the next order.
     func expectLoops(_ count: Int) {
         loopsLeft.store(count, ordering: .releasing)
     }
 
-    /// A loop has done it; the last one tells the control thread.
+    /// Acknowledges the current order; the last event loop to do so notifies the control thread.
     package func acknowledge() {
         guard loopsLeft.wrappingSubtract(1, ordering: .acquiringAndReleasing).newValue == 0 else {
             return

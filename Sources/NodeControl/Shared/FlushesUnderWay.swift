@@ -1,5 +1,5 @@
-// Flushes that clients of this node have asked for and that other nodes may not have carried out:
-// what they end must not be read meanwhile, and what is stored must not end with it.
+// Flushes requested on this node that other nodes may not have applied yet. Meanwhile, flushed
+// items must not be read, and newly stored items must not be lost to the flush.
 internal import NodeTransport
 internal import Synchronization
 
@@ -11,14 +11,14 @@ package final class FlushesUnderWay: Sendable {
         let prefix: [UInt8]
     }
 
-    /// Flushes under way, at most: no more requests wait for the control plane.
+    /// The maximum number of flushes in flight, equal to the control plane's request limit.
     private static let limit = 512
 
     private let flushes = Mutex<[Flush]>([])
     private let asked = Atomic<UInt64>(0)
     private let done = Atomic<UInt64>(0)
 
-    /// Notes that a flush has been asked for; gives its number, from 1 on.
+    /// Records a flush request and returns its sequence number, starting at 1.
     package func begin(_ prefix: [UInt8]) -> UInt64 {
         flushes.withLock { flushes in
             let number = asked.add(1, ordering: .acquiringAndReleasing).newValue
@@ -28,7 +28,7 @@ package final class FlushesUnderWay: Sendable {
         }
     }
 
-    /// Notes that a flush is done, or has failed.
+    /// Records that a flush has completed or failed.
     package func end(_ number: UInt64) {
         flushes.withLock { flushes in
             flushes.removeAll { $0.number == number }
@@ -37,12 +37,12 @@ package final class FlushesUnderWay: Sendable {
         }
     }
 
-    /// The last flush asked for, and the last of those up to which all are done.
+    /// The latest flush requested, and the latest up to which all have finished.
     package var progress: (asked: UInt64, done: UInt64) {
         let done = done.load(ordering: .acquiring)
         return (asked.load(ordering: .acquiring), done)
     }
 
-    /// The beginnings of the keys that flushes under way end.
+    /// The key prefixes of the flushes in flight.
     package var prefixes: [[UInt8]] { flushes.withLock { $0.map(\.prefix) } }
 }

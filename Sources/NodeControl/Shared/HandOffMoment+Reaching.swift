@@ -1,21 +1,20 @@
-// A node kills itself in the middle of a hand-off, for tests: only a process that really ends there
-// shows what the others make of it.
+// Crash points that let tests kill a real node in the middle of a hand-off.
 internal import ControlPlane
 internal import Glibc
 internal import Routing
 
 extension HandOffMoment {
     #if KILN_TEST_SWITCHES
-        /// The folder in which a test leaves files named like the places.
+        /// The directory in which a test creates files named after crash points.
         private static let directory = getenv("KILN_FAULT_POINTS").map { String(cString: $0) }
     #else
-        /// No folder: only builds for tests end themselves.
+        /// Crash points are disabled outside test builds.
         private static let directory: String? = nil
     #endif
 
-    /// Ends the process, as `kill -9` does, if a test has left a file for this place.
+    /// Kills the process with SIGKILL if a test has created the file for this crash point.
     ///
-    /// The file is gone then, so that one process ends and no other.
+    /// The file is removed first, so that only one process dies.
     package func reach() {
         guard let directory = Self.directory, unlink("\(directory)/\(rawValue)") == 0 else {
             return
@@ -23,7 +22,7 @@ extension HandOffMoment {
         kill(getpid(), SIGKILL)
     }
 
-    /// Reaches the place of a command that a leader's log has.
+    /// Triggers the leader's crash point for a committed command.
     static func reach(_ command: Command) {
         switch command {
         case .beginHandOff: leaderBegins.reach()

@@ -1,4 +1,4 @@
-// Where loops leave what they have counted, and what it comes to.
+// Collects and sums the event loops' per-range item counts.
 internal import ControlPlane
 internal import NodeTransport
 internal import Placement
@@ -7,20 +7,20 @@ internal import Synchronization
 
 /// One loop's count of one range.
 package struct RangeTally: Sendable {
-    /// Items, estimated.
+    /// The estimated number of items.
     package var items = 0.0
-    /// Items met.
+    /// The number of items sampled.
     package var met = 0
-    /// Keys of some of them.
+    /// Some of the sampled keys.
     package var keys: [[UInt8]] = []
 
     package init() {}
 }
 
-/// One loop's counts, by the table of one epoch.
+/// One event loop's counts under the routing table of one epoch.
 package struct LoopTallies: Sendable {
     package let epoch: UInt64
-    /// By range, as the table numbers them.
+    /// Counts by range index in that table.
     package var byRange: [Int: RangeTally] = [:]
 
     package init(epoch: UInt64) { self.epoch = epoch }
@@ -34,13 +34,13 @@ package final class RangeStatistics: Sendable {
         counts = Mutex(Array(repeating: nil, count: loops))
     }
 
-    /// Leaves the count of a loop.
+    /// Stores an event loop's counts.
     package func put(_ tallies: LoopTallies, loop number: Int) {
         counts.withLock { $0[number] = tallies }
     }
 
-    /// Returns the sums of all loops' counts by `table`, for every range that the node owns; nil
-    /// while one of them has nothing new to say.
+    /// Sums the counts for each range this node owns; nil until all loops have new counts for
+    /// `table`.
     func take(_ table: RoutingTable) -> [RangeSample]? {
         let parts = counts.withLock { counts -> [LoopTallies]? in
             let parts = counts.compactMap { $0 }
@@ -53,7 +53,7 @@ package final class RangeStatistics: Sendable {
             guard table.owner(ofArc: arc) == table.ownIndex else { return nil }
             let tallies = parts.compactMap { $0.byRange[arc] }
             let items = tallies.reduce(0) { $0 + $1.items }
-            // Loops have equal parts of the keys: their samples weigh the same.
+            // Event loops hold equal shares of the keys, so their samples have equal weight.
             let keys = tallies.flatMap(\.keys).sorted { $0.lexicographicallyPrecedes($1) }
             return RangeSample(table.arc(arc).mark, items: UInt64(items), keys: keys)
         }
