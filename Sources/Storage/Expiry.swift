@@ -1,11 +1,11 @@
-// The end of an item, small enough to be stored with it.
+// An item's expiry time, in a form small enough to store with the item.
 public import Primitives
 
 /// A moment at which an item stops being served, in tenths of a second since the node started.
 ///
 /// Tick 0 means never. 32 bits reach 13.6 years; a longer time to live saturates there.
 public struct Expiry: Comparable, Hashable, Sendable {
-    /// No end.
+    /// The expiry of an item that never expires.
     @inlinable
     public static var never: Expiry { Expiry(tick: 0) }
 
@@ -24,7 +24,8 @@ public struct Expiry: Comparable, Hashable, Sendable {
         self.tick = tick
     }
 
-    /// The moment `seconds` after `now`; a moment already past where `seconds` is 0 or less.
+    /// Creates the expiry `seconds` after `now`, which has already passed if `seconds` is 0 or
+    /// less.
     public init(after seconds: Int64, from now: Instant) {
         guard seconds > 0 else {
             tick = 1
@@ -37,36 +38,35 @@ public struct Expiry: Comparable, Hashable, Sendable {
         tick = UInt32(max(1, end))
     }
 
-    /// The last moment an expiry can name that is not after `end`.
+    /// Creates the latest representable expiry that is not after `end`.
     public init(notAfter end: Instant) {
         let ticks = end.nanoseconds / Self.nanosecondsPerTick
         tick = UInt32(clamping: max(1, ticks))
     }
 
-    /// Nanoseconds until the end, negative when it has passed; nil for ``never``.
+    /// Returns the nanoseconds until expiry, negative if it has passed; nil for ``never``.
     public func nanosecondsLeft(at now: Instant) -> Int64? {
         tick == 0 ? nil : Int64(tick) * Self.nanosecondsPerTick - now.nanoseconds
     }
 
-    /// Returns true once the item has ended.
+    /// Returns true if the item has expired.
     public func hasPassed(at now: Instant) -> Bool {
         tick != 0 && Self.ticks(at: now) >= Int64(tick)
     }
 
-    /// Whole seconds until the end, rounded up; 0 when it has passed and -1 for ``never``.
+    /// Returns the seconds until expiry, rounded up; 0 if it has passed and -1 for ``never``.
     public func secondsLeft(at now: Instant) -> Int64 {
         guard tick != 0 else { return -1 }
         let ticks = Int64(tick) - Self.ticks(at: now)
         return max(0, (ticks + Self.ticksPerSecond - 1) / Self.ticksPerSecond)
     }
 
-    /// Returns true if `lhs` ends earlier; ``never`` is later than everything.
+    /// Returns true if `lhs` expires earlier; ``never`` is later than every other value.
     public static func < (lhs: Expiry, rhs: Expiry) -> Bool {
         lhs.tick &- 1 < rhs.tick &- 1
     }
 
-    /// Ticks since the node's clock began; at least 1, so that a passed expiry of 1 is always
-    /// passed.
+    /// Returns the ticks since the node started, at least 1 so that tick 1 has always passed.
     static func ticks(at now: Instant) -> Int64 {
         max(1, now.nanoseconds / nanosecondsPerTick)
     }

@@ -1,24 +1,24 @@
-// The prefixes that were flushed, and the lowest version that counts under each.
+// The flushed prefixes, each with its bound: the lowest version that is still valid under it.
 //
-// A key is looked up by binary search over the lengths that prefixes have (Waldvogel, Varghese,
-// Turner and Plattner, "Scalable High Speed IP Routing Lookups", SIGCOMM 1997): where the table has
-// the key's first bytes, a longer prefix may match, else only a shorter one can. So that the search
-// finds a prefix, the table has marks for it at the shorter lengths on the way there. With prefixes
-// of all 250 lengths these are 8 steps.
+// A key is looked up by binary search over the prefix lengths in use (Waldvogel, Varghese, Turner
+// and Plattner, "Scalable High Speed IP Routing Lookups", SIGCOMM 1997). If the table contains the
+// key's first bytes, a longer prefix may match; otherwise only a shorter one can. Each prefix has
+// markers at the shorter lengths that the search visits on its way. With all 250 lengths in use, a
+// lookup takes 8 steps.
 //
-// Each slot has the newest bound of all flushes that its bytes begin with, so the last one that is
-// found decides: flushes that overlap neither hide nor undo each other. A later one of a shorter
-// prefix takes the place of all that it covers.
+// Each slot holds the newest bound of all flushes that match its bytes, so the last slot found
+// decides, and overlapping flushes neither hide nor undo each other. A later flush of a shorter
+// prefix replaces all the flushes that it covers.
 internal import CIntrinsics
 internal import Primitives
 
-/// The flushes of prefixes that a store remembers.
+/// A store's table of prefix flushes.
 struct FlushedPrefixes: Sendable {
-    /// The flushes' word on the keys under some bytes.
+    /// The combined effect of all flushes that match some key prefix.
     fileprivate struct Bound {
-        /// The lowest version that counts.
+        /// The lowest version that is still valid.
         var minVersion = Version.lowest
-        /// The highest number of such a flush.
+        /// The highest number among those flushes.
         var number: UInt64 = 0
 
         mutating func rise(to other: Bound) {
@@ -28,17 +28,17 @@ struct FlushedPrefixes: Sendable {
     }
 
     private struct Slot {
-        /// The hash of the bytes; 0 where the slot is free.
+        /// The hash of the slot's prefix; 0 if the slot is free.
         var hash: UInt64 = 0
         var bound = Bound()
-        /// A flush whose prefix begins with them, as its place in ``flushes``: that of these bytes
-        /// alone, if there is one.
+        /// The index in ``flushes`` of a flush that starts with the slot's prefix, preferably an
+        /// exact match.
         var place: Int32 = 0
-        /// The number of these bytes.
+        /// The length of the slot's prefix.
         var length: Int32 = 0
     }
 
-    /// A flush, and the lowest version that counts under it here.
+    /// A flush, and the lowest version in this store that survives it.
     struct Entry: Equatable, Sendable {
         var flush: PrefixFlush
         var minVersion: Version
@@ -46,21 +46,21 @@ struct FlushedPrefixes: Sendable {
         fileprivate var bound: Bound { Bound(minVersion: minVersion, number: flush.number) }
     }
 
-    /// All of them, in no order.
+    /// All flushes, unordered.
     private(set) var flushes: [Entry] = []
-    /// A power of two of them, half of them free at least.
+    /// The hash table, whose size is a power of two and which is at most half full.
     private var slots: [Slot] = []
     private var usedSlots = 0
-    /// The lengths that prefixes have, rising.
+    /// The prefix lengths in use, in ascending order.
     private var lengths: [Int] = []
-    /// The highest bound: items from this version on are under no flush.
+    /// The highest bound; no flush affects items with this version or later.
     private(set) var newest = Version.lowest
-    /// The highest number of a flush there was.
+    /// The highest flush number seen.
     private(set) var latest: UInt64 = 0
 
     private static let leastSlots = 16
 
-    /// Mixed into all hashes: nobody can choose prefixes that meet in one slot.
+    /// Mixed into all hashes, so that clients cannot choose colliding prefixes.
     private let secret: UInt64
 
     /// An empty table.
@@ -70,23 +70,23 @@ struct FlushedPrefixes: Sendable {
 
     func contains(_ prefix: [UInt8]) -> Bool { place(of: prefix) != nil }
 
-    // MARK: Looking
+    // MARK: Lookup
 
-    /// Tells whether an item of this key and version was flushed.
+    /// Returns true if an item with this key and version was flushed.
     @inline(never)
     func covers(_ key: UnsafeRawBufferPointer, _ version: Version) -> Bool {
         version < bound(under: key).minVersion
     }
 
-    /// Tells whether a flush with a higher number than that is of a prefix of this key.
+    /// Returns true if a flush numbered above `number` matches this key.
     func covers(_ key: UnsafeRawBufferPointer, after number: UInt64) -> Bool {
         latest > number && bound(under: key).number > number
     }
 
-    /// The maximum number of look-ups for a key where prefixes have so many lengths.
+    /// Returns the maximum number of probes per key for this many prefix lengths.
     static func steps(_ lengths: Int) -> Int { Int.bitWidth - lengths.leadingZeroBitCount }
 
-    /// The newest bound of all flushes that a key begins with.
+    /// Returns the newest bound of all flushes that match a key.
     private func bound(under key: UnsafeRawBufferPointer) -> Bound {
         var (low, high, found) = (0, lengths.count, Bound())
         while low < high {
@@ -122,7 +122,7 @@ struct FlushedPrefixes: Sendable {
         return nil
     }
 
-    /// The place of the flush of exactly this prefix.
+    /// Returns the index of the flush of exactly this prefix.
     private func place(of prefix: [UInt8]) -> Int? {
         guard !slots.isEmpty, let slot = prefix.withUnsafeBytes({ slot(of: $0) }) else {
             return nil
@@ -131,12 +131,11 @@ struct FlushedPrefixes: Sendable {
         return flushes[place].flush.prefix.count == prefix.count ? place : nil
     }
 
-    // MARK: Changing
+    // MARK: Updates
 
-    /// Adds a flush, which ends what is older than `minVersion`, and forgets earlier ones of the
-    /// same prefix and of longer ones: it has ended all that they have.
+    /// Adds a flush of items older than `minVersion`, and drops the earlier flushes that it covers.
     ///
-    /// - Precondition: No flush before had a higher bound.
+    /// - Precondition: No earlier flush had a higher bound.
     mutating func add(_ flush: PrefixFlush, below minVersion: Version) {
         if let longest = lengths.last, longest > flush.prefix.count {
             flush.prefix.withUnsafeBytes { prefix in
@@ -153,7 +152,7 @@ struct FlushedPrefixes: Sendable {
             flushes[known] = entry
         } else {
             flushes.append(entry)
-            // One needs a slot for each step of the search, at most.
+            // A flush needs at most one slot per search step.
             let steps = Self.steps(lengths.count)
             guard lengths.contains(flush.prefix.count), (usedSlots + steps) * 2 <= slots.count
             else { return arrange() }
@@ -162,20 +161,20 @@ struct FlushedPrefixes: Sendable {
         raise(under: flush.prefix, to: entry.bound)
     }
 
-    /// Forgets some of them.
+    /// Removes the flushes that match a predicate.
     mutating func removeAll(where isMeant: (Entry) -> Bool) {
         let count = flushes.count
         flushes.removeAll(where: isMeant)
         if flushes.count < count { arrange() }
     }
 
-    /// Puts the table together anew.
+    /// Rebuilds the hash table.
     private mutating func arrange() {
         lengths = Set(flushes.map(\.flush.prefix.count)).sorted()
         newest = flushes.map(\.minVersion).max() ?? .lowest
         let steps = Self.steps(lengths.count)
         var count = Self.leastSlots
-        // Prefixes that begin alike share their marks: there are seldom as many as there may be.
+        // Start small: related prefixes share markers, so the worst case is rare.
         while count < flushes.count * 2 + steps * 2 { count *= 2 }
         repeat {
             slots = flushes.isEmpty ? [] : Array(repeating: Slot(), count: count)
@@ -184,8 +183,8 @@ struct FlushedPrefixes: Sendable {
         } while !enterAll(steps)
     }
 
-    /// Enters all flushes, the shortest first: each slot finds the bounds of shorter ones; false
-    /// where there are too few slots.
+    /// Inserts all flushes, shortest first so that slots inherit bounds; false if the table is too
+    /// small.
     private mutating func enterAll(_ steps: Int) -> Bool {
         let order = flushes.indices.sorted {
             flushes[$0].flush.prefix.count < flushes[$1].flush.prefix.count
@@ -197,7 +196,7 @@ struct FlushedPrefixes: Sendable {
         return true
     }
 
-    /// Enters a flush, and marks at the lengths at which a search for it passes.
+    /// Inserts a flush, and a marker at each length that a search for it visits.
     private mutating func enter(_ place: Int) {
         let entry = flushes[place]
         var (low, high) = (0, lengths.count)
@@ -236,8 +235,9 @@ struct FlushedPrefixes: Sendable {
         usedSlots += 1
     }
 
-    /// Raises the bounds of a prefix and of all that the table has under it: flushes with higher
-    /// numbers, which only a flush without a number leaves there.
+    /// Raises the bound of a prefix and of all longer prefixes under it.
+    ///
+    /// Longer ones remain only after an unnumbered flush, which does not replace numbered flushes.
     private mutating func raise(under prefix: [UInt8], to bound: Bound) {
         prefix.withUnsafeBytes { prefix in
             if let slot = slot(of: prefix) { slots[slot].bound.rise(to: bound) }

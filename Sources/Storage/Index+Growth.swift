@@ -1,4 +1,4 @@
-// The index grows by one bucket at a time, and is walked bucket by bucket.
+// Grows the index one bucket at a time, and iterates over its buckets.
 internal import CIntrinsics
 
 extension Index {
@@ -6,8 +6,7 @@ extension Index {
         itemCount &* 2 > bucketCount &* Self.doubledLoad && bucketCount < bucketLimit
     }
 
-    /// The positions in the bucket that is split next, so that their keys can be fetched ahead of
-    /// time.
+    /// Visits the item positions in the next bucket to split, so that their keys can be prefetched.
     @inline(__always)
     func forEachInNextSplit(_ body: (ItemPosition) -> Void) {
         let chain = bucket(split)
@@ -17,10 +16,10 @@ extension Index {
         }
     }
 
-    /// Splits one bucket: at most `chainLimit` buckets are read and written.
+    /// Splits one bucket, reading and writing at most `chainLimit` buckets.
     ///
-    /// - Parameter mixedHash: The mixed hash of the key at a position; the index keeps 12 bits of
-    ///   it only.
+    /// - Parameter mixedHash: Returns the mixed hash of the key at a position; the index stores
+    ///   only 12 bits of it.
     mutating func grow(mixedHash: (ItemPosition) -> UInt64) {
         let old = bucket(split)
         let newNumber = UInt64(split) | (levelMask + 1)

@@ -1,17 +1,17 @@
-// A new item takes a ghost's word or an empty one of its chain, or lengthens the chain.
+// A new item takes a ghost or an empty word in its chain, or else extends the chain.
 internal import CIntrinsics
 
 extension Index {
-    /// Adds an item that is not there yet; nil when its chain is at its limit.
+    /// Inserts an item that is not in the index yet.
     ///
-    /// An item whose ghost is at most `memory` old begins as read once.
+    /// If its key has a ghost no older than `memory`, the item starts with a frequency of 1.
     ///
     /// - Parameters:
-    ///   - mixed: The mixed hash of its key.
-    ///   - position: Its place in the segments.
-    ///   - time: The time in the unit of ``bury(_:at:)``.
-    ///   - memory: The age up to which a ghost counts.
-    /// - Returns: Its word.
+    /// - mixed: The key's mixed hash.
+    /// - position: The item's position in the segments.
+    /// - time: The current time, in the unit of ``bury(_:at:)``.
+    /// - memory: The maximum age of a ghost that is still honoured.
+    /// - Returns: The item's index word; nil if the chain is at its length limit.
     mutating func insert(
         _ mixed: UInt64, _ position: ItemPosition, at time: UInt64, memory: UInt64
     ) -> Word? {
@@ -32,11 +32,11 @@ extension Index {
 
     /// The result of looking for a new item's place in its chain.
     private struct Place {
-        /// The last bucket looked at.
+        /// The last bucket inspected.
         var last: Word
         /// The key's own ghost, or the first empty word, or the oldest ghost.
         var word: Word?
-        /// Age of the key's own ghost; endless without one.
+        /// The age of the key's own ghost; `.max` if it has none.
         var ghostAge = UInt64.max
     }
 
@@ -71,8 +71,7 @@ extension Index {
         return place
     }
 
-    /// Puts `value` into the first empty word of a chain without ghosts, lengthening it where it is
-    /// full.
+    /// Stores `value` in the first empty word of a chain without ghosts, extending a full chain.
     mutating func insert(_ value: UInt64, chain: Word) -> Word? {
         var current = chain
         while true {
@@ -87,9 +86,9 @@ extension Index {
         }
     }
 
-    /// Links a new overflow bucket behind the full `last`; its displaced word and `value` go there.
+    /// Links a new overflow bucket after `last`, and stores `value` and the displaced word in it.
     ///
-    /// Only when every word of the chain is an item or a link.
+    /// Call this only if every word of the chain is an item or a link.
     private mutating func extend(_ last: Word, with value: UInt64, chain: Word) -> Word? {
         guard chainLength(chain) < Self.chainLimit, let number = takeOverflow() else { return nil }
         let fresh = overflowBase + Int(number) * Self.wordsPerBucket

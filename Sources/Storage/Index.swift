@@ -1,26 +1,29 @@
-// Key hash -> where the item lies. Linear hashing (Litwin, VLDB 1980) over 64-byte buckets: the
-// table grows by one bucket at a time, so no insert ever waits for a rehash and the load stays near
+// Maps key hashes to item positions. Linear hashing (Litwin, VLDB 1980) over 64-byte buckets: the
+// table grows one bucket at a time, so no insert waits for a rehash and the load factor stays near
 // its target.
 //
-// A bucket is eight words. A word of 0 is empty; otherwise
+// A bucket is eight words. A word of 0 is empty; otherwise its bits are:
 //
-//   63..52 tag (never 0)   51..44 frequency   43..20 segment slot   19..0 offset in the segment / 4
+// - 63..52: tag (never 0)
+// - 51..44: frequency
+// - 43..20: segment slot
+// - 19..0: offset in the segment, divided by 4
 //
-// Words that would be empty remember what was evicted: a ghost has frequency 0, slot 0, and when it
-// was evicted instead of an offset. It costs nothing, and its key, coming back, is known to be
-// worth more than a new one. An item that has ended leaves a trace there, some bits of its hash, by
-// which the next client that asks for it is counted as late.
+// An evicted item leaves a ghost: a word with frequency 0, slot 0, and the eviction time in place
+// of the offset. Ghosts use only words that would be empty, and let a returning key rank above a
+// new one. An expired or flushed item leaves a trace instead, which holds some bits of its hash, so
+// that the next miss can be counted as expired or flushed.
 //
-// When a bucket overflows, its last word becomes a link (tag 0): the number of an overflow bucket.
-// Chains are at most ``chainLimit`` buckets long: a flood of colliding keys evicts its own kind and
-// slows nobody.
+// When a bucket overflows, its last word becomes a link (tag 0) to an overflow bucket. Chains are
+// at most ``chainLimit`` buckets long, so colliding keys evict each other instead of slowing
+// lookups.
 internal import CIntrinsics
 internal import Primitives
 
 /// A position in segment memory, as an index word holds it.
 struct ItemPosition: Equatable {
     var slot: UInt32
-    /// Bytes from the segment's beginning, a multiple of 4.
+    /// The byte offset in the segment, a multiple of 4.
     var offset: Int
 
     @inline(__always)
@@ -39,15 +42,15 @@ struct ItemPosition: Equatable {
     var bits: UInt64 { UInt64(slot) << 20 | UInt64(offset >> 2) }
 }
 
-/// The words of one index, and how it grows.
+/// One shard's hash index.
 struct Index {
     typealias Word = UnsafeMutablePointer<UInt64>
 
     static let wordsPerBucket = 8
     static let bucketBytes = 64
-    /// Buckets in one chain, the main one included.
+    /// The maximum number of buckets in a chain, including the main bucket.
     static let chainLimit = 6
-    /// Items per bucket above which the table grows: 5.5, doubled to stay whole.
+    /// Twice the average items per bucket (5.5) above which the table grows.
     static let doubledLoad = 11
 
     static let tagShift: UInt64 = 52
@@ -56,7 +59,7 @@ struct Index {
     static let slotMask: UInt64 = 0xFF_FFFF << 20
     /// Bits of a ghost's eviction time.
     static let timeMask: UInt64 = (1 << 19) - 1
-    /// Marks a ghost as the trace of an item that has ended, and whether that was by a flush.
+    /// `traceBit` marks a ghost as a trace; `flushBit` marks its item as flushed, not expired.
     static let traceBit: UInt64 = 1 << 19
     static let flushBit: UInt64 = 1 << 18
     /// Bits of the hash in a trace.
@@ -66,10 +69,11 @@ struct Index {
 
     let base: Word
     let overflowBase: Word
-    /// Three words that others share: level and next split, ``bucketLimit``, ``overflowLimit``.
+    /// Three words shared with other threads: the table's shape, ``bucketLimit`` and
+    /// ``overflowLimit``.
     ///
-    /// The first is for ``IndexProbe``, 6 bits of it the level; the limits rise while there is
-    /// memory.
+    /// ``IndexProbe`` reads the shape: the level in the low 6 bits, then the next bucket to split.
+    /// The limits rise as more memory is granted.
     let geometry: Word
     var levelMask: UInt64
     var split = 0
@@ -78,10 +82,10 @@ struct Index {
     /// Head of the free list, linked by each bucket's first word.
     var overflowFree: UInt64 = 0
     var itemCount = 0
-    /// True once an item has left a trace: until then look-ups skip traces.
+    /// True once any item has left a trace; until then, lookups skip the search for traces.
     private(set) var hasTraces = false
 
-    /// Buckets a new index has.
+    /// The number of buckets in a new index.
     static let initialBuckets = 64
 
     init(memory: IndexMemory) {
@@ -93,7 +97,7 @@ struct Index {
         publishGeometry()
     }
 
-    /// Buckets there is memory for, and overflow buckets.
+    /// The numbers of main and overflow buckets for which memory is available.
     var bucketLimit: Int { Int(truncatingIfNeeded: kiln_load_relaxed(geometry + 1)) }
     var overflowLimit: Int { Int(truncatingIfNeeded: kiln_load_relaxed(geometry + 2)) }
 
@@ -143,8 +147,7 @@ struct Index {
         (word ^ tag) &- (1 << 20) < (1 << tagShift) - (1 << 20)
     }
 
-    /// Calls `matches` for each word with the hash's tag until it answers true; that word's
-    /// address.
+    /// Returns the first word with the hash's tag whose position satisfies `matches`.
     @inline(__always)
     func find(_ mixed: UInt64, where matches: (ItemPosition) -> Bool) -> Word? {
         let tag = Self.tag(mixed)
@@ -215,7 +218,7 @@ struct Index {
         itemCount -= 1
     }
 
-    /// Leaves a trace where an item has ended.
+    /// Replaces the word of an expired or flushed item with a trace.
     mutating func end(_ word: Word, _ mixed: UInt64, isFlushed: Bool) {
         let old = kiln_load_relaxed(word)
         assert(Self.isItem(old), "an empty word or a link became a trace")
@@ -225,12 +228,12 @@ struct Index {
         hasTraces = true
     }
 
-    /// Bits that neither the tag nor the bucket's number has.
+    /// Returns hash bits that are in neither the tag nor the bucket number.
     private static func trace(_ mixed: UInt64) -> UInt64 { mixed >> 32 & traceMask }
 
-    /// Takes the trace that an item with this hash has left.
+    /// Removes the trace left by an item with this hash.
     ///
-    /// - Returns: True if the item was flushed; nil without a trace.
+    /// - Returns: True if the item was flushed, false if it expired, nil if there is no trace.
     @inline(never)
     func takeTrace(_ mixed: UInt64) -> Bool? {
         let wanted = Self.tag(mixed) | Self.traceBit | Self.trace(mixed)
@@ -254,9 +257,10 @@ struct Index {
         itemCount -= 1
     }
 
-    /// The word that makes room in a chain at its limit: the least read one with the tag of
-    /// `mixed`, so that a flood of colliding keys pushes its own kind out; without any such, the
-    /// least read of all.
+    /// Returns the word to evict from a full chain.
+    ///
+    /// It is the least-read word with the same tag, so that colliding keys evict each other, or
+    /// else the least-read word of the chain.
     func coldest(_ mixed: UInt64) -> Word? {
         let tag = Self.tag(mixed)
         var best: Word?
@@ -280,7 +284,7 @@ struct Index {
     }
 }
 
-/// The raw memory of one index; reserved by the shell, touched as the index grows.
+/// The raw memory of one index, reserved by the caller and touched as the index grows.
 struct IndexMemory {
     var buckets: UnsafeMutablePointer<UInt64>
     var bucketLimit: Int
@@ -288,7 +292,7 @@ struct IndexMemory {
     var overflowLimit: Int
     var geometry: UnsafeMutablePointer<UInt64>
 
-    /// Tells the index how far it may grow.
+    /// Publishes the limits to which the index may grow.
     func publishLimits() {
         kiln_store_relaxed(geometry + 1, UInt64(bucketLimit))
         kiln_store_relaxed(geometry + 2, UInt64(overflowLimit))

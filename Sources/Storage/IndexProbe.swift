@@ -1,11 +1,11 @@
-// Cache lines fetched before the lock is taken: where most of the data path's speed comes from.
+// Prefetches cache lines before the shard lock is taken, the data path's main speedup.
 internal import CIntrinsics
 public import Primitives
 
-/// Fetches the cache lines that a look-up is about to need, without the shard's lock.
+/// Prefetches the cache lines that a lookup will need, without the shard's lock.
 ///
-/// It only guesses: it reads single words that others may be changing, takes no decision, and never
-/// touches an address outside the store's ranges. A wrong guess costs one useless cache line.
+/// It reads single words that other threads may be changing, but uses them only as hints, and never
+/// touches an address outside the store's ranges. A wrong hint wastes one cache line.
 public struct IndexProbe: Sendable {
     private let index: UInt
     private let segments: UInt

@@ -1,4 +1,4 @@
-// Handles to what lies in a store: cheap to pass, valid only for a while.
+// Cheap, short-lived handles to stored items.
 internal import Primitives
 
 /// A live item of a ``Store``.
@@ -12,16 +12,16 @@ public struct Item {
     let word: UnsafeMutablePointer<UInt64>
 }
 
-/// Keeps a segment's bytes where they are; given back with ``Store/unpin(_:)``.
+/// Keeps a segment's bytes in place until it is passed to ``Store/unpin(_:)``.
 public struct PinToken: Hashable, Sendable {
     let slot: UInt32
 }
 
-/// A value that is sent from where it lies.
+/// A value that is sent directly from segment memory.
 public struct PinnedValue {
     /// The value's bytes, unchanged until ``Store/unpin(_:)``.
     public let bytes: UnsafeRawBufferPointer
-    /// The pin to give back.
+    /// The token for releasing the pin.
     public let token: PinToken
 }
 
@@ -38,6 +38,6 @@ public struct Reservation {
 public enum StoreError: Error, Equatable, Sendable {
     /// Key, value and header together exceed the item size limit (`-I`).
     case tooLarge(bytes: Int, limit: Int)
-    /// No memory is left and nothing may be, or can be, evicted.
+    /// Memory is full, and eviction is disabled or impossible.
     case outOfMemory
 }

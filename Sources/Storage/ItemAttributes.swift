@@ -12,10 +12,10 @@ public struct ItemState: OptionSet, Hashable, Sendable {
         self.rawValue = rawValue
     }
 
-    /// Invalidated but still served while somebody refreshes it (`md I`).
+    /// Invalidated, but still served while a client refreshes it (`md I`).
     @inlinable
     public static var stale: ItemState { ItemState(rawValue: 1) }
-    /// A client has been told to fill or refresh it; the next ones are not.
+    /// One client has won the right to fill or refresh the item.
     @inlinable
     public static var won: ItemState { ItemState(rawValue: 2) }
     /// Created by a miss (`mg N`): there is no value yet.
@@ -25,20 +25,20 @@ public struct ItemState: OptionSet, Hashable, Sendable {
 
 /// Everything a command may set on an item besides its value.
 public struct ItemAttributes: Equatable, Sendable {
-    /// Minted by the shard for every change.
+    /// The version, which the shard assigns on every change.
     public var version: Version
-    /// The client's 32 bits.
+    /// The client's opaque 32-bit flags.
     public var flags: UInt32 = 0
-    /// The time at which it ends.
+    /// The expiry time.
     public var expiry: Expiry = .never
-    /// The number a client chose as CAS (`E`); 0 where it chose none.
+    /// The CAS value supplied by the client (`E`); 0 if none.
     public var clientCAS: UInt64 = 0
-    /// The fencing token of the last fenced write; 0 where there was none.
+    /// The fencing token of the last fenced write; 0 if none.
     public var fence: UInt64 = 0
     /// The lease state.
     public var state: ItemState = []
 
-    /// Attributes of an item with no flags and no end.
+    /// Creates attributes with no flags and no expiry.
     @inlinable
     public init(version: Version) {
         self.version = version

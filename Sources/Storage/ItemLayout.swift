@@ -13,7 +13,7 @@
 internal import CIntrinsics
 internal import Primitives
 
-/// The optional fields that an item has, and whether it counts.
+/// The optional fields that an item has, and its liveness.
 struct ItemOptions: OptionSet {
     let rawValue: UInt8
 
@@ -22,9 +22,9 @@ struct ItemOptions: OptionSet {
     static let long = ItemOptions(rawValue: 4)
     static let clientCAS = ItemOptions(rawValue: 8)
     static let fence = ItemOptions(rawValue: 16)
-    /// Replaced, removed or moved: nothing points here any more.
+    /// Replaced, removed or moved; the index no longer points to the item.
     static let dead = ItemOptions(rawValue: 32)
-    /// Being uploaded: nothing points here yet.
+    /// Still being uploaded; the index does not point to the item yet.
     static let pending = ItemOptions(rawValue: 64)
 
     static let layout: ItemOptions = [.flags, .expiry, .long, .clientCAS, .fence]
@@ -38,7 +38,7 @@ struct ItemOptions: OptionSet {
     }
 }
 
-/// The fields an item needs and the bytes it takes: decided before memory is asked for.
+/// An item's optional fields and total size, computed before allocating it.
 struct ItemShape: Equatable {
     var keyCount: Int
     var valueCount: Int
@@ -46,7 +46,7 @@ struct ItemShape: Equatable {
 
     /// Computes the shape.
     ///
-    /// Room for an expiry lets a later command set one in place.
+    /// `hasRoomForEnd` reserves the expiry field, so that a later command can set it in place.
     init(keyCount: Int, valueCount: Int, attributes: ItemAttributes, hasRoomForEnd: Bool = false) {
         self.keyCount = keyCount
         self.valueCount = valueCount
@@ -64,10 +64,10 @@ struct ItemShape: Equatable {
     }
 }
 
-/// One item's bytes, wherever they lie.
+/// A view of one item's bytes.
 struct ItemLayout {
     static let headerBytes = 16
-    /// Header, shortest key, padding: no item is smaller.
+    /// The minimum item size: the header, a one-byte key and padding.
     static let smallestBytes = 20
     private static let fetchedBit: UInt64 = 1 << 63
     private static let accessMask: UInt32 = (1 << 28) - 1
@@ -116,7 +116,7 @@ struct ItemLayout {
         (Self.headerBytes &+ options.fieldBytes &+ keyCount &+ valueCount &+ 3) & ~3
     }
 
-    /// Bytes of an item that may be none: nil where it does not end within `room`.
+    /// Returns the size of an unvalidated item; nil if it is malformed or does not fit in `room`.
     func bytes(within room: Int) -> Int? {
         guard room >= Self.smallestBytes, keyCount > 0,
             options.isSubset(of: ItemOptions.layout.union([.dead, .pending])),
@@ -157,8 +157,7 @@ struct ItemLayout {
         address.load(fromByteOffset: 8, as: UInt32.self) & Self.accessMask
     }
 
-    /// Notes a read: at most one write to the item a minute, as its cache line is shared with
-    /// readers.
+    /// Records a read, writing at most once a minute because readers share the cache line.
     @inline(__always)
     func noteRead(second: UInt32) {
         let first = address.loadUnaligned(as: UInt64.self)
@@ -173,7 +172,7 @@ struct ItemLayout {
         }
     }
 
-    /// Seconds between two notes of an access, as memcached's ITEM_UPDATE_INTERVAL.
+    /// Seconds between access time updates, like memcached's `ITEM_UPDATE_INTERVAL`.
     static let accessGranularity: UInt32 = 60
 
     var attributes: ItemAttributes {

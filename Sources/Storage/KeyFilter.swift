@@ -1,14 +1,14 @@
-// Remembers which keys were changed, for nodes that were away: a Bloom filter ("Space/time
-// trade-offs in hash coding with allowable errors", CACM 1970), whose errors cost a miss each.
+// A Bloom filter ("Space/time trade-offs in hash coding with allowable errors", CACM 1970) of the
+// keys that changed while a node was down. A false positive costs one miss.
 public import Primitives
 
-/// A set of keys that may hold some more than were added.
+/// An approximate set of keys, with false positives but no false negatives.
 public struct KeyFilter: Equatable, Sendable {
-    /// Bits of a filter: 100,000 keys make 3 % of all others look like one of them.
+    /// The default size in bits, which gives 3 % false positives at 100,000 keys.
     public static let bitCount = 1 << 20
 
     private var words: [UInt64]
-    /// Keys that were added, but for those that looked as if they had been.
+    /// The number of keys added, excluding those that already appeared to be present.
     public private(set) var count = 0
 
     /// An empty set; `bitCount` is a power of two, at least 64.
@@ -17,7 +17,7 @@ public struct KeyFilter: Equatable, Sendable {
         words = [UInt64](repeating: 0, count: bitCount / 64)
     }
 
-    /// True once it holds so many keys that two of five others look like one of them.
+    /// True once the false positive rate reaches about 40 %.
     public var isFull: Bool { count > words.count * 64 / 5 * 2 }
 
     /// Adds a key.
@@ -36,7 +36,8 @@ public struct KeyFilter: Equatable, Sendable {
             == 1
     }
 
-    /// Keys of one arc agree in their first bits: the last ones are taken.
+    /// Returns a key's two bits, from the low hash bits because keys of one arc share the high
+    /// ones.
     private func bits(of hash: KeyHash) -> (Int, Int) {
         let mask = words.count * 64 - 1
         return (Int(hash.value & 0xFFFF_FFFF) & mask, Int(hash.value >> 24 & 0xFFFF_FFFF) & mask)
@@ -44,7 +45,7 @@ public struct KeyFilter: Equatable, Sendable {
 }
 
 extension KeyFilter {
-    /// An empty set of the size of one that was encoded; nil where that is none.
+    /// Creates an empty filter of the same size as an encoded one; nil if that size is invalid.
     public init?(sizeOf bytes: RawSpan) {
         let count = bytes.byteCount * 8
         guard count >= 64, count <= Self.bitCount, count & (count - 1) == 0 else { return nil }
@@ -57,7 +58,7 @@ extension KeyFilter {
         for word in words { writer.appendReserved(word: word, length: 8) }
     }
 
-    /// Adds all keys of a filter that was encoded; false where that was of another size.
+    /// Adds all keys of an encoded filter; false if its size differs.
     public mutating func formUnion(_ bytes: RawSpan) -> Bool {
         guard bytes.byteCount == words.count * 8 else { return false }
         for index in words.indices {

@@ -1,28 +1,26 @@
-// Memory that outlives its process: what lies where, and whether the next process may go on with
-// it.
+// The layout of memory that outlives its process, and the checks before a new process reuses it.
 //
-//   header    one page: who made it, in which form, and what the clocks showed
-//   records   for each shard what it has to know besides its items, see LastingRecord
-//   infos     ``StoreMemory/infoBytes`` for each slot
-//   segments  from the next huge page on
+// - header: one page with the writer's identity, the layout version and clock readings
+// - records: each shard's state other than its items, see `LastingRecord`
+// - infos: ``StoreMemory/infoBytes`` for each slot
+// - segments: starting at the next huge page boundary
 //
-// Nothing is written for this memory's sake that a store would not write anyway, but for a few
-// words ten times a second: a process that is killed leaves what it has written, in the order in
-// which it wrote. See Store+Reopening.swift for what follows from that.
+// Persistence adds no writes except a few words ten times a second. A killed process leaves
+// everything it wrote, in program order; Store+Reopening.swift explains why that is enough.
 internal import Primitives
 
-/// The measures that two processes must share for one to go on with the other's memory.
+/// The dimensions that must match for a process to reuse another's memory in place.
 public struct LastingShape: Equatable, Sendable {
     /// The memory limit.
     public var limitBytes: Int
     /// Bytes of a segment.
     public var segmentBytes: Int
-    /// Slots of the range of segments.
+    /// The number of segment slots.
     public var slotCount: Int
-    /// Shards that share them.
+    /// The number of shards.
     public var shardCount: Int
 
-    /// Collects the numbers.
+    /// Creates a shape.
     public init(limitBytes: Int, segmentBytes: Int, slotCount: Int, shardCount: Int) {
         self.limitBytes = limitBytes
         self.segmentBytes = segmentBytes
@@ -30,7 +28,7 @@ public struct LastingShape: Equatable, Sendable {
         self.shardCount = shardCount
     }
 
-    /// The offset of the shards' records: the largest page size that Linux runs with.
+    /// The offset of the shards' records, equal to the largest page size that Linux supports.
     public static let records = 64 << 10
 
     /// Returns the offset of a shard's record.
@@ -39,13 +37,13 @@ public struct LastingShape: Equatable, Sendable {
     /// The offset of the segments' infos.
     public var infos: Int { Self.record(of: shardCount) }
 
-    /// The offset of the segments: a huge page may begin there, too.
+    /// The offset of the segments, aligned to a huge page.
     public var segments: Int {
         let size = 2 << 20
         return (infos + (slotCount + 1) * StoreMemory.infoBytes + size - 1) & ~(size - 1)
     }
 
-    /// All of it.
+    /// The total size in bytes.
     public var byteCount: Int { segments + (slotCount + 1) * segmentBytes }
 }
 
@@ -53,12 +51,12 @@ public struct LastingShape: Equatable, Sendable {
 public struct MachineClocks: Equatable, Sendable {
     /// Identifies this boot of the machine; 0 if the kernel's boot ID can't be read.
     public var boot: UInt64
-    /// Nanoseconds since then.
+    /// Nanoseconds since the machine booted.
     public var sinceBoot: Int64
     /// Nanoseconds since 1970.
     public var date: Int64
 
-    /// Collects the readings.
+    /// Creates a set of readings.
     public init(boot: UInt64, sinceBoot: Int64, date: Int64) {
         self.boot = boot
         self.sinceBoot = sinceBoot
@@ -66,24 +64,23 @@ public struct MachineClocks: Equatable, Sendable {
     }
 }
 
-/// The reason why memory that was found is not used.
+/// The reason why existing memory cannot be reused.
 public enum LastingRefusal: Error, Equatable, Sendable {
-    /// Something else is in it.
+    /// The memory was not written by Kiln.
     case foreign
-    /// A release with another form of it has made it.
+    /// A release with a different layout version wrote it.
     case otherLayout(UInt64)
-    /// It is not as it was left.
+    /// The memory is corrupt.
     case damaged
-    /// It was made for other sizes.
+    /// The memory has different dimensions.
     case otherShape
-    /// A node of a cluster has made it: others may have changed its keys since.
+    /// A cluster node wrote it, so other nodes may have changed its keys since.
     case otherNode
-    /// The machine was started since, and the memory lies on its disk, which may lack the last
-    /// changes: what was deleted would come back.
+    /// The machine rebooted, so the file on disk may lack changes and resurrect deleted items.
     case machineRestarted
-    /// The date is before the one at which it was left: nobody knows which items have ended.
+    /// The wall clock is earlier than the memory's last use, so expiry cannot be determined.
     case dateWentBack
-    /// The node has served without it since, and has saved its items elsewhere.
+    /// The node has since run without this memory and saved its items elsewhere.
     case outdated
     /// The memory is a file on a disk, and without a boot ID a reboot can't be ruled out.
     case unknownBoot
@@ -93,21 +90,21 @@ public enum LastingRefusal: Error, Equatable, Sendable {
 
 /// The first page of memory that outlives its process.
 public struct LastingHeader {
-    /// The form of everything that lies behind it: header, records, infos and items.
+    /// The layout version of the header, records, infos and items.
     ///
-    /// A change of any of them needs another number.
+    /// Increase it whenever any of them changes.
     public static let layout: UInt64 = 1
 
-    /// "KILNMEM" and a line end, so that `file` and people see what it is.
+    /// "KILNMEM" and a newline, so that the file is easy to recognize.
     public static let magic: UInt64 = 0x0A4D_454D_4E4C_494B
-    /// Nanoseconds of a clock that ``Expiry`` can't count on for much longer: eight years.
+    /// The maximum node clock in nanoseconds: eight years, safely within the range of ``Expiry``.
     private static let clockLimit: Int64 = 8 * 365 * 86_400 * 1_000_000_000
 
-    /// Words that are written once.
+    /// The header's words; those up to `checksum` are written only at startup.
     private enum Word: Int {
         case magic, layout, segmentBytes, slotCount, shardCount, secret, boot, origin
         case checksum
-        // From here on they change.
+        // The following words change while the process runs.
         case limitBytes = 16
         case sinceBoot, date, slotEnd, cluster, life, flushDue, isMarked
     }
@@ -135,13 +132,13 @@ public struct LastingHeader {
     /// Mixed into the hashes that choose a key's shard.
     public var secret: UInt64 { self[.secret] }
 
-    /// The reading of the machine's clock at which the node's was 0.
+    /// The machine's clock reading at which the node's clock was 0.
     public var origin: Int64 { Int64(bitPattern: self[.origin]) }
 
-    /// The date at which it was in use last, in nanoseconds since 1970.
+    /// The wall-clock time of the last use, in nanoseconds since 1970.
     public var lastUse: Int64 { Int64(bitPattern: self[.date]) }
 
-    /// The end of the slots that were ever in use.
+    /// One past the highest slot ever used.
     public var slotEnd: Int {
         get { Int(truncatingIfNeeded: self[.slotEnd]) }
         nonmutating set { self[.slotEnd] = UInt64(newValue) }
@@ -153,8 +150,7 @@ public struct LastingHeader {
         nonmutating set { self[.limitBytes] = UInt64(newValue) }
     }
 
-    /// The time at which everything is to be flushed, in nanoseconds of the node's clock; 0 for
-    /// none.
+    /// The time of a pending delayed flush, in nanoseconds of the node's clock; 0 for none.
     public var flushDue: Int64 {
         get { Int64(bitPattern: self[.flushDue]) }
         nonmutating set { self[.flushDue] = UInt64(bitPattern: newValue) }
@@ -166,22 +162,23 @@ public struct LastingHeader {
         nonmutating set { self[.isMarked] = newValue ? 1 : 0 }
     }
 
-    /// The cluster whose keys were stored, and the life of the node by which its table knows the
-    /// process; 0 for a node that is alone.
+    /// The cluster ID and the boot ID of the process that stored the items; 0 for a standalone
+    /// node.
     public var owner: (cluster: UInt64, life: UInt64) {
         get { (self[.cluster], self[.life]) }
         nonmutating set {
-            // A new cluster with a former life is none that any table knows.
+            // Clear the boot ID first, so that a crash cannot pair the new cluster with the old
+            // one.
             self[.life] = 0
             self[.cluster] = newValue.cluster
             self[.life] = newValue.life
         }
     }
 
-    /// True if ``begin(_:secret:origin:_:)`` has never come to its end there.
+    /// True if ``begin(_:secret:origin:_:)`` has never completed on this memory.
     public var isNew: Bool { self[.checksum] == 0 }
 
-    /// Begins new memory, all of it zero but for ``magic``.
+    /// Initializes new memory, which must be zero except for ``magic``.
     public func begin(
         _ shape: LastingShape, secret: UInt64, origin: Int64, _ clocks: MachineClocks
     ) {
@@ -197,7 +194,7 @@ public struct LastingHeader {
         goOn(since: origin, clocks)
     }
 
-    /// Goes on with memory of a former process, by a clock that was 0 at `origin`.
+    /// Resumes using a previous process's memory, with a node clock that was 0 at `origin`.
     public func goOn(since origin: Int64, _ clocks: MachineClocks) {
         note(clocks)
         self[.boot] = clocks.boot
@@ -205,34 +202,32 @@ public struct LastingHeader {
         self[.checksum] = checksum
     }
 
-    /// Notes that the memory is in use, a few times a second.
+    /// Records the current time; called a few times a second.
     ///
-    /// A process that is killed in between leaves a date that is too early: items end too early
-    /// then.
+    /// A killed process leaves a slightly old time, which can only make items expire early.
     public func note(_ clocks: MachineClocks) {
         self[.sinceBoot] = UInt64(bitPattern: clocks.sinceBoot)
         self[.date] = UInt64(bitPattern: clocks.date)
     }
 
-    /// Goes on with the facts of a former process in memory without its items, which come later.
+    /// Reinitializes the header but keeps its secret and owner, for items that are loaded later.
     public func takeOver(_ shape: LastingShape, since origin: Int64, _ clocks: MachineClocks) {
         let former = owner
         begin(shape, secret: secret, origin: origin, clocks)
         owner = former
     }
 
-    /// Judges memory that was found.
+    /// Validates existing memory for reuse.
     ///
     /// - Parameters:
-    ///   - shape: What it has to be like.
-    ///   - isAlone: Whether the node is.
-    ///   - isCopy: True if it was saved as a whole and is loaded segment by segment, which works
-    ///     with any shape.
-    ///   - isVolatile: True if it is stored in RAM, where it can't have survived a reboot.
-    ///   - clocks: The time.
-    /// - Returns: The reading of the machine's clock at which the node's was 0: items go on ending
-    ///   by it.
-    /// - Throws: ``LastingRefusal`` where it can't be used.
+    /// - shape: The required dimensions.
+    /// - isAlone: True if the node is standalone.
+    /// - isCopy: True if the memory was saved as a whole and is loaded segment by segment, which
+    ///   works with any shape.
+    /// - isVolatile: True if it is stored in RAM, where it can't have survived a reboot.
+    /// - clocks: The current clock readings.
+    /// - Returns: The machine's clock reading at which the node's clock was 0, the base for expiry.
+    /// - Throws: ``LastingRefusal`` if the memory cannot be used.
     public func judge(
         _ shape: LastingShape, isAlone: Bool = true, isCopy: Bool = false,
         isVolatile: Bool = false, _ clocks: MachineClocks
@@ -263,8 +258,7 @@ public struct LastingHeader {
             shardCount: Int(truncatingIfNeeded: self[.shardCount]))
     }
 
-    /// A machine that was started anew has another clock: then the date says how much time has
-    /// passed.
+    /// Returns the node clock's origin, using the wall clock to bridge a reboot.
     private func origin(by clocks: MachineClocks) throws(LastingRefusal) -> Int64 {
         let last = Int64(bitPattern: self[.sinceBoot])
         var origin = origin

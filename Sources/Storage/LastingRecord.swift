@@ -1,20 +1,19 @@
-// What a shard has to know after its process was killed, besides its items: flushes, and how far
-// its versions had come.
+// The state that a shard needs after a crash, besides its items: flushes and the latest version.
 internal import Primitives
 
 /// A shard's record in memory that outlives its process.
 ///
-/// Flushes of prefixes are appended to one of two logs. When it is full, those that still count are
-/// written to the other one, which takes its place by the change of a single word.
+/// Prefix flushes are appended to one of two logs. When the active log is full, the flushes still
+/// in effect are written to the other log, and a single word write then makes that one active.
 struct LastingRecord {
-    /// Bytes of a record: both logs hold some thousand flushes.
+    /// The size of a record; each log holds a few thousand flushes.
     static let byteCount = 128 << 10
     private static let logStart = 64
     private static let logBytes = (byteCount - logStart) / 2
 
     private let start: UnsafeMutableRawPointer
 
-    /// The record at an address; nil at 0, for memory that ends with its process.
+    /// Wraps the record at an address; nil for address 0, which means non-persistent memory.
     init?(at address: UInt) {
         guard let start = UnsafeMutableRawPointer(bitPattern: address) else { return nil }
         self.start = start
@@ -28,7 +27,7 @@ struct LastingRecord {
         start.storeBytes(of: value, toByteOffset: number * 8, as: UInt64.self)
     }
 
-    /// A version that the shard had reached, some moments ago.
+    /// The shard's latest version, updated periodically and so slightly behind.
     var latestVersion: Version {
         get { Version(value: word(0)) }
         nonmutating set { setWord(0, newValue.value) }
@@ -40,20 +39,21 @@ struct LastingRecord {
         nonmutating set { setWord(1, newValue.value) }
     }
 
-    /// The shard knows the flushes of the cluster up to this number: the log has those of them that
-    /// the cluster remembered then.
+    /// The latest cluster flush that the shard knows.
+    ///
+    /// The log contains the flushes up to that number that the cluster still tracked at the time.
     var knownFlush: UInt64 {
         get { word(4) }
         nonmutating set { setWord(4, newValue) }
     }
 
-    /// True if more prefixes are being flushed than the log holds: without them no item counts.
+    /// True if the prefix flushes overflowed the log, in which case no saved item can be trusted.
     fileprivate(set) var lacksFlushes: Bool {
         get { word(2) != 0 }
         nonmutating set { setWord(2, newValue ? 1 : 0) }
     }
 
-    /// The log that counts, and its length.
+    /// The active log and its length.
     private var log: (half: Int, byteCount: Int) {
         get { (Int(truncatingIfNeeded: word(3) & 1), Int(truncatingIfNeeded: word(3) >> 1)) }
         nonmutating set { setWord(3, UInt64(newValue.byteCount) << 1 | UInt64(newValue.half)) }
@@ -61,11 +61,11 @@ struct LastingRecord {
 
     // MARK: Flushes of prefixes
 
-    /// Notes a flush, before anybody is told that it is done.
+    /// Records a flush, which must happen before the flush is acknowledged.
     ///
     /// - Parameters:
-    ///   - flush: The new one.
-    ///   - others: Those that still count.
+    /// - flush: The new flush.
+    /// - others: The earlier flushes that are still in effect.
     func add(_ flush: FlushedPrefixes.Entry, to others: [FlushedPrefixes.Entry]) {
         guard !lacksFlushes else { return }
         let known = log
@@ -76,7 +76,7 @@ struct LastingRecord {
         }
     }
 
-    /// Forgets all flushes but these.
+    /// Replaces all recorded flushes.
     func replaceFlushes(by flushes: [FlushedPrefixes.Entry]) {
         let half = 1 - log.half
         var end = 0
@@ -91,7 +91,7 @@ struct LastingRecord {
         lacksFlushes = false
     }
 
-    /// All flushes that may still count, by rising bounds; nil where that is not known.
+    /// The flushes that may still be in effect, sorted by bound; nil if they are unknown.
     var flushes: [FlushedPrefixes.Entry]? {
         let (half, byteCount) = log
         guard !lacksFlushes, byteCount <= Self.logBytes else { return nil }
@@ -116,7 +116,7 @@ struct LastingRecord {
     /// Bound, number, epoch and length come before the prefix.
     private static let prefixStart = 25
 
-    /// The next entry is aligned.
+    /// Returns an entry's size, padded to 8 bytes.
     private static func entryBytes(_ prefixCount: Int) -> Int {
         (prefixStart + prefixCount + 7) & ~7
     }
@@ -125,7 +125,7 @@ struct LastingRecord {
         start + (Self.logStart + half * Self.logBytes + offset)
     }
 
-    /// Writes an entry, and gives its end; nil where it has no room.
+    /// Writes an entry and returns its end offset; nil if it does not fit.
     private func write(_ entry: FlushedPrefixes.Entry, _ half: Int, _ offset: Int) -> Int? {
         let (flush, place) = (entry.flush, self.entry(half, offset))
         let end = offset + Self.entryBytes(flush.prefix.count)
@@ -143,10 +143,10 @@ struct LastingRecord {
 }
 
 extension LastingShape {
-    /// Finds out which flushes of their cluster the shards knew that may still have items.
+    /// Returns the latest cluster flush known to every shard whose items are usable.
     ///
     /// - Parameter start: The address of the memory.
-    /// - Returns: The number up to which all of them did; 0 without such a shard.
+    /// - Returns: The flush's number; 0 if no shard's items are usable.
     public func knownFlush(in start: UInt) -> UInt64 {
         let records = (0..<shardCount).compactMap {
             LastingRecord(at: start + UInt(Self.record(of: $0)))

@@ -1,18 +1,17 @@
 // Chooses the items of a segment that survive an eviction.
 
-/// The cutoff that keeps the items worth most within a budget of bytes.
+/// The cutoff that keeps the most valuable items within a byte budget.
 struct MergeChoice {
     /// Bytes by rank.
     typealias Histogram = InlineArray<64, Int>
 
-    /// Items of a higher rank stay, those of a lower one go, and of those in between ``tieBytes``
-    /// stay.
+    /// Items ranked above the cutoff stay; at the cutoff, only ``tieBytes`` bytes of items stay.
     private var cutoff = 0
     private var tieBytes = 0
-    /// Bytes that may stay whatever the histogram said: it may come from a sample.
+    /// A hard limit on the bytes kept, because the histogram may be based on a sample.
     private var limit: Int
 
-    /// Finds the rank at which the budget is used up; items that nobody read never stay.
+    /// Finds the rank at which the budget runs out; items that were never read are never kept.
     init(_ bytesByRank: Histogram, budget: Int) {
         limit = budget + budget / 4
         var rest = budget
@@ -26,7 +25,7 @@ struct MergeChoice {
         }
     }
 
-    /// Returns true if an item survives; to be asked once for each.
+    /// Returns true if an item survives; call it exactly once per item.
     mutating func keeps(_ frequency: Int, bytes: Int) -> Bool {
         let rank = Self.rank(frequency, bytes: bytes)
         guard limit >= bytes else { return false }
@@ -38,18 +37,17 @@ struct MergeChoice {
         return true
     }
 
-    /// The worth of an item: 0 if it was never read, else its frequency by the square root of its
-    /// bytes.
+    /// Ranks an item by its frequency divided by the square root of its size; 0 if it was never
+    /// read.
     ///
-    /// In steps of a quarter of a doubling. Dividing by all of the bytes would empty the cache of
-    /// large values.
+    /// Four ranks make a doubling. Dividing by the full size would evict nearly all large values.
     @inline(__always)
     static func rank(_ frequency: Int, bytes: Int) -> Int {
         guard frequency > 0 else { return 0 }
         return max(1, min(63, 41 + quarterLog(frequency) - quarterLog(bytes) / 2))
     }
 
-    /// Four times the logarithm to base 2, fractions linear.
+    /// Returns 4 × log2(number), interpolating linearly between powers of two.
     @inline(__always)
     private static func quarterLog(_ number: Int) -> Int {
         let log = 63 - number.leadingZeroBitCount

@@ -1,27 +1,27 @@
-/// Some of many keys, evenly spread over all that were noted.
+/// An evenly spaced sample of a stream of keys.
 ///
-/// Among so many keys as fit all are kept. Of more every second one is, then every fourth: so
-/// noting a key seldom costs more than an addition.
+/// It keeps every key until it is full, then every second key, then every fourth, and so on.
+/// Offering a key therefore usually costs one addition.
 public struct SampledKeys: Sendable {
     private let limit: Int
-    /// The keys that stand for all.
+    /// The sampled keys.
     public private(set) var keys: [[UInt8]] = []
-    /// The number of those that were noted.
+    /// The number of keys offered.
     public private(set) var count = 0
     private var gap = 1
 
-    /// No keys yet.
+    /// Creates an empty sample.
     ///
-    /// - Parameter limit: Keys that are kept at the most; an even number.
+    /// - Parameter limit: The maximum number of keys kept; it must be even.
     public init(limit: Int) {
         precondition(limit > 0 && limit % 2 == 0, "every second one must be as many again")
         self.limit = limit
     }
 
-    /// As many noted keys as each kept one stands for.
+    /// The number of offered keys that each sampled key represents.
     public var weight: Double { keys.isEmpty ? 0 : Double(count) / Double(keys.count) }
 
-    /// Notes a key.
+    /// Offers a key to the sample.
     public mutating func note(_ key: UnsafeRawBufferPointer) {
         count &+= 1
         guard count & (gap &- 1) == 0 else { return }
@@ -31,7 +31,7 @@ public struct SampledKeys: Sendable {
         gap *= 2
     }
 
-    /// Gives what was noted since the last call, and begins anew.
+    /// Returns the sample and starts a new one.
     public mutating func take() -> SampledKeys {
         defer { self = SampledKeys(limit: limit) }
         return self

@@ -1,10 +1,10 @@
-// Segments that were written to a disk when a process was told to stop: the next one reads them
-// back while its shards serve, and hands them over one by one.
+// Segments saved to disk at shutdown. The next process reads them back while it serves, and passes
+// them to the shards one at a time.
 internal import Primitives
 
-/// A segment with items, apart from the memory that these lie in.
+/// The metadata of a saved segment, without its items.
 public struct SavedSegment: Sendable {
-    /// Bytes of its info, in memory and in a list.
+    /// The size of a segment's info, both in memory and in the saved list.
     public static let infoBytes = StoreMemory.infoBytes
 
     var info: SegmentInfo
@@ -15,17 +15,16 @@ public struct SavedSegment: Sendable {
     public var shard: Int { Int(info.owner) }
     /// The number of its slots.
     public var slotCount: Int { Int(info.runCount) }
-    /// Bytes of its items, from its beginning on.
+    /// The number of bytes in use, from the start of the segment.
     public var usedBytes: Int { Int(info.usedBytes) }
 
-    /// Reads the info at an address; nil where no items are told of that another process could go
-    /// on with.
+    /// Reads the info at an address; nil if it is invalid or describes no reusable items.
     ///
     /// - Parameters:
-    ///   - address: An address in the table of infos, or in a copy of it.
-    ///   - shardCount: The number of shards.
-    ///   - segmentBytes: Bytes of a slot.
-    ///   - slotLimit: Slots that it can have at the most.
+    /// - address: An address in the info table, or in a copy of it.
+    /// - shardCount: The number of shards.
+    /// - segmentBytes: The size of a slot.
+    /// - slotLimit: The maximum number of slots that the segment may span.
     public init?(
         at address: UnsafeMutableRawPointer, shardCount: Int, segmentBytes: Int, slotLimit: Int
     ) {
@@ -36,7 +35,7 @@ public struct SavedSegment: Sendable {
         }
     }
 
-    /// Enters the segment in the table of infos, for the shard that is to look for its items.
+    /// Adds the segment to the info table as unread, so that its shard can load its items.
     public func enter(at slot: UInt32, infos: UInt) {
         let address = infos + UInt(slot) * UInt(StoreMemory.infoBytes)
         guard let place = UnsafeMutableRawPointer(bitPattern: address) else { return }
@@ -47,7 +46,7 @@ public struct SavedSegment: Sendable {
 }
 
 extension Remains {
-    /// Notes that a segment will come (``Arrival``).
+    /// Records that a segment will arrive (``Arrival``).
     public mutating func expect(_ segment: SavedSegment) {
         awaitsMore = true
         highest = max(highest, segment.info.maxVersion)
@@ -57,15 +56,15 @@ extension Remains {
     public mutating func expectRepackedSegments() { awaitsMore = true }
 }
 
-/// The next of the segments that a shard gets from a disk.
+/// The result of asking for a shard's next segment from disk.
 public enum Arrival: Equatable, Sendable {
-    /// This one, which has been entered (``SavedSegment/enter(at:infos:)``).
+    /// The segment in this slot, already in the info table (``SavedSegment/enter(at:infos:)``).
     case segment(UInt32)
-    /// It is still being read.
+    /// The next segment is still being read.
     case later
-    /// There are no more.
+    /// All segments have arrived.
     case over
-    /// The file is damaged: nothing that was saved counts, whatever came before.
+    /// The file is damaged, so all saved items are invalid, even those already loaded.
     case damaged
 }
 
@@ -78,7 +77,7 @@ public enum LoadingLoss: Hashable, Sendable {
 }
 
 extension Store {
-    /// Lets a segment go that has arrived, unread; false where none has.
+    /// Discards an arrived segment without loading it; false if none has arrived.
     ///
     /// A put may find memory full before the store has anything else to evict.
     mutating func dropArrival() -> Bool {
@@ -90,7 +89,7 @@ extension Store {
         return true
     }
 
-    /// Looks through a segment that has arrived; false where none has.
+    /// Loads the next arrived segment; false if none has arrived.
     mutating func takeArrival(at now: Instant, isStopping: Bool) -> Bool {
         switch source.nextArrival() {
         case .later: return false
@@ -99,7 +98,7 @@ extension Store {
             if isStopping { keep(slot, at: now) } else { read(slot, at: now) }
         case .over: reopening = nil
         case .damaged:
-            // All versions of the former process are lower than those of this one.
+            // All versions of the previous process are lower than those of this one.
             let bound = reopening?.bound ?? .lowest
             reopening = nil
             minVersion = max(minVersion, Version(value: bound.value + 1))

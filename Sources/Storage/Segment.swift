@@ -2,7 +2,7 @@
 
 /// The state of a segment.
 enum SegmentState: UInt8 {
-    /// Nobody's, or kept for the next use.
+    /// Unused, or kept as a spare.
     case free
     /// Items are being appended.
     case open
@@ -16,20 +16,20 @@ struct SegmentInfo {
     var usedBytes: UInt32 = 0
     /// Slots of this segment; more than 1 for a value larger than a segment.
     var runCount: UInt32 = 1
-    /// Bytes of items that still count.
+    /// The total size of the live items.
     var liveBytes: Int = 0
-    /// Items that still count.
+    /// The number of live items.
     var liveItems: UInt32 = 0
     /// Sends and uploads that need the bytes to stay where they are.
     var pins: UInt32 = 0
     /// Neighbours in the class's queue; 0 for none.
     var next: UInt32 = 0
     var previous: UInt32 = 0
-    /// Rises with every sealing: the oldest segment has the lowest.
+    /// The order of sealing; the oldest segment has the lowest number.
     var sequence: UInt64 = 0
     /// The highest version of its items.
     var maxVersion: UInt64 = 0
-    /// The latest end of its items; meaningless where ``hasImmortal``.
+    /// The latest expiry of its items; meaningless if ``hasImmortal`` is set.
     var maxExpiryTick: UInt32 = 0
     /// True if one of its items never expires.
     var hasImmortal = false
@@ -37,19 +37,18 @@ struct SegmentInfo {
     var state = SegmentState.free
     /// True if its items have survived an eviction; the others are on probation.
     var isMain = false
-    /// True if a former process has left it, and nobody has looked for its items yet.
+    /// True if the segment is from a previous process and its items are not indexed yet.
     var isUnread = false
-    /// The shard that has it.
+    /// The shard that owns the segment.
     var owner: UInt16 = 0
 
-    /// The queue it belongs to: the classes' fresh segments first, then their main ones.
+    /// The index of the segment's queue; fresh queues come first, then main queues.
     var queue: Int { Int(ttlClass) + (isMain ? TTLClass.count : 0) }
 }
 
-/// Classes of time to live: items that end about the same time share segments (Segcache, section
-/// 4.2).
+/// TTL classes, which let items with similar expiry share segments (Segcache, section 4.2).
 enum TTLClass {
-    /// Class 0 has no end; then four classes to a doubling, up to 2^30 seconds.
+    /// Class 0 never expires; the others cover up to 2^30 seconds, with four classes per doubling.
     static let count = 128
 
     static func of(_ expiry: Expiry, nowTick: Int64) -> Int {

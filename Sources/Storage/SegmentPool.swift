@@ -1,12 +1,11 @@
-// One pool of memory for all shards: who holds how many segments, and which ones are free.
+// The memory pool shared by all shards, which tracks free slots and each shard's usage.
 
-/// Hands out segments of one reserved range of addresses to the shards, within one memory limit.
+/// Allocates segments to shards from one reserved address range, within a shared memory limit.
 ///
-/// A slot is a segment-sized piece of the range. The range is larger than the limit, so that a run
-/// of neighbouring slots (for a value larger than a segment) is found without moving anything. A
-/// slot is *backed* once it has been handed out: it may hold pages of real memory, until the shell
-/// drops them (``takeDropped()``). Slots are numbered from 1. Every call costs O(slots / 64) at the
-/// worst.
+/// A slot is a segment-sized piece of the range, numbered from 1. The range is larger than the
+/// limit, so that adjacent slots for an oversized value can be found without moving anything. A
+/// slot is *backed* from its first allocation until the caller releases its pages
+/// (``takeDropped()``). Every call costs at most O(slots / 64).
 public struct SegmentPool: Sendable {
     /// The bytes of all segments, indexes and connection buffers may not exceed this.
     public var limitBytes: Int
@@ -30,7 +29,7 @@ public struct SegmentPool: Sendable {
     private var backed: [UInt64]
     private var backedSlots = 0
     private var held: [Int]  // Slots per shard.
-    /// Behind every slot that was ever handed out.
+    /// One past the highest slot ever allocated.
     private var freshStart = 1
     private var dropped: [Range<Int>] = []
     private var searchStart = 0
@@ -38,11 +37,11 @@ public struct SegmentPool: Sendable {
     /// Creates a pool.
     ///
     /// - Parameters:
-    ///   - limitBytes: The memory limit.
-    ///   - segmentBytes: Bytes of a segment, a power of two.
-    ///   - slotCount: Slots of the reserved range.
-    ///   - shardCount: Shards that draw from the pool; each is sure of a quarter of its fair share.
-    ///   - largestItemBytes: And of room for one item of that size, whatever the others hold.
+    /// - limitBytes: The memory limit.
+    /// - segmentBytes: The segment size, a power of two.
+    /// - slotCount: The number of slots in the reserved range.
+    /// - shardCount: The number of shards; each is guaranteed a quarter of its fair share.
+    /// - largestItemBytes: Each shard is also guaranteed room for one item of this size.
     public init(
         limitBytes: Int, segmentBytes: Int, slotCount: Int, shardCount: Int,
         largestItemBytes: Int = 0
@@ -59,7 +58,7 @@ public struct SegmentPool: Sendable {
         held = Array(repeating: 0, count: shardCount)
     }
 
-    /// Lets the range go on to `slotCount` slots; it never gets shorter.
+    /// Extends the range to `slotCount` slots; it never shrinks.
     public mutating func extend(to slotCount: Int) {
         guard slotCount > self.slotCount else { return }
         self.slotCount = slotCount
@@ -76,7 +75,7 @@ public struct SegmentPool: Sendable {
     /// The rest is a reserve for shards that hold too little to make room by evicting.
     public var usableSlots: Int { capacitySlots - min(workingSlots, capacitySlots / 4) }
 
-    /// Slots that a shard may have whatever the others hold.
+    /// The number of slots guaranteed to each shard.
     private var floorPerShard: Int {
         let floor = max(min(limitBytes / segmentBytes, usableSlots) / held.count / 4, workingSlots)
         return min(floor, usableSlots / held.count)
@@ -87,29 +86,30 @@ public struct SegmentPool: Sendable {
         min((limitBytes - displacedBytes) / segmentBytes, capacitySlots)
     }
 
-    /// Charged memory that the shards have to make up for: half of the limit at most, as a cache
-    /// must not empty itself for indexes that were larger once, or for clients that do not read.
+    /// The charged memory that shards must compensate for by holding fewer segments.
+    ///
+    /// It is capped at half the limit, so that oversized indexes or slow clients cannot empty the
+    /// cache.
     private var displacedBytes: Int { min(chargedBytes, limitBytes / 2) }
 
-    /// True while the shards hold more than the limit allows, because something else was charged
-    /// since.
+    /// True while the shards hold more than the limit allows, for example after a new charge.
     public var isOvercommitted: Bool {
         usedSlots * segmentBytes + displacedBytes > limitBytes || usedSlots > usableSlots
     }
 
-    /// Returns true if a shard has to give slots back for that: those that hold most do.
+    /// Returns true if a shard must release slots, which applies to shards with above-average
+    /// usage.
     public func mustGiveBack(_ shard: Int) -> Bool {
         isOvercommitted && held[shard] * held.count >= usedSlots && held[shard] > floorPerShard
     }
 
-    /// Notes `bytes` more (or fewer) of memory outside segments.
+    /// Accounts for `bytes` of memory outside segments; a negative value releases it.
     public mutating func charge(_ bytes: Int) {
         chargedBytes += bytes
         assert(chargedBytes >= 0, "more was given back than charged: \(chargedBytes)")
     }
 
-    /// Takes `count` neighbouring slots for a shard and answers the first, or nil when the limit is
-    /// reached.
+    /// Allocates `count` adjacent slots to a shard and returns the first; nil at the limit.
     public mutating func acquire(_ count: Int, shard: Int) -> UInt32? {
         let wanted = (usedSlots + count) * segmentBytes + displacedBytes
         let fits = wanted <= limitBytes && usedSlots + count <= usableSlots
@@ -131,7 +131,7 @@ public struct SegmentPool: Sendable {
         return UInt32(first)
     }
 
-    /// Notes slots that a shard has had in a former process.
+    /// Marks slots that a shard held in the previous process as used.
     mutating func adopt(_ slots: Range<Int>, shard: Int) {
         for slot in slots {
             used[slot >> 6] |= 1 << UInt64(slot & 63)
@@ -143,8 +143,8 @@ public struct SegmentPool: Sendable {
         freshStart = max(freshStart, slots.upperBound)
     }
 
-    /// Has the pages of all free slots given back: a former process may have left some there, and
-    /// nobody has counted them.
+    /// Schedules all free slots for release, because the previous process may have left pages
+    /// there.
     mutating func dropFree() {
         var first = 1
         for slot in 1...slotCount + 1 where slot > slotCount || !isFree(slot) {
@@ -153,13 +153,13 @@ public struct SegmentPool: Sendable {
         }
     }
 
-    /// The end of the slots that were ever in use.
+    /// One past the highest slot ever used.
     public var usedEnd: Int { freshStart }
 
     /// The number of shards that draw from the pool.
     var shardCount: Int { held.count }
 
-    /// Gives `count` slots from `first` on back.
+    /// Releases `count` slots starting at `first`.
     public mutating func release(_ first: UInt32, count: Int, shard: Int) {
         for slot in Int(first)..<Int(first) + count {
             precondition(
@@ -185,10 +185,10 @@ public struct SegmentPool: Sendable {
         release(first, count: count, shard: shard)
     }
 
-    /// Slots that have never been handed out and will be next, as the pool grows: half as many as
-    /// have pages now, within `counts`, and no more than the limit allows.
+    /// Returns the unused slots that will be allocated next, so that the caller can prefault them.
     ///
-    /// The shell may have their pages ready, so that no request waits while they are cleared.
+    /// Their number is half the number of backed slots, clamped to `counts` and to the memory
+    /// limit.
     public func upcoming(_ counts: ClosedRange<Int>) -> Range<Int> {
         let room = backingLimit - backedSlots
         let wanted = min(max((backedSlots + 1) / 2, counts.lowerBound), counts.upperBound)
@@ -196,7 +196,7 @@ public struct SegmentPool: Sendable {
         return freshStart..<freshStart + max(0, ahead)
     }
 
-    /// The slots whose pages the shell must give back to the system before anything else is done.
+    /// Returns the slots whose pages the caller must release before doing anything else.
     public mutating func takeDropped() -> [Range<Int>] {
         defer { dropped.removeAll(keepingCapacity: true) }
         return dropped

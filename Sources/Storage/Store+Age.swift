@@ -1,19 +1,16 @@
-// Answers to statistics that the counters can't give.
+// Statistics that cannot be derived from the counters.
 public import Primitives
 
 extension Store {
     /// True if storing one more new key makes the index grow.
     public var nextInsertGrowsIndex: Bool { index.nextInsertGrows }
 
-    /// Rises whenever a command makes room before it stores anything: it begins another segment, or
-    /// moves items together.
+    /// A counter that rises whenever a write has to open a segment or move items to make room.
     public var roomCount: UInt64 { moves }
 
-    /// Seconds since the last access of the first live item of the oldest sealed segment; 0 where
-    /// there is none.
+    /// Returns the idle seconds of the first live item in the oldest sealed segment; 0 if none.
     ///
-    /// What memcached calls the age of a class is that of its queue's last item; segments are
-    /// queued here.
+    /// This approximates memcached's `age`, the idle time of the last item in an LRU queue.
     public func oldestSeconds(at now: Instant) -> Int {
         var oldest: UInt32 = 0
         var lowest = UInt64.max

@@ -1,40 +1,39 @@
-// Space of replaced and removed items, won back by moving their neighbours together.
+// Compaction reclaims the space of replaced and removed items by copying the live items elsewhere.
 //
-// Segments are rewritten in small steps, each paid for by the puts before it: no put waits for a
-// whole one. A segment in the middle of it is like any other: its first items are dead, and items
-// may still be read, removed or evicted.
+// It runs in small steps, proportional to the bytes stored, so no put waits for a whole segment. A
+// partly compacted segment behaves like any other: its first items are dead, and the rest can still
+// be read, removed or evicted.
 internal import Primitives
 
-/// The segment that is being rewritten.
+/// The progress of compaction.
 struct Compaction {
     /// The segment that is being compacted; 0 for none.
     var slot: UInt32 = 0
-    /// Bytes from its beginning that were looked through.
+    /// The number of bytes of the segment processed so far.
     var offset = 0
-    /// Used bytes at which the next step is due.
+    /// The value of `usedBytes` at which the next step is due.
     var nextStep = 0
 }
 
 extension Store {
-    /// Bytes that are stored between two steps.
+    /// The number of bytes stored between two steps.
     static let stepBytes = 8 << 10
-    /// A large value is paid for in several steps of so many bytes.
+    /// The most stored bytes that one step accounts for; a large value takes several steps.
     private static let stepLimit = 32 << 10
-    /// A step looks through so many times as many.
+    /// A step processes this many bytes per byte stored.
     ///
-    /// Segments are chosen by their dead bytes, so that this wins back as much as replaced items
-    /// give up.
+    /// Segments with the most dead bytes go first, so this rate keeps up with replaced items.
     private static let stepFactor = 4
 
     /// True if replaced and removed items take more than an eighth of the used bytes.
     private var wantsCompaction: Bool {
         let dead = usedBytes - counts.liveBytes - counts.pendingBytes
-        // Without eviction a small store has no other memory to hope for.
+        // Without eviction, compaction is a small store's only way to get memory.
         let least = configuration.segmentBytes * (configuration.evicts ? 4 : 1)
         return dead * 8 > usedBytes && dead > least
     }
 
-    /// Rewrites a part of a segment, if one is worth it.
+    /// Runs one compaction step, if any segment is worth compacting.
     mutating func stepCompaction() {
         guard compaction.slot != 0 || wantsCompaction else {
             compaction.nextStep = usedBytes + Self.stepBytes
@@ -46,19 +45,18 @@ extension Store {
         keepSpare()
         let hasFound = compact(paid * Self.stepFactor)
         let owed = min(stored - paid, configuration.segmentBytes)
-        // Looking for a segment takes a while where there are many.
+        // Pause longer after finding nothing, because searching many segments is slow.
         let pause = hasFound ? Self.stepBytes - owed : configuration.segmentBytes
         compaction.nextStep = usedBytes + pause
     }
 
-    /// Looks through so many bytes of the segments with the most dead ones, dropping nothing that
-    /// counts.
+    /// Compacts the segments with the most dead bytes, without dropping any live item.
     ///
     /// - Parameters:
-    ///   - bytes: Bytes to copy at most; the segment that the last spare was needed for is always
-    ///     finished.
-    ///   - needsSpare: True if it is over as soon as a segment can be spared.
-    /// - Returns: True if there was a segment worth it, and somewhere to copy to.
+    /// - bytes: The most bytes to process; a segment that used up the last spare is always
+    ///   finished.
+    /// - needsSpare: True to stop as soon as an extra spare segment is available.
+    /// - Returns: True if there was a segment worth compacting and space to copy it to.
     @discardableResult
     mutating func compact(_ bytes: Int, needsSpare: Bool = false) -> Bool {
         moves &+= 1
@@ -76,14 +74,13 @@ extension Store {
             }
             guard !spareSlots.isEmpty || hasTarget(for: slot) else { return false }
             rest -= rewrite(slot, rest)
-            // Without a spare, others could take what is left of the room for this one.
+            // With no spare left, finish now, before other items take the target's remaining space.
             if spareSlots.isEmpty && compaction.slot == slot { rest -= rewrite(slot, .max) }
         }
         return true
     }
 
-    /// Moves items of a segment on, and frees it after the last one; gives how many bytes were
-    /// looked through.
+    /// Moves items out of a segment, frees it once empty, and returns the bytes processed.
     private mutating func rewrite(_ slot: UInt32, _ bytes: Int) -> Int {
         let known = info(slot).pointee
         let start = compaction.offset
@@ -100,7 +97,7 @@ extension Store {
 
     private func mostDead() -> UInt32? {
         var best: UInt32?
-        // Less is not worth the copying.
+        // Fewer dead bytes are not worth the copying.
         var most = configuration.segmentBytes / 16
         for queue in queues.indices {
             var slot = queues[queue].head

@@ -1,21 +1,20 @@
-// Items that end: their memory comes back without anybody touching them.
+// Reclaims the memory of expired and flushed items in the background.
 public import Primitives
 
 extension Store {
-    /// Does a bounded piece of housekeeping: frees one segment whose items have all ended or were
-    /// flushed, removes some items under flushed prefixes, or gives memory back that the pool has
-    /// promised elsewhere.
+    /// Does a bounded amount of housekeeping.
     ///
-    /// A segment that ends out of turn (an item in front of it was touched to live longer, or is
-    /// being sent) is found by a sweep that looks at some segments per call.
+    /// One call frees a fully expired or flushed segment, removes some items under flushed
+    /// prefixes, or returns memory to an overcommitted pool. A sweep inspects a few segments per
+    /// call, to find expired ones that are queued behind a pinned or longer-lived segment.
     ///
-    /// - Returns: True if there may be more to do at once.
+    /// - Returns: True if more work may be ready now.
     public mutating func maintain(at now: Instant) -> Bool {
         record?.latestVersion = latestVersion
         if stepReopening(at: now) { return true }
         sealEnded(at: now)
         if freeEndedSegment(at: now) || sweep(at: now) { return true }
-        // What a flush has ended may still come from a disk.
+        // Do not sweep while loading, because flushed items may still arrive from disk.
         let isSweeping = reopening == nil && sweepFlushed(at: now)
         if source.isOvercommitted() {
             return configuration.evicts && releaseSomething(at: now) || isSweeping
@@ -23,7 +22,7 @@ extension Store {
         return isSweeping
     }
 
-    /// Queues open segments whose items have all ended, so that they can be freed.
+    /// Seals open segments whose items have all expired, so that they can be freed.
     private mutating func sealEnded(at now: Instant) {
         for entry in 0..<Self.openLimit where open[entry].slot != 0 {
             let known = info(open[entry].slot).pointee
@@ -42,8 +41,7 @@ extension Store {
         return !info.hasImmortal && Expiry(tick: info.maxExpiryTick).hasPassed(at: now)
     }
 
-    /// Frees the first segment of a queue in which nothing is left to serve; false where there is
-    /// none.
+    /// Frees one fully expired or flushed segment at the head of a queue; false if there is none.
     mutating func freeEndedSegment(at now: Instant) -> Bool {
         for queue in queues.indices where queues[queue].head != 0 {
             let slot = queues[queue].head
@@ -67,10 +65,10 @@ extension Store {
 
     // MARK: The sweep
 
-    /// Segments that one call of ``maintain(at:)`` looks at.
+    /// The number of segments that one call of ``maintain(at:)`` inspects.
     static let sweepLimit = 64
 
-    /// Goes on looking at the queues where it stopped; true where it freed a segment.
+    /// Continues the sweep over the queues; true if it freed a segment.
     private mutating func sweep(at now: Instant) -> Bool {
         var looked = 0
         var queuesLooked = 0
@@ -92,14 +90,13 @@ extension Store {
         return false
     }
 
-    // MARK: Ended items among others
+    // MARK: Expired items in live segments
 
-    /// Takes ended items out of some segments in which others live on, going on where it stopped:
-    /// their space can be won back then.
+    /// Removes expired items from the next few segments, so that compaction can reclaim the space.
     ///
-    /// Only for stores that do not evict, when they are full: eviction drops such items by itself.
+    /// Only a full store without eviction needs this; eviction drops such items anyway.
     ///
-    /// - Returns: True if there were any; it rests then, unless that has made room.
+    /// - Returns: True if any item was removed. The search then pauses, unless that made room.
     mutating func clearEnded(at now: Instant) -> Bool {
         guard now >= clearing.next else { return false }
         clearing.next = now.advanced(by: Clearing.rest)
@@ -127,12 +124,11 @@ extension Store {
     }
 }
 
-/// The progress of a store's search through its segments for ended items.
+/// The progress of a store's search for expired items.
 struct Clearing {
-    /// Segments that one put looks through: it waits for them.
+    /// The number of segments that one put may search while its client waits.
     static let limit = 16
-    /// The pause between two searches of a store that stays full: a refusal must cost next to
-    /// nothing.
+    /// The pause between searches, which keeps refusing a put cheap in a store that stays full.
     static let rest: Duration = .milliseconds(100)
 
     var queue = 0

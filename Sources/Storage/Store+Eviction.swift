@@ -1,26 +1,24 @@
-// Making room: fresh segments prove themselves first, main segments are merged by decayed
-// frequency.
+// Eviction: fresh segments are filtered first, and main segments are merged by decayed frequency.
 //
-// New items are on probation: they are appended to fresh segments, which may hold a tenth of the
-// memory while it is scarce. When a fresh segment's turn comes, the items that were read meanwhile
-// are copied to main segments and the others go (S3-FIFO: Yang et al., SOSP 2023). When a main
-// segment's turn comes, its most read items are copied behind the others with half their count
-// (Segcache: Yang et al., NSDI 2021, section 4.4). An item that comes back soon after it was
-// evicted has a ghost in the index and stays.
+// New items are on probation in fresh segments, which may hold a tenth of the memory when it is
+// full. Evicting a fresh segment copies the items that were read to main segments and drops the
+// rest (S3-FIFO: Yang et al., SOSP 2023). Evicting a main segment copies its most-read items to the
+// end of the queue and halves their frequency (Segcache: Yang et al., NSDI 2021, section 4.4). An
+// item stored again soon after its eviction finds its ghost in the index, and passes probation.
 //
-// Each turn weighs one segment, and at least half of it goes: no put waits for more than a few
-// turns. The constants are measured: `kiln-micro hit-ratio`.
+// Each round ranks ("weighs") one segment's items and drops at least half of the segment, so no put
+// waits for more than a few rounds. The constants were tuned with `kiln-micro hit-ratio`.
 internal import Primitives
 
 extension Store {
-    /// Fresh segments are weighed first while they take more than one in so many.
+    /// Fresh segments are evicted first while they hold more than 1 / `freshShare` of the slots.
     private static let freshShare = 10
 
-    /// Weighs the items of one segment and drops the worst; false where there is nothing to weigh.
+    /// Evicts the least valuable items of one segment; false if there is nothing to evict.
     mutating func evict(at now: Instant) -> Bool {
         if dropUnread() { return true }
-        // Pinned segments are passed over, however many: they cost a look each, and one only. Where
-        // all fresh ones are pinned, main ones make room.
+        // Skip any number of pinned segments, inspecting each only once. If all fresh segments are
+        // pinned, evict from main ones.
         let end = nextSequence
         for _ in 0...counts.slots {
             guard let slot = nextToWeigh(before: end) else { break }
@@ -29,7 +27,7 @@ extension Store {
                 requeue(slot)
                 continue
             }
-            // One large item, too large for what a merge may keep: it stays where it is or goes.
+            // An item too large for a merge's budget is either kept in place or evicted.
             let isSingle = known.liveItems == 1 && known.liveBytes > configuration.segmentBytes / 2
             if known.runCount > 1 || isSingle {
                 weighSingle(slot, at: now)
@@ -41,8 +39,10 @@ extension Store {
         return sealForEviction() || dropArrival()
     }
 
-    /// The oldest fresh segment while there are many, else the oldest main one; of those that were
-    /// queued before `end`.
+    /// Returns the segment to evict among those queued before `end`.
+    ///
+    /// It is the oldest fresh segment if fresh ones exceed their share, and else the oldest main
+    /// one.
     private func nextToWeigh(before end: UInt64) -> UInt32? {
         let fresh = oldest(in: 0..<TTLClass.count, before: end)
         let isCrowded = (counts.slots - mainSlots) * Self.freshShare > counts.slots
@@ -63,13 +63,13 @@ extension Store {
         return best
     }
 
-    /// Moves a segment behind the others of its queue.
+    /// Moves a segment to the end of its queue.
     private mutating func requeue(_ slot: UInt32) {
         dequeue(slot)
         enqueue(slot)
     }
 
-    /// With nothing sealed, the fullest open segment is: the next call has something to weigh.
+    /// Seals the fullest open segment, so that the next round has something to evict.
     private mutating func sealForEviction() -> Bool {
         var best: Int?
         for entry in 0..<Self.openLimit where open[entry].slot != 0 {
@@ -85,12 +85,12 @@ extension Store {
         return sealTarget()
     }
 
-    /// Large items spared one after another before one goes however often it was read: somebody
-    /// waits.
+    /// The most large items spared in a row; the next is evicted regardless, because a put is
+    /// waiting.
     private static let spareLimitInARow = 16
 
-    /// A segment of one large item: read since its last turn, it gets another with half the count;
-    /// else it goes.
+    /// Evicts a segment's single large item, or halves its frequency if it was read since last
+    /// time.
     private mutating func weighSingle(_ slot: UInt32, at now: Instant) {
         dequeue(slot)
         let info = info(slot)
@@ -113,7 +113,7 @@ extension Store {
         }
     }
 
-    // MARK: Weighing
+    // MARK: Ranking items
 
     /// Copies a segment's most read items to a main segment, drops the others and frees it.
     private mutating func weigh(_ slot: UInt32, at now: Instant) {
@@ -141,8 +141,7 @@ extension Store {
         freeSegment(slot)
     }
 
-    /// Bytes of served items by what they are worth; of many items every fourth stands for the
-    /// others.
+    /// Returns the bytes of servable items by rank, sampling every fourth item if there are many.
     private mutating func histogram(of slot: UInt32, at now: Instant) -> MergeChoice.Histogram {
         var bytes = MergeChoice.Histogram(repeating: 0)
         let stride = info(slot).pointee.liveItems > 400 ? 4 : 1
@@ -154,10 +153,9 @@ extension Store {
         return bytes
     }
 
-    /// Counts an eviction, and logs it where somebody watches.
+    /// Counts an eviction, and logs it if a client is watching.
     ///
-    /// Without a time, how long ago the item was used is left as it was: a full index chain knows
-    /// no time.
+    /// `now` is nil for an eviction from a full index chain; `evictedSeconds` then stays unchanged.
     mutating func evicted(_ layout: ItemLayout, frequency: Int, at now: Instant? = nil) {
         counts.evictions &+= 1
         if layout.expiry != .never { counts.evictedNonzero &+= 1 }
@@ -168,7 +166,7 @@ extension Store {
         evictionLog?.append(layout)
     }
 
-    /// Takes an item out of the index whose memory comes back after its end, and counts it.
+    /// Removes an expired or flushed item from the index, and counts it as reclaimed.
     mutating func end(_ item: WalkedItem) {
         counts.reclaimed &+= 1
         if !item.layout.wasFetched { counts.expiredUnfetched &+= 1 }

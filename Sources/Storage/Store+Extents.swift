@@ -1,33 +1,31 @@
-// Space of large values that were replaced or removed, used again for the next one of the same
-// size.
+// Reuses the space of a replaced or removed large value for the next value of the same size.
 //
-// Segments are append-only for small items: dead bytes add up and are merged away. For large values
-// that would mean copying their neighbours again and again, so the latest few places are
-// remembered.
+// For small items, segments are append-only, and compaction reclaims dead bytes. For large values
+// that would copy their neighbours over and over, so the last few freed extents are remembered.
 internal import Primitives
 
-/// The place of a dead item.
+/// The space occupied by a dead item.
 struct Extent {
     var position = ItemPosition(slot: 0, offset: 0)
     var bytes = 0
 }
 
-/// The places that were given up last, newest on top.
+/// The most recently freed extents, newest on top.
 struct ExtentStack {
-    /// More than a turn of large uploads gives up at once; few enough to be searched.
+    /// Larger than the number freed by one loop turn of uploads, and small enough to search.
     static let limit = 32
 
     private var extents = InlineArray<32, Extent>(repeating: Extent())
     private(set) var count = 0
 
-    /// Remembers a place; the oldest one is forgotten where there are too many.
+    /// Adds an extent, dropping the oldest if the stack is full.
     mutating func push(_ extent: Extent) {
         if count == Self.limit { remove(at: 0) }
         extents[count] = extent
         count += 1
     }
 
-    /// Takes out the newest place that `fits`.
+    /// Removes and returns the newest extent that satisfies `fits`.
     mutating func take(where fits: (Extent) -> Bool) -> Extent? {
         for entry in stride(from: count - 1, through: 0, by: -1) where fits(extents[entry]) {
             let extent = extents[entry]
@@ -37,7 +35,7 @@ struct ExtentStack {
         return nil
     }
 
-    /// Forgets the places in a segment that is used anew.
+    /// Removes the extents of a segment that is about to be reused.
     mutating func removeAll(in slot: UInt32) {
         for entry in stride(from: count - 1, through: 0, by: -1)
         where extents[entry].position.slot == slot {
@@ -54,12 +52,12 @@ struct ExtentStack {
 }
 
 extension Store {
-    /// A dead item's place of just this size, in a segment of the class that nothing pins.
+    /// Returns a free extent of exactly this size in an unpinned segment of the TTL class.
     mutating func reuse(_ bytes: Int, ttlClass: Int) -> ItemPosition? {
         guard bytes >= Self.pinnableBytes && extents.count > 0 else { return nil }
         let (infos, compacted) = (infos, compaction.slot)
         let extent = extents.take { extent in
-            // Space given back in a segment that is being rewritten could keep it from being freed.
+            // Reusing space in the segment being compacted could prevent it from being freed.
             guard extent.bytes == bytes, extent.position.slot != compacted else { return false }
             let info = infos[Int(extent.position.slot)]
             return info.pins == 0 && Int(info.ttlClass) == ttlClass

@@ -1,54 +1,53 @@
-// Flushes of prefixes: what they end is a miss at once, and is removed in the background.
+// Prefix flushes. Flushed items become misses immediately, and are removed in the background.
 //
-// Versions of what is stored only rise, so an item from ``Store/floor`` on is under no flush and
-// needs no look-up. When a sweep has gone through the index, nothing is left below: the floor sinks
-// back, and the flush is forgotten.
+// Versions only rise, so an item at or above ``Store/floor`` is unaffected and needs no prefix
+// lookup. Once a sweep has covered the whole index, no flushed item remains: the floor drops back,
+// and the flush is forgotten.
 import Algorithms
 public import Primitives
 
 /// A sweep for items under flushed prefixes.
 struct FlushSweep {
-    /// Index buckets in one step: some 500 items, for as long as the shard is locked.
+    /// Index buckets per step, about 500 items; the shard is locked during a step.
     static let bucketsPerStep = 96
-    /// A sweep is followed by a rest so many times as long: flushes that follow each other all the
-    /// time take a twentieth of the loop.
+    /// The pause after a sweep as a multiple of its duration, capping sweeps at 5 % of the loop's
+    /// time.
     static let restFactor: Int64 = 19
-    /// The rest lasts no longer than that, in nanoseconds.
+    /// The longest pause, in nanoseconds.
     static let longestRest: Int64 = 10_000_000_000
 
-    /// The bucket that comes next; nil between two sweeps.
+    /// The next bucket to sweep; nil between sweeps.
     var bucket: Int?
-    /// Flushes up to this bound will be swept when it ends.
+    /// The highest flush bound that the current sweep covers.
     var goal = Version.lowest
-    /// Flushes up to this bound are.
+    /// The highest flush bound that has been swept completely.
     var done = Version.lowest
     var began = Instant(nanoseconds: 0)
-    /// The end of the rest.
+    /// The earliest start of the next sweep.
     var next = Instant(nanoseconds: .min)
 }
 
 extension Store {
-    /// Flushes of prefixes that are remembered.
+    /// The number of prefix flushes in the table.
     public var flushCount: Int { flushed.count }
 
-    /// Flushes up to this bound are swept: no item is left that they have ended.
+    /// The highest flush bound whose items have all been removed.
     public var sweptVersion: Version { flushSweep.done }
 
-    /// True while there is something left to sweep for.
+    /// True while some flush has not been swept.
     public var hasUnsweptFlushes: Bool { flushed.newest > flushSweep.done }
 
-    /// Tells whether one more prefix can be flushed.
+    /// Returns true if the table has room for a flush of this prefix.
     public func hasRoom(forFlushOf prefix: [UInt8]) -> Bool {
         flushed.count < PrefixFlush.limit || flushed.contains(prefix)
     }
 
-    /// Ends all items under a prefix that are older than `minVersion`, which is newer than all that
-    /// are stored.
+    /// Invalidates the items under a prefix, given a `minVersion` newer than every stored item.
     ///
-    /// An empty prefix ends all there are. Unlike ``minVersion`` that holds for these alone: what
-    /// comes from another node later may be older.
+    /// An empty prefix matches all items. Unlike ``minVersion``, the bound applies only to the
+    /// items stored now, so an older item may still arrive from another node later.
     ///
-    /// - Precondition: There is room for it, see ``hasRoom(forFlushOf:)``.
+    /// - Precondition: The table has room, see ``hasRoom(forFlushOf:)``.
     public mutating func flush(_ prefix: [UInt8], below minVersion: Version) {
         precondition(
             prefix.isEmpty || hasRoom(forFlushOf: prefix), "a flush would be forgotten")
@@ -56,7 +55,7 @@ extension Store {
         reckonFloor()
     }
 
-    /// Adds a flush; where items outlive the process, it does so first.
+    /// Adds a flush, recording it in persistent memory first if there is any.
     private mutating func add(_ flush: PrefixFlush, below minVersion: Version) {
         let entry = FlushedPrefixes.Entry(flush: flush, minVersion: minVersion)
         record?.add(entry, to: flushed.flushes)
@@ -69,24 +68,22 @@ extension Store {
         if flushed.count < count { record?.replaceFlushes(by: flushed.flushes) }
     }
 
-    /// The number up to which the flushes of a cluster are known, where items outlive the process;
-    /// else 0.
+    /// The latest cluster flush recorded in persistent memory; 0 without such memory.
     ///
-    /// It is to be set when all of them are remembered here.
+    /// Set it only after all flushes up to that number have been added.
     public var lastingFlush: UInt64 {
         get { record?.knownFlush ?? 0 }
         set { record?.knownFlush = newValue }
     }
 
-    /// Learns the flushes of a cluster: remembers all of these, and of others only those that are
-    /// not swept.
+    /// Adopts the cluster's list of flushes, and forgets unlisted flushes that have been swept.
     ///
     /// - Parameters:
-    ///   - flushes: In the order of their numbers, and no more than ``PrefixFlush/limit``. Those
-    ///     that are not swept may come on top.
-    ///   - known: Those with higher numbers are new.
-    ///   - minVersion: The lowest version that counts under a new one.
-    ///   - keepsOthers: True if nothing is forgotten this time.
+    /// - flushes: At most ``PrefixFlush/limit`` flushes, sorted by number. Unswept flushes are kept
+    ///   in addition.
+    /// - known: Flushes with a higher number are new.
+    /// - minVersion: The lowest version that survives a new flush.
+    /// - keepsOthers: True to forget nothing this time.
     public mutating func remember(
         _ flushes: [PrefixFlush], after known: UInt64, below minVersion: Version,
         keepsOthers: Bool = false
@@ -99,18 +96,18 @@ extension Store {
         reckonFloor()
     }
 
-    /// Tells whether a flush has ended items of this key and version.
+    /// Returns true if an item with this key and version was flushed.
     public mutating func isFlushed(_ key: RawSpan, _ version: Version) -> Bool {
         guard version < flushed.newest else { return false }
         return key.withUnsafeBytes { flushed.covers($0, version) }
     }
 
-    /// Tells whether a prefix of this key was flushed later than the flush with that number.
+    /// Returns true if a flush numbered above `number` matches this key.
     public mutating func isFlushed(_ key: RawSpan, after number: UInt64) -> Bool {
         key.withUnsafeBytes { flushed.covers($0, after: number) }
     }
 
-    /// Tells whether a flush has ended an item with this hash; true where there is none.
+    /// Returns true if an item with this hash was flushed, or if no such item is stored.
     public func mayHaveFlushed(_ hash: KeyHash) -> Bool {
         var isStored = false
         let word = index.find(mixed(hash)) { position in
@@ -128,15 +125,14 @@ extension Store {
 
     // MARK: The sweep
 
-    /// Takes a step of removing what flushes of prefixes have ended; false where there is nothing
-    /// to do, or the sweep rests.
+    /// Runs one step of removing flushed items; false if there is no work or the sweep is paused.
     mutating func sweepFlushed(at now: Instant) -> Bool {
         guard hasUnsweptFlushes, let bucket = flushSweep.bucket ?? beginSweep(at: now) else {
             return false
         }
         let end = min(index.bucketCount, bucket + FlushSweep.bucketsPerStep)
         for number in bucket..<end { removeFlushed(from: number) }
-        // The index may have grown meanwhile: what moves goes behind its end.
+        // The index may have grown, but splits only move items to new buckets at its end.
         guard end >= index.bucketCount else {
             flushSweep.bucket = end
             return true
@@ -146,14 +142,14 @@ extension Store {
     }
 
     private mutating func beginSweep(at now: Instant) -> Int? {
-        // A table that fills up can't wait, unless a cluster has it remember what is swept.
+        // Skip the pause if unswept flushes fill more than half of the table.
         let (done, limit) = (flushSweep.done, PrefixFlush.limit / 2)
         guard
             now >= flushSweep.next
                 || flushed.count > limit
                     && flushed.flushes.count(where: { $0.minVersion > done }) > limit
         else { return nil }
-        // Items stored from now on have to be newer than those that are swept for.
+        // Sweep only for bounds that all future items will be above.
         let latest = latestVersion
         let goal = flushed.flushes.map(\.minVersion).filter { $0 <= latest }.max()
         guard let goal, goal > flushSweep.done else { return nil }
@@ -168,7 +164,7 @@ extension Store {
         let rest = (now.nanoseconds - flushSweep.began.nanoseconds) * FlushSweep.restFactor
         flushSweep.next = now.advanced(by: .nanoseconds(min(rest, FlushSweep.longestRest)))
         let done = flushSweep.done
-        // Those of a cluster outlive their sweep, for items that come from other nodes.
+        // Cluster flushes are kept after the sweep, to check items that arrive from other nodes.
         forget { $0.minVersion <= done && $0.flush.number == 0 }
         reckonFloor()
     }
@@ -198,7 +194,7 @@ extension Store {
 }
 
 extension [PrefixFlush] {
-    /// Tells whether this one is among them, which are in the order of their numbers.
+    /// Returns true if this array, which is sorted by number, contains `flush`.
     fileprivate func lists(_ flush: PrefixFlush) -> Bool {
         self[partitioningIndex { $0.number >= flush.number }...]
             .prefix { $0.number == flush.number }.contains(flush)

@@ -1,16 +1,16 @@
-// Looking through a store for items that go elsewhere: as ``Store/scan(bucket:at:_:)``, but without
-// a copy of the store for each item.
+// Scans a store for items to hand off, like ``Store/scan(bucket:at:_:)`` but without copying the
+// store for each item.
 internal import CIntrinsics
 public import Primitives
 
 extension Store {
-    /// Calls `body` with each served item of one index bucket; it must not change the store.
+    /// Calls `body` with each servable item of one index bucket; `body` must not change the store.
     ///
     /// - Parameters:
-    ///   - bucket: The bucket's number, below ``Store/scanEnd``.
-    ///   - frequency: Items that were read less often are passed over, without a look at them.
-    ///   - now: The time.
-    ///   - body: Is given each item.
+    /// - bucket: The bucket's number, below ``Store/scanEnd``.
+    /// - frequency: Items with a lower frequency are skipped without touching their memory.
+    /// - now: The current time.
+    /// - body: Called with each item.
     public mutating func visit(
         bucket: Int, frequency: Int = 0, at now: Instant, _ body: (Item) -> Void
     ) {
@@ -28,8 +28,7 @@ extension Store {
         }
     }
 
-    /// Fetches the items of a bucket ahead of ``visit(bucket:at:_:)``: looking through a store is
-    /// waiting for memory otherwise.
+    /// Prefetches a bucket's items for ``visit(bucket:at:_:)``, which is otherwise memory-bound.
     public mutating func prefetch(bucket: Int) {
         guard bucket < index.bucketCount else { return }
         let (segments, shift) = (segments, segmentShift)

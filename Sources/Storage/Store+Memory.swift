@@ -5,8 +5,7 @@ extension Store {
     /// Slots kept back from the pool, so that a merge always has somewhere to copy to.
     static let spareLimit = 8
 
-    /// Space for `bytes` in the open segment of the expiry's class; `keeping` stays where it is
-    /// meanwhile.
+    /// Allocates like `allocate(_:_:at:)`, but keeps `item` in place meanwhile.
     mutating func allocate(
         _ bytes: Int, _ expiry: Expiry, keeping item: Item, at now: Instant
     ) throws(StoreError) -> ItemPosition {
@@ -47,7 +46,7 @@ extension Store {
         return take(bytes, of: open[entry].slot)
     }
 
-    /// Space in the segment that the item before went to, if it is of the right class and has room.
+    /// Allocates from the most recently used open segment, if its class matches and it has room.
     @inline(__always)
     private mutating func append(_ bytes: Int, ttlClass: Int) -> ItemPosition? {
         let known = open[latestOpen]
@@ -80,10 +79,11 @@ extension Store {
         return nil
     }
 
-    /// The class whose open segment an item of `wanted` goes to: its own, unless all places are
-    /// taken and it has none; then the next shorter open one, or the shortest.
+    /// Returns the TTL class whose open segment should receive an item of class `wanted`.
     ///
-    /// An item without end goes to the longest: it keeps the segment it shares from ending.
+    /// That is `wanted` itself, unless it has no open segment and no more can be opened. Then it is
+    /// the next shorter open class, or the shortest. An item that never expires goes to the longest
+    /// class, because it stops its segment from expiring.
     func openClass(for wanted: Int) -> Int {
         var shorter = 0
         var shortest = TTLClass.count
@@ -119,7 +119,7 @@ extension Store {
         info(slot).pointee = fresh
     }
 
-    /// Ends the appending to an open segment and queues it.
+    /// Closes an open segment for appending and queues it.
     mutating func seal(_ entry: Int) {
         let slot = open[entry].slot
         open[entry] = OpenSegment()
@@ -165,7 +165,7 @@ extension Store {
                 enqueue(slot)
                 return ItemPosition(slot: slot, offset: 0)
             }
-            // One more slot is given back each time, so this ends.
+            // Each iteration releases a slot, so the loop terminates.
             guard releaseSomething(at: now) else {
                 counts.outOfMemory &+= 1
                 throw .outOfMemory
@@ -173,9 +173,9 @@ extension Store {
         }
     }
 
-    /// Gives at least one slot back to the pool; false where nothing can be freed.
+    /// Releases at least one slot to the pool; false if nothing can be freed.
     ///
-    /// The last spare goes last: without it a merge has nowhere to copy to.
+    /// The last spare is released last, because merges need it as their target.
     mutating func releaseSomething(at now: Instant) -> Bool {
         let before = counts.slots
         compactForSpare()
@@ -194,7 +194,7 @@ extension Store {
         return true
     }
 
-    // MARK: Taking and giving back
+    // MARK: Acquiring and releasing segments
 
     /// A segment to append to: from the pool, or freed by merging.
     private mutating func takeSegment(at now: Instant) -> UInt32? {
@@ -228,30 +228,32 @@ extension Store {
         return lastSpare()
     }
 
-    /// The spare that merges copy to; nil without eviction.
+    /// Takes the spare reserved for merges; nil if eviction is disabled.
     ///
-    /// It stays then, or nothing that is removed later would make room for anything.
+    /// Without eviction the spare must stay, or compaction could never reclaim removed items.
     private mutating func lastSpare() -> UInt32? {
         configuration.evicts ? spareSlots.popLast() : nil
     }
 
-    /// Rewrites segments until one can be spared: dead bytes go before items that still count.
+    /// Compacts until a segment is free, so that dead bytes are reclaimed before live items are
+    /// evicted.
     ///
-    /// A put waits for all of them, so they are few; more where nothing else can make room.
+    /// A put waits for this, so it handles only a few segments, or more if eviction is disabled.
     private mutating func compactForSpare() {
         let count = configuration.evicts ? 4 : 16
         compact(count * configuration.segmentBytes, needsSpare: true)
     }
 
-    /// Sees to it that a merge has somewhere to copy to, if the pool has anything.
+    /// Acquires a spare segment for merges, if there is none and the pool has one.
     mutating func keepSpare() {
         guard spareSlots.isEmpty, let slot = source.acquire(1) else { return }
         counts.slots += 1
         spareSlots.append(slot)
     }
 
-    /// Turns of eviction before a store gives up; all but those that meet only pinned segments, or
-    /// a large value that was read, free a segment.
+    /// The maximum number of eviction rounds per allocation.
+    ///
+    /// Every round frees a segment, unless it finds only pinned segments or spares a large value.
     private static let evictionTries = 64
 
     /// Takes an unpinned segment out of use; its items are gone from the index already.
@@ -286,7 +288,7 @@ extension Store {
         info.pointee.liveBytes &-= bytes
         info.pointee.liveItems &-= 1
         counts.liveBytes &-= bytes
-        // Lengths in the middle of a segment that outlives the process must not change.
+        // In persistent memory, item lengths in the middle of a segment must not change.
         if bytes >= Self.pinnableBytes && info.pointee.runCount == 1 && record == nil {
             extents.push(Extent(position: position, bytes: bytes))
         }

@@ -1,14 +1,14 @@
-// Moving items together: those that eviction keeps, and those between dead bytes.
+// Copies the items that survive eviction or compaction into target segments.
 internal import Primitives
 
 extension Store {
-    /// Classes that may have a segment being copied to at a time.
+    /// The maximum number of target segments open at once.
     static let targetLimit = 8
 
-    /// A segment with room for `bytes` that a merge may copy to; nil where no slot is spare.
+    /// Returns a merge target with room for `bytes`; nil if there is no spare slot.
     ///
-    /// Targets stay open from one merge to the next, or each merge would leave one half empty. One
-    /// merge of one segment begins at most one: what it has left always fits an empty one.
+    /// Targets stay open between merges, so that they are not left half empty. A merge opens at
+    /// most one new target, because one segment's remaining items always fit in an empty segment.
     mutating func target(for bytes: Int, ttlClass: Int, isMain: Bool) -> UInt32? {
         let entry = targetEntry(ttlClass, isMain)
         if let entry {
@@ -37,8 +37,7 @@ extension Store {
         return used + known.liveBytes <= configuration.segmentBytes
     }
 
-    /// The target of a class, or, where all places are taken, the one of the nearest class of its
-    /// kind.
+    /// Returns the class's target, or the target of the nearest class if no more can be opened.
     private func targetEntry(_ ttlClass: Int, _ isMain: Bool) -> Int? {
         var best: Int?
         var shortest = Int.max
@@ -62,7 +61,7 @@ extension Store {
         return isFull ? best : nil
     }
 
-    /// Queues a target, or frees it where nothing in it is left.
+    /// Queues a target, or frees it if it is empty.
     mutating func sealTarget(_ entry: Int) {
         let slot = targets[entry].slot
         targets[entry] = OpenSegment()
@@ -70,7 +69,7 @@ extension Store {
         if known.liveItems > 0 || known.pins > 0 { enqueue(slot) } else { freeSegment(slot) }
     }
 
-    /// Queues the fullest unpinned target; false where there is none.
+    /// Queues the fullest unpinned target; false if there is none.
     mutating func sealTarget() -> Bool {
         var best: Int?
         for entry in 0..<Self.targetLimit where targets[entry].slot != 0 {
@@ -103,7 +102,7 @@ extension Store {
         Index.setFrequency(item.word, frequency)
     }
 
-    /// Takes a dropped or moved item out of its segment's account; the merge frees the segment.
+    /// Marks a dropped or moved item as dead, leaving the merge to free its segment.
     mutating func discard(_ item: WalkedItem) {
         let bytes = item.layout.bytes
         item.layout.options.insert(.dead)

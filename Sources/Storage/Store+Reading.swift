@@ -1,5 +1,4 @@
-// The hot path of a retrieval: everything a reply needs, in one call and one pass over the item's
-// header.
+// The hot path of a read, which gets everything for the reply in one pass over the item's header.
 internal import CIntrinsics
 public import Primitives
 
@@ -9,17 +8,17 @@ public struct RetrievedItem {
     public let item: Item
     /// The value's bytes.
     public let value: UnsafeRawBufferPointer
-    /// The client's 32 bits.
+    /// The client's opaque 32-bit flags.
     public let flags: UInt32
-    /// The lease state; a stub is not noted as read.
+    /// The lease state; retrieving a stub does not count as a read.
     public let state: ItemState
 }
 
 extension Store {
-    /// Finds a key's item for a client that reads it: ``find(_:hash:at:notBefore:)``,
-    /// ``noteRead(_:at:)`` and what a reply shows.
+    /// Combines ``find(_:hash:at:notBefore:)`` and ``noteRead(_:at:)``, and decodes the reply's
+    /// fields.
     ///
-    /// - Returns: nil where there is no item to serve.
+    /// - Returns: nil if there is no item to serve.
     public mutating func retrieve(
         _ key: RawSpan, hash: KeyHash, at now: Instant, notBefore: Version
     ) -> RetrievedItem? {

@@ -1,32 +1,32 @@
-// Going on with the segments of a process that has ended, however it did.
+// Reuses the segments of a previous process, whether it stopped cleanly or was killed.
 //
-// A killed process leaves its memory as it was between two instructions, and each shard was in the
-// middle of one change at most. What a store writes, and in which order, makes that enough:
+// A killed process leaves its memory as it was between two instructions, with at most one change in
+// progress per shard. The order of a store's writes makes that recoverable:
 //
-// - An item that is removed, replaced or evicted is marked as dead before anybody is told.
-// - An item is appended first, then counted in its segment's info: of a segment so many live items
-//   are taken as it counted. What lies behind them may be half an item, or an old one of a segment
-//   that is used again.
-// - A new value is written first, then its version is noted in the info: an item with a higher
-//   version than its segment was torn.
+// - A removed, replaced or evicted item is marked dead before the change is acknowledged.
+// - An item is appended before it is counted in its segment's info, and recovery takes only as many
+//   live items as were counted. The bytes after them may be a partial item, or an old item in a
+//   reused segment.
+// - A new value is written before its version is recorded in the info, so an item with a higher
+//   version than its segment is a torn write.
 //
-// The compiler keeps these orders, as it can't know that the places differ.
+// The compiler cannot reorder these writes, because it cannot prove that the addresses differ.
 //
-// The index is made anew, a segment at a time, while the shard serves. Keys that are changed
-// meanwhile are noted: what is found of them later is old.
+// The index is rebuilt one segment at a time while the shard serves. Keys that change meanwhile are
+// recorded, because any item found for them later is stale.
 public import Primitives
 
-/// The segments of a former process that a store has yet to look through.
+/// The segments of a previous process that a store has not loaded yet.
 struct Reopening {
-    /// The coldest first, the next one last.
+    /// The segments, coldest first; they are loaded from the end.
     var slots: [UInt32]
     /// Keys that were changed since the process began.
     var changed = KeyFilter()
-    /// The next segment's number in the queue, before those that were queued earlier.
+    /// Counts down, so that each loaded segment is queued before those loaded earlier.
     var sequence = Self.firstSequence
-    /// True while more are read back from a disk.
+    /// True while more segments are being read from disk.
     var awaitsMore = false
-    /// No item of the former process has a higher version.
+    /// An upper bound on the versions of the previous process.
     var bound = Version.lowest
 
     /// Segments that are queued as usual have higher numbers.
@@ -34,33 +34,33 @@ struct Reopening {
 
     init(_ slots: [UInt32]) { self.slots = slots }
 
-    /// True if nothing is left to look through.
+    /// True if nothing is left to load.
     var isOver: Bool { slots.isEmpty && !awaitsMore }
 }
 
-/// The segments that a former process has left to one shard.
+/// The segments that the previous process left for one shard.
 public struct Remains: Sendable {
     /// The first slots of its segments.
     var slots: [UInt32] = []
-    /// The highest version that its infos tell of.
+    /// The highest version recorded in the segments' infos.
     var highest: UInt64 = 0
-    /// True if further ones come from a disk.
+    /// True if more segments will arrive from disk.
     var awaitsMore = false
     /// The number of items discarded because the previous process ended before loading them.
     public fileprivate(set) var discardedItems = 0
 }
 
 extension SegmentPool {
-    /// Takes over the segments that a former process has left.
+    /// Takes over the segments left by the previous process.
     ///
-    /// Those that it had not looked through itself, as it was killed soon after its start, are let
-    /// go: keys may have been changed since. What lies in free slots is dropped
+    /// Segments that it had not loaded itself, because it was killed soon after starting, are
+    /// discarded: their keys may have changed since. Free slots are scheduled for release
     /// (``takeDropped()``).
     ///
     /// - Parameters:
-    ///   - infos: Where the infos of the segments begin.
-    ///   - slotEnd: The end of the slots that were ever in use.
-    /// - Returns: What each shard gets, for ``Store/reopen(_:)``.
+    /// - infos: The address of the info table.
+    /// - slotEnd: One past the highest slot ever used.
+    /// - Returns: Each shard's segments, for ``Store/reopen(_:)``.
     public mutating func reopen(infos: UInt, slotEnd: Int) -> [Remains] {
         var remains = Array(repeating: Remains(), count: shardCount)
         guard let start = UnsafeMutableRawPointer(bitPattern: infos) else { return remains }
@@ -97,14 +97,13 @@ extension SegmentPool {
 }
 
 extension SegmentInfo {
-    /// Tells whether a former process has left items in the segment that another one can go on
-    /// with.
+    /// Returns true if the segment holds items that a new process can reuse.
     func hasRemains(_ segmentBytes: Int, slotLimit: Int) -> Bool {
         state != .free && liveItems > 0 && !isUnread && (1...slotLimit).contains(Int(runCount))
             && Int(usedBytes) <= Int(runCount) * segmentBytes
     }
 
-    /// Tells whether bytes can be read as an info at all.
+    /// Returns true if the bytes at `address` are a valid `SegmentInfo`.
     static func isValid(_ address: UnsafeMutableRawPointer) -> Bool {
         func byte(_ offset: Int?) -> UInt8 {
             address.load(fromByteOffset: offset ?? 0, as: UInt8.self)
@@ -118,17 +117,16 @@ extension SegmentInfo {
 }
 
 extension Store {
-    /// Versions that may have been given and left no trace: the last ones are noted ten times a
-    /// second.
+    /// A margin for versions issued but not recorded; they are recorded ten times a second.
     private static let versionMargin: UInt64 = 1 << 20
 
-    /// True while items of a former process are being found: changes of keys have to be noted.
+    /// True while the previous process's items are loading, so key changes must be recorded.
     public var isReopening: Bool { reopening != nil }
 
-    /// Takes over what a former process has left; ``maintain(at:)`` finds the items, the most used
-    /// segments first.
+    /// Takes over the previous process's segments, which ``maintain(at:)`` then loads, hottest
+    /// first.
     ///
-    /// ``latestVersion`` is higher than all versions of that process afterwards.
+    /// Afterwards, ``latestVersion`` is higher than all versions of that process.
     public mutating func reopen(_ remains: Remains) {
         guard let record else { return }
         let flushes = record.flushes
@@ -148,14 +146,14 @@ extension Store {
         reopening?.awaitsMore = remains.awaitsMore
         reopening?.bound = latestVersion
         if flushes == nil {
-            // Those that the cluster remembers have to be learnt anew, for what others send.
+            // Relearn the cluster's flushes, to check the items that other nodes send.
             record.knownFlush = 0
             dropAllUnread(.tooManyFlushes)
             record.replaceFlushes(by: [])
         }
     }
 
-    /// Notes that a key may have changed: an item that a former process has left is old.
+    /// Records that a key may have changed, which makes the previous process's item stale.
     @inline(__always)
     public mutating func noteChange(_ hash: KeyHash) {
         if reopening != nil { noteChangeWhileReopening(hash) }
@@ -163,16 +161,16 @@ extension Store {
 
     private mutating func noteChangeWhileReopening(_ hash: KeyHash) {
         reopening?.changed.insert(hash)
-        // Nearly half of what is found would be taken for changed.
+        // A full filter would reject nearly half of the remaining items.
         if reopening?.changed.isFull == true { dropAllUnread(.tooManyChanges) }
     }
 
-    // MARK: Which segments are worth most
+    // MARK: Ranking segments
 
-    /// Items of a segment that tell how much it was used.
+    /// The number of items sampled to estimate how hot a segment is.
     private static let sampledItems = 16
 
-    /// Ranks a segment: by its first items that were read, then by its age.
+    /// Ranks a segment by how many of its first items were read, then by recency.
     public func heat(of slot: UInt32) -> UInt64 {
         let known = info(slot).pointee
         var (offset, fetched) = (0, UInt64(0))
@@ -185,7 +183,7 @@ extension Store {
         return fetched << 58 | known.maxVersion >> 6
     }
 
-    // MARK: Finding the items
+    // MARK: Loading items
 
     /// Loads the next segment, and returns false if none is ready.
     ///
@@ -257,14 +255,14 @@ extension Store {
         enqueueFirst(slot)
     }
 
-    /// Tells whether a former process's item still counts; one that does not is marked as dead.
+    /// Checks an item of the previous process, and marks it dead if it is no longer valid.
     ///
     /// - Parameters:
-    ///   - layout: The item.
-    ///   - left: Its segment, as the process has left it.
-    ///   - rest: Items that the segment counted and that were not met yet.
-    ///   - now: The time.
-    /// - Returns: Whether it does.
+    /// - layout: The item.
+    /// - left: The segment's info as that process left it.
+    /// - rest: The number of the segment's counted items not yet visited.
+    /// - now: The current time.
+    /// - Returns: True if the item is valid.
     private func survives(
         _ layout: ItemLayout, in left: SegmentInfo, _ rest: inout Int, at now: Instant
     ) -> Bool {
@@ -278,11 +276,11 @@ extension Store {
         return false
     }
 
-    /// Enters an item that counts.
+    /// Adds a valid item to the index.
     private mutating func take(_ position: ItemPosition, _ mixed: UInt64) {
         let layout = layout(at: position)
         let known = locate(layout.key, mixed)
-        // It was being moved, or replaced, when the process was killed.
+        // A duplicate: the item was being moved or replaced when the process was killed.
         if let known, known.layout.version >= layout.version {
             layout.options.insert(.dead)
             return
@@ -293,7 +291,7 @@ extension Store {
         if layout.wasFetched { noteUse(item) }
     }
 
-    /// Queues a segment before those that were found earlier: they are worth more.
+    /// Queues a segment for eviction ahead of those loaded earlier, which are hotter.
     private mutating func enqueueFirst(_ slot: UInt32) {
         reopening?.sequence -= 1
         let info = info(slot)
@@ -305,7 +303,7 @@ extension Store {
 
     // MARK: Making room
 
-    /// Lets the coldest segment go that nobody has looked through; false where there is none.
+    /// Discards the coldest segment that is not loaded yet; false if there is none.
     mutating func dropUnread() -> Bool {
         guard let slot = reopening?.slots.first else { return false }
         reopening?.slots.removeFirst()

@@ -2,15 +2,15 @@
 public import Primitives
 
 extension Store {
-    /// Buckets that ``scan(bucket:at:_:)`` accepts: it grows while items are added.
+    /// The number of buckets for ``scan(bucket:at:_:)``, which grows as items are added.
     public var scanEnd: Int { index.bucketCount }
 
-    /// Calls `body` with each served item of one index bucket.
+    /// Calls `body` with each servable item of one index bucket.
     ///
-    /// Going from bucket 0 to ``scanEnd`` meets every item that is there throughout at least once;
-    /// an item may be met twice where the index grows meanwhile.
+    /// A scan from bucket 0 to ``scanEnd`` visits every item that exists throughout at least once,
+    /// and possibly twice if the index grows meanwhile.
     ///
-    /// - Returns: The number of items, including those that are served no more.
+    /// - Returns: The number of items in the bucket, including expired and flushed ones.
     @discardableResult
     public func scan(bucket: Int, at now: Instant, _ body: (Item) -> Void) -> Int {
         var count = 0
@@ -22,36 +22,35 @@ extension Store {
         return count
     }
 
-    /// Tells whether the item's key begins with `prefix`.
+    /// Returns true if the item's key starts with `prefix`.
     public func isItem(_ item: Item, under prefix: [UInt8]) -> Bool {
         prefix.isEmpty || item.layout.key.starts(with: prefix)
     }
 
-    /// The number of reads since the item was last weighed, up to 15.
+    /// Returns the item's read count, which is capped at 15 and halved by each eviction round.
     public func frequency(of item: Item) -> Int { Index.frequency(item.word) }
 
     /// Bytes the item takes, header and padding included.
     public func bytes(of item: Item) -> Int { item.layout.bytes }
 }
 
-/// An item that was evicted while somebody watched.
+/// An item that was evicted while a client was watching.
 public struct EvictionRecord: Sendable {
     /// The key's bytes.
     public var key: [UInt8]
     /// True if it had been read.
     public var wasFetched: Bool
-    /// Bytes it took.
+    /// The item's total size.
     public var bytes: Int
     /// Bytes of its value.
     public var valueCount: Int
-    /// The time at which it would have ended.
+    /// The item's expiry time.
     public var expiry: Expiry
-    /// Seconds since the node started when it was last read.
+    /// The time of the last read, in seconds since the node started.
     public var accessSecond: UInt32
 }
 
-/// The latest evictions, while somebody watches; more than ``limit`` between two looks are only
-/// counted.
+/// Recent evictions for watching clients; those beyond ``limit`` are only counted.
 struct EvictionLog {
     /// Enough for all small items of a segment.
     static let limit = 8_192

@@ -1,4 +1,4 @@
-// Values that are sent from, and received into, the segments themselves.
+// Zero-copy sending and receiving of values, directly from and into segments.
 public import Primitives
 
 extension Store {
@@ -17,7 +17,7 @@ extension Store {
             token: PinToken(slot: slot))
     }
 
-    /// Ends one ``pin(_:)``.
+    /// Releases one ``pin(_:)``.
     public mutating func unpin(_ token: PinToken) {
         let info = info(token.slot)
         precondition(info.pointee.pins > 0, "segment \(token.slot) is unpinned once too often")
@@ -25,18 +25,16 @@ extension Store {
         freeIfEmpty(token.slot)
     }
 
-    /// Bytes that uploads of one store may hold before they are complete: half of its
-    /// segments' worth, and always one value.
+    /// The most bytes that incomplete uploads may hold: half of the store, and at least one value.
     private var pendingLimit: Int {
         max(
             itemSizeLimit,
             max(counts.slots * configuration.segmentBytes, configuration.shareBytes) / 2)
     }
 
-    /// Takes space for a value that is still to arrive; ``commit`` or ``abort(_:)`` ends the
-    /// reservation.
+    /// Reserves space for an incoming value, until ``commit`` or ``abort(_:)``.
     ///
-    /// - Throws: ``StoreError``, also where the uploads under way hold their share of memory.
+    /// - Throws: ``StoreError``, also if the uploads in flight already hold their share of memory.
     public mutating func reserve(
         _ key: RawSpan, valueCount: Int, attributes: ItemAttributes, at now: Instant
     ) throws(StoreError) -> Reservation {
@@ -58,9 +56,9 @@ extension Store {
             layout: fresh, shape: shape, slot: position.slot)
     }
 
-    /// Makes a reserved value the key's item; it has been received in full.
+    /// Stores a fully received value as the key's item.
     ///
-    /// - Precondition: `attributes` need the same optional fields as those reserved with.
+    /// - Precondition: `attributes` need the same optional fields as those of the reservation.
     @discardableResult
     public mutating func commit(
         _ reservation: Reservation, _ key: RawSpan, hash: KeyHash, attributes: ItemAttributes,
@@ -84,7 +82,7 @@ extension Store {
         return item
     }
 
-    /// Gives a reservation's space up.
+    /// Releases a reservation's space.
     public mutating func abort(_ reservation: Reservation) {
         counts.pendingBytes -= reservation.shape.bytes
         reservation.layout.options.insert(.dead)

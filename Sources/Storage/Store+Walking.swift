@@ -1,8 +1,8 @@
-// Going through the items of a segment, in the order they were appended.
+// Iterates over a segment's items in the order they were appended.
 internal import CIntrinsics
 internal import Primitives
 
-/// A live item met on a walk.
+/// A live item visited by a walk.
 struct WalkedItem {
     var layout: ItemLayout
     var position: ItemPosition
@@ -11,8 +11,8 @@ struct WalkedItem {
     var mixed: UInt64
 }
 
-/// Items fetched ahead of their use: hashing one costs little, waiting for its index bucket costs
-/// much.
+/// A batch of items whose index buckets are prefetched, because hashing is cheaper than a cache
+/// miss.
 struct WalkBatch {
     /// Enough to hide a cache miss behind the others, few enough to stay in the first-level cache.
     static let limit = 32
@@ -22,16 +22,15 @@ struct WalkBatch {
 }
 
 extension Store {
-    /// Calls `body` with each live item of a segment; `body` may move or remove that item, not
-    /// others.
+    /// Calls `body` with each live item of a segment; `body` may move or remove only that item.
     ///
     /// - Parameters:
-    ///   - slot: The segment.
-    ///   - stride: Of how many items one is taken, where it is not 1.
-    ///   - start: The beginning of an item.
-    ///   - bytes: Bytes to look through at least, if there are so many.
-    ///   - body: Called with each item.
-    /// - Returns: The beginning of the next item, or the end of the segment.
+    /// - slot: The segment.
+    /// - stride: Visit only one in this many items.
+    /// - start: The offset of the first item.
+    /// - bytes: The minimum number of bytes to cover, unless the segment ends first.
+    /// - body: Called with each item.
+    /// - Returns: The offset of the next item, or the end of the segment.
     @inline(__always)
     @discardableResult
     mutating func walk(

@@ -3,16 +3,17 @@ internal import CIntrinsics
 public import Primitives
 
 extension Store {
-    /// Stores a value under a key, in place of what was there.
+    /// Stores a value under a key, replacing any existing item.
     ///
-    /// A value of equal size and fields is written over the old one unless that is being sent.
+    /// A value with the same size and fields overwrites the old one in place, unless that is being
+    /// sent.
     ///
-    /// - Throws: ``StoreError``; the old item, if any, is then unchanged, or was evicted in vain.
+    /// - Throws: ``StoreError``; any old item is then unchanged, or was evicted in the attempt.
     @discardableResult
     public mutating func put(
         _ key: RawSpan, hash: KeyHash, value: RawSpan, attributes: ItemAttributes, at now: Instant
     ) throws(StoreError) -> Item {
-        // Without eviction nobody may lose an item by touching it, for want of memory.
+        // Without eviction, reserve the expiry field, so that `touch` never needs more memory.
         let shape = ItemShape(
             keyCount: key.byteCount, valueCount: value.byteCount, attributes: attributes,
             hasRoomForEnd: !configuration.evicts)
@@ -38,7 +39,7 @@ extension Store {
         return link(position, fresh, shape.bytes, replacing: known, mixed, attributes)
     }
 
-    /// Lengthens a value at one end; `attributes` replace the old ones.
+    /// Appends or prepends to a value, and replaces its attributes.
     ///
     /// - Throws: ``StoreError``; the old item is then unchanged.
     @discardableResult
@@ -61,9 +62,9 @@ extension Store {
         return link(position, fresh, shape.bytes, replacing: item, mixed(hash), attributes)
     }
 
-    /// Changes what is set on an item; its value and whether it was read stay.
+    /// Changes an item's attributes, keeping its value and access state.
     ///
-    /// - Throws: ``StoreError`` where a field is added and no memory is left; the item is then
+    /// - Throws: ``StoreError`` if a field must be added and memory is full; the item is then
     ///   unchanged.
     @discardableResult
     public mutating func setAttributes(
@@ -113,7 +114,7 @@ extension Store {
             let oldPosition = Index.position(old.word)
             Index.setPosition(old.word, position)
             bury(old.layout, at: oldPosition)
-            // It counts from now on, should the process be killed.
+            // From this point on, the new item survives a crash.
             note(attributes, in: position.slot)
             return Item(layout: fresh, word: old.word)
         }
@@ -144,8 +145,7 @@ extension Store {
         }
     }
 
-    /// Lets the index grow by a bucket or two where it is too full, and fetches the keys of the
-    /// next split.
+    /// Splits up to two buckets if the index is too full, and prefetches the next split's keys.
     private mutating func grow() {
         for _ in 0..<2 where index.wantsToGrow {
             let segments = segments
@@ -160,7 +160,7 @@ extension Store {
         chargeIndex()
     }
 
-    /// Tells the pool of the index's size, in steps, so that it isn't asked for each bucket.
+    /// Charges the index's growth to the pool, in batches rather than per bucket.
     private mutating func chargeIndex() {
         let growth = index.bytes - chargedIndexBytes
         guard growth >= Self.indexChargeBytes else { return }
@@ -168,7 +168,7 @@ extension Store {
         chargedIndexBytes += growth
     }
 
-    /// Bytes of index growth between two notes to the pool.
+    /// The index growth, in bytes, between two charges to the pool.
     private static let indexChargeBytes = 64 << 10
 
     @inline(__always)
@@ -181,7 +181,7 @@ extension Store {
         }
         let info = info(Index.position(old.word).slot)
         guard info.pointee.pins == 0 || shape.valueCount < Self.pinnableBytes else { return false }
-        // Half of a value could not be told from a whole one.
+        // After a crash, a torn overwrite could not be detected from its version.
         if record != nil && attributes.version.value <= info.pointee.maxVersion { return false }
         guard attributes.expiry.tick != 0 else { return true }
         let wanted = TTLClass.of(attributes.expiry, nowTick: Expiry.ticks(at: now))
@@ -194,7 +194,7 @@ extension Store {
         note(version: attributes.version, expiry: attributes.expiry, in: slot)
     }
 
-    /// Keeps a segment's bounds above what lies in it.
+    /// Raises a segment's maximum version and expiry to cover an item.
     @inline(__always)
     func note(version: Version, expiry: Expiry, in slot: UInt32) {
         let info = info(slot)

@@ -4,24 +4,24 @@ public import Primitives
 
 /// The items of one shard.
 ///
-/// Items are appended to the open segment of their time-to-live class and found through a
-/// linear-hashing index. Segments of ended items are freed whole; when memory runs out, the oldest
-/// segments of a class are merged into fewer, keeping the items read most (section 4.4 of the
-/// paper). Expiry is exact per item.
+/// Items are appended to the open segment of their TTL class and found through a linear-hashing
+/// index. A segment whose items have all expired is freed whole. When memory runs out, the oldest
+/// segments of a class are merged, keeping the most-read items (section 4.4 of the paper). Expiry
+/// is exact per item.
 ///
-/// A store is used by one thread at a time. Looking up allocates nothing; storing allocates nothing
-/// but segments of the pool.
+/// Only one thread may use a store at a time. Lookups allocate nothing, and writes allocate only
+/// segments from the pool.
 public struct Store: ~Copyable {
-    /// Values from here up are worth sending from where they lie.
+    /// The minimum size of a value that is sent directly from segment memory.
     public static let pinnableBytes = 16 << 10
 
-    /// Classes that may have an open segment at a time; a rarer class shares a neighbour's.
+    /// The maximum number of open segments; further TTL classes share a neighbour's.
     static let openLimit = 16
 
-    /// Reads of an item that are counted between two turns of eviction.
+    /// The maximum value of an item's read count.
     static let frequencyLimit = 15
 
-    /// Items below this version are misses: set by a flush of everything.
+    /// The bound set by `flush_all`; items below this version are misses.
     public var minVersion = Version.lowest {
         didSet {
             record?.minVersion = minVersion
@@ -29,7 +29,7 @@ public struct Store: ~Copyable {
         }
     }
 
-    /// The highest version given so far: what is stored from now on has a higher one.
+    /// The highest version issued so far.
     public var latestVersion = Version.lowest
 
     /// Items from this version on were not flushed; older ones may have been, see
@@ -37,12 +37,12 @@ public struct Store: ~Copyable {
     var floor = Version.lowest
     /// Prefixes that were flushed.
     var flushed: FlushedPrefixes
-    /// The sweep that removes all that they ended.
+    /// The sweep that removes flushed items.
     var flushSweep = FlushSweep()
 
-    /// The facts that have to outlive the process besides the items, if they do.
+    /// The shard's persistent record; nil if its memory does not outlive the process.
     let record: LastingRecord?
-    /// Segments of a former process that are yet to be looked through.
+    /// The previous process's segments that are not loaded yet.
     var reopening: Reopening?
 
     let configuration: StoreConfiguration
@@ -54,18 +54,18 @@ public struct Store: ~Copyable {
     var index: Index
     var queues: [SegmentQueue]
     var open = InlineArray<16, OpenSegment>(repeating: OpenSegment())
-    /// The place in ``open`` that was appended to last.
+    /// The index in ``open`` of the segment last appended to.
     var latestOpen = 0
     /// The segments that merges copy to.
     var targets = InlineArray<8, OpenSegment>(repeating: OpenSegment())
-    /// Slots of sealed segments whose items have stood an eviction.
+    /// The number of slots in sealed main segments, whose items have survived an eviction.
     var mainSlots = 0
     /// Rises whenever items other than the one being stored may have moved.
     var moves: UInt64 = 0
-    /// The segment at which the sweep for ended ones goes on.
+    /// The next segment that the sweep for expired segments inspects.
     var sweepSlot: UInt32 = 0
     var sweepQueue = 0
-    /// The progress of the search for ended items among live ones.
+    /// The progress of the search for expired items in live segments.
     var clearing = Clearing()
     var extents = ExtentStack()
     var compaction = Compaction()
@@ -77,7 +77,7 @@ public struct Store: ~Copyable {
     var counts = StoreStatistics()
     var chargedIndexBytes = 0
     var evictionLog: EvictionLog?
-    /// Some of the keys that were evicted since somebody took them: they tell whose items go.
+    /// A sample of recently evicted keys, used to attribute evictions to prefixes.
     public var evictedKeys = SampledKeys(limit: 64)
     private let anchor = Anchor()
 
@@ -101,7 +101,7 @@ public struct Store: ~Copyable {
     /// Largest item, in bytes of key, value and header.
     public var itemSizeLimit: Int { configuration.itemSizeLimit }
 
-    /// Fetches this store's cache lines ahead of its lock.
+    /// A prefetcher for this store that needs no lock.
     public var probe: IndexProbe {
         IndexProbe(
             memory: memory, segmentBytes: configuration.segmentBytes, secret: configuration.secret)
@@ -139,9 +139,9 @@ public struct Store: ~Copyable {
         UInt32(truncatingIfNeeded: now.nanoseconds / 1_000_000_000)
     }
 
-    // MARK: Looking
+    // MARK: Lookup
 
-    /// The key's item, ended or not.
+    /// Returns the key's item, even if it has expired or was flushed.
     @inline(__always)
     func locate(_ key: UnsafeRawBufferPointer, _ mixed: UInt64) -> Item? {
         guard let word = index.find(mixed, where: { layout(at: $0).hasKey(key) }) else {
@@ -155,7 +155,7 @@ public struct Store: ~Copyable {
         !isFlushed(layout) && !layout.expiry.hasPassed(at: now)
     }
 
-    /// Tells whether a flush, of everything or of a prefix, has ended an item.
+    /// Returns true if an item was invalidated by `flush_all` or a prefix flush.
     @inline(__always)
     func isFlushed(_ layout: ItemLayout) -> Bool {
         layout.version < floor
@@ -165,12 +165,11 @@ public struct Store: ~Copyable {
     /// Finds the key's item.
     ///
     /// - Parameters:
-    ///   - key: The key.
-    ///   - hash: Its hash.
-    ///   - now: The time.
-    ///   - notBefore: The lowest version that counts for this key: each arc of a cluster has a
-    ///     bound of its own. ``minVersion`` counts in any case.
-    /// - Returns: nil where there is none, it has ended, or it was flushed.
+    /// - key: The key.
+    /// - hash: The key's hash.
+    /// - now: The current time.
+    /// - notBefore: The lowest valid version in the key's arc. ``minVersion`` applies as well.
+    /// - Returns: nil if the item is missing, expired or flushed.
     public mutating func find(
         _ key: RawSpan, hash: KeyHash, at now: Instant, notBefore: Version
     ) -> Item? {
@@ -182,10 +181,10 @@ public struct Store: ~Copyable {
         }
     }
 
-    /// Tells why ``find(_:hash:at:notBefore:)`` just answered nil.
+    /// Returns the reason why ``find(_:hash:at:notBefore:)`` just returned nil.
     ///
-    /// An item that has ended is told of once, as in memcached: the next one to ask hears that
-    /// there is nothing.
+    /// As in memcached, an expired or flushed item is reported only once; later calls return
+    /// `.unknown`.
     public mutating func absence(
         of key: RawSpan, hash: KeyHash, at now: Instant, notBefore: Version
     ) -> Absence {
@@ -203,10 +202,9 @@ public struct Store: ~Copyable {
         }
     }
 
-    /// Notes that a client read the item: what eviction goes by.
+    /// Records a read of the item, for the eviction policy.
     ///
-    /// The count ends at ``frequencyLimit``: counting on was measured to keep nothing longer that
-    /// matters.
+    /// The count stops at ``frequencyLimit``; measurements showed no benefit from counting further.
     public mutating func noteRead(_ item: Item, at now: Instant) {
         item.layout.noteRead(second: Self.second(now))
         let frequency = Index.frequency(item.word)
@@ -214,8 +212,8 @@ public struct Store: ~Copyable {
         Index.setFrequency(item.word, frequency &+ 1)
     }
 
-    /// Notes that a client has used the item without reading it: a counter that is raised, or a
-    /// lock that somebody else would like to have, must not go for want of readers.
+    /// Records a use other than a read, so that active counters and contended locks are not
+    /// evicted.
     @inline(__always)
     public mutating func noteUse(_ item: Item) {
         if Index.frequency(item.word) == 0 { Index.setFrequency(item.word, 1) }
@@ -257,7 +255,7 @@ public struct Store: ~Copyable {
 public enum Absence: Equatable, Sendable {
     /// Nothing is stored, or it was evicted.
     case unknown
-    /// Its item has ended.
+    /// The item has expired.
     case expired
     /// Its item is older than a flush.
     case flushed

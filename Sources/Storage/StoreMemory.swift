@@ -1,12 +1,12 @@
-// The raw memory a store lives on. The shell reserves it; this room alone knows what lies where.
+// A store's raw memory. The caller reserves it, and only this module knows its layout.
 internal import CIntrinsics
 
-/// The addresses of one shard's memory, as numbers, so that they can cross to the shard's thread.
+/// The addresses of one shard's memory, held as integers so that they are `Sendable`.
 ///
-/// All ranges must read as zero at first, stay mapped for as long as the store exists, and be used
-/// by nobody else; segments and infos are shared by the stores of one pool.
+/// All ranges must start zeroed, stay mapped for the store's lifetime, and have no other user. The
+/// stores of one pool share the segments and infos.
 public struct StoreMemory: Sendable {
-    /// Start of the segments' range; slot `n` begins `n * segmentBytes` behind it.
+    /// Start of the segments' range; slot `n` is at offset `n * segmentBytes`.
     public var segments: UInt
     /// Start of the table of segment infos, ``infoBytes`` for each slot.
     public var infos: UInt
@@ -21,14 +21,13 @@ public struct StoreMemory: Sendable {
     public var overflowBytes: Int
     /// A cache line for what is read and written without the shard's lock.
     public var geometry: UInt
-    /// The shard's record, ``LastingShape/record(of:)``, where segments and infos outlive the
-    /// process; else 0.
+    /// The shard's record (``LastingShape/record(of:)``) in persistent memory; otherwise 0.
     public var record: UInt = 0
 
     /// Bytes of one entry of the info table.
     public static let infoBytes = 64
 
-    /// Collects the addresses.
+    /// Creates the description from its addresses and sizes.
     public init(
         segments: UInt, infos: UInt, index: UInt, indexBytes: Int, overflow: UInt,
         overflowBytes: Int,
@@ -43,14 +42,13 @@ public struct StoreMemory: Sendable {
         self.geometry = geometry
     }
 
-    /// Bytes of the index that are in use; read without the shard's lock, so it may be a moment
-    /// old.
+    /// The index's size in bytes, read without the shard's lock and so possibly stale.
     public var indexBytesInUse: Int {
         let shape = kiln_load_relaxed(words(geometry))
         return (1 << Int(shape & 63) + Int(shape >> 6)) * Index.bucketBytes
     }
 
-    /// Lets the index grow to so many bytes of its range from now on; without the shard's lock.
+    /// Raises the limits to which the index may grow, without the shard's lock.
     public func grant(indexBytes: Int, overflowBytes: Int) {
         var larger = self
         larger.indexBytes = indexBytes
@@ -73,24 +71,24 @@ public struct StoreMemory: Sendable {
     }
 }
 
-/// The calls by which a store reaches the pool that it shares with other shards.
+/// A store's interface to the pool that it shares with other shards.
 public struct SegmentSource: Sendable {
-    /// Takes a run of slots, or nil at the limit.
+    /// Acquires adjacent slots and returns the first; nil at the memory limit.
     public var acquire: @Sendable (_ count: Int) -> UInt32?
-    /// Gives a run of slots back.
+    /// Releases adjacent slots.
     public var release: @Sendable (_ first: UInt32, _ count: Int) -> Void
-    /// Notes bytes of index memory.
+    /// Charges index memory to the pool.
     public var charge: @Sendable (_ bytes: Int) -> Void
-    /// Returns true while the pool has handed out more than its limit allows by now.
+    /// Returns true while the pool exceeds its current limit.
     public var isOvercommitted: @Sendable () -> Bool
-    /// Returns the next segment that was read back from a disk, where some are.
+    /// Returns the next segment read back from disk, if any.
     public var nextArrival: @Sendable () -> Arrival = { .over }
-    /// Wants no more of them.
+    /// Declines all further segments from disk.
     public var refuseArrivals: @Sendable () -> Void = {}
     /// Reports that the store discards items of the previous process.
     public var reportLoss: @Sendable (LoadingLoss) -> Void = { _ in }
 
-    /// Collects the calls that all stores need.
+    /// Creates a source from the required callbacks.
     public init(
         acquire: @escaping @Sendable (_ count: Int) -> UInt32?,
         release: @escaping @Sendable (_ first: UInt32, _ count: Int) -> Void,
@@ -104,22 +102,23 @@ public struct SegmentSource: Sendable {
     }
 }
 
-/// Settings that a store keeps for its whole life.
+/// A store's immutable settings.
 public struct StoreConfiguration: Sendable {
     /// Bytes of a segment, a power of two from 32 KiB to 1 MiB.
     public var segmentBytes: Int
     /// Largest item: key, value and header (`-I`).
     public var itemSizeLimit: Int
-    /// Mixed into every hash, so that nobody outside can aim at a bucket.
+    /// Mixed into every hash, so that clients cannot target a bucket.
     public var secret: UInt64
     /// True if items may be evicted (false with `-M`).
     public var evicts: Bool
-    /// The shard's fair share of the memory; uploads may hold half of it, or of what the shard has.
+    /// The shard's fair share of memory; uploads may hold half of this or of the shard's actual
+    /// size.
     public var shareBytes: Int
     /// The store's number among the shards that share the segments.
     public var shard: Int
 
-    /// Collects the settings.
+    /// Creates a configuration.
     public init(
         segmentBytes: Int, itemSizeLimit: Int, secret: UInt64, evicts: Bool, shareBytes: Int = 0,
         shard: Int = 0

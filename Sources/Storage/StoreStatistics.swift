@@ -16,29 +16,29 @@ public struct StoreStatistics: Equatable, Sendable {
     public var pendingBytes = 0
     /// Items ever stored.
     public var totalItems: UInt64 = 0
-    /// Items evicted before their end.
+    /// Items evicted before they expired.
     public var evictions: UInt64 = 0
-    /// Of those, items that had an end.
+    /// Evicted items that had an expiry.
     public var evictedNonzero: UInt64 = 0
-    /// Seconds since the last access of the item evicted last, at its eviction.
+    /// The idle seconds of the most recently evicted item.
     public var evictedSeconds: UInt32 = 0
-    /// Of those, items never read.
+    /// Evicted items that were never read.
     public var evictedUnfetched: UInt64 = 0
-    /// Of those, items read since they were last weighed.
+    /// Evicted items that were read since their last eviction round.
     public var evictedActive: UInt64 = 0
-    /// Items whose memory came back after their end.
+    /// Expired or flushed items whose memory was reclaimed.
     public var reclaimed: UInt64 = 0
-    /// Of those, items never read.
+    /// Reclaimed items that were never read.
     public var expiredUnfetched: UInt64 = 0
     /// Items evicted because their index chain was full.
     public var chainEvictions: UInt64 = 0
-    /// Merges run to make room, and merges run to win back dead bytes.
+    /// Merges run by eviction.
     public var merges: UInt64 = 0
     /// Merges that only removed dead bytes.
     public var compactions: UInt64 = 0
     /// Bytes that merges of either kind have moved.
     public var copiedBytes: UInt64 = 0
-    /// Segments freed because all their items had ended or were flushed.
+    /// Segments freed because all their items had expired or were flushed.
     public var segmentsExpired: UInt64 = 0
     /// Requests refused for lack of memory.
     public var outOfMemory: UInt64 = 0
@@ -70,7 +70,7 @@ public struct StoreStatistics: Equatable, Sendable {
         outOfMemory += other.outOfMemory
     }
 
-    /// Takes what `base` had counted off the counters; sizes stay.
+    /// Subtracts the counters of `base`, leaving the sizes unchanged.
     public mutating func subtractCounts(of base: StoreStatistics) {
         totalItems &-= base.totalItems
         evictions &-= base.evictions
