@@ -22,7 +22,7 @@ public enum ConsoleError: Error, Equatable, Sendable {
     case cannotConnect(server: String, reason: String)
     /// The connection ended or failed during a reply.
     case connectionLost(server: String, reason: String)
-    /// No byte arrived within the time-out.
+    /// No byte arrived within the timeout.
     case timedOut(server: String, seconds: Int)
     /// The server refused the command; `reply` is its own line.
     case refused(server: String, reply: String)
@@ -41,7 +41,7 @@ public enum ConsoleError: Error, Equatable, Sendable {
 
     /// The reason why a drain stopped.
     public enum DrainHalt: Equatable, Sendable {
-        /// The node is no member any more, so it is unknown what became of its items.
+        /// The node is no longer a member, so the fate of its items is unknown.
         case gone
         /// The drain was cancelled, or the node restarted.
         case cancelled
@@ -66,7 +66,7 @@ public enum ConsoleError: Error, Equatable, Sendable {
 extension ConsoleError: ConnectionError {}
 
 extension ConsoleError: CustomStringConvertible {
-    /// The event and its remedy, for a terminal.
+    /// The error and its remedy, for a terminal.
     public var description: String {
         switch self {
         case .malformedServer(let text):

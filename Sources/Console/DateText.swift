@@ -1,6 +1,6 @@
 import FoundationEssentials
 
-/// Dates for people; all are in UTC.
+/// Formats and parses dates, always in UTC.
 public enum DateText {
     private static let style = Date.ISO8601FormatStyle().year().month().day()
         .dateTimeSeparator(.space).time(includingFractionalSeconds: false)
@@ -31,7 +31,7 @@ public enum DateText {
         if whole.last == "Z" { whole.removeLast() }
         guard [10, 16, 19].contains(whole.utf8.count) else { return nil }
         whole += " 00:00:00".suffix(19 - whole.utf8.count)
-        // The 31st of a shorter month would become another date.
+        // Reject dates such as April 31, which the parser would roll over.
         guard let date = try? Date(String(whole), strategy: style), date.formatted(style) == whole
         else { return nil }
         let seconds = Int64(date.timeIntervalSince1970)

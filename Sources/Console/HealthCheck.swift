@@ -1,6 +1,6 @@
 import LoadGenerator
 
-/// Checks a node without logging in, as its admin pages answer everybody.
+/// Checks a node's health without logging in.
 public enum HealthCheck {
     private static let patienceMilliseconds = 3_000
 

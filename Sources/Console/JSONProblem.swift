@@ -1,5 +1,4 @@
-// Reads JSON: members in snake case become properties, with optional ones for what nodes of earlier
-// releases lack.
+// Decodes JSON with snake-case members. Properties that earlier releases omit are optional.
 import FoundationEssentials
 
 /// A problem in a JSON text.
@@ -45,7 +44,7 @@ extension Decodable {
     }
 }
 
-/// Throws if a report or an answer is of another version than this program's.
+/// Throws if a report or an answer has a different schema version than this program.
 func checkVersion(of json: [UInt8]) throws(JSONProblem) {
     struct Head: Decodable {
         let schemaVersion: Int

@@ -4,12 +4,12 @@
 public indirect enum JSONText: Equatable, Sendable {
     case null
     case boolean(Bool)
-    /// A number in the spelling of JSON.
+    /// A number, already formatted as JSON.
     case number(String)
     case string(String)
     case array([JSONText])
     case object([(String, JSONText)])
-    /// A value in the spelling of a node.
+    /// Raw JSON as received from a node.
     case written([UInt8])
 
     /// An integer.
@@ -58,7 +58,7 @@ extension JSONText: CustomStringConvertible {
         return "\"\(scalars.joined())\""
     }
 
-    /// Returns a character, or its number if it could change a terminal's state.
+    /// Returns a character, escaped if it could change a terminal's state.
     private static func escaped(_ scalar: Unicode.Scalar) -> String {
         guard scalar.properties.generalCategory == .control else { return String(scalar) }
         let digits = String(scalar.value, radix: 16)

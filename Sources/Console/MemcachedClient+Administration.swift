@@ -31,7 +31,6 @@ extension MemcachedClient {
         }
     }
 
-    /// The maximum length of a word: a percent-encoded key is at most three times as long as the
-    /// key; behind a prefix stands a *.
+    /// The maximum word length: a fully percent-encoded key, plus the `*` after a prefix.
     private static let wordLimitBytes = 3 * keyLimitBytes + 1
 }

@@ -18,7 +18,7 @@ public struct MemcachedClient: ~Copyable {
     private let server: String
     private var connection: BlockingConnection<ConsoleError>
 
-    /// Connects to the server at `address`, with a time-out for every wait.
+    /// Connects to the server at `address`, with a timeout for every wait.
     public init(
         to address: ServerAddress, within milliseconds: Int = 5_000
     ) throws(ConsoleError) {
@@ -43,7 +43,7 @@ public struct MemcachedClient: ~Copyable {
             }
             statistics.append(
                 Statistic(name: String(words[1]), value: words.count > 2 ? String(words[2]) : ""))
-            // As in memcached, the answer to these two is a single line without an end.
+            // As in memcached, these two replies are a single line without `END`.
             if group == "sizes_enable" || group == "sizes_disable" { return statistics }
         }
     }
@@ -89,7 +89,7 @@ public struct MemcachedClient: ~Copyable {
         }
     }
 
-    /// Sets the time-out of all further waits.
+    /// Sets the timeout of all further waits.
     func limitWaits(milliseconds: Int) { connection.limitWaits(milliseconds: milliseconds) }
 
     func send(line: String) throws(ConsoleError) {

@@ -23,8 +23,7 @@ public func printable(_ text: String) -> String {
     return result
 }
 
-/// Does the same for bytes: they are text if they are valid UTF-8; otherwise each byte above ASCII
-/// becomes `\xNN`.
+/// Escapes bytes for a terminal; in invalid UTF-8, each non-ASCII byte becomes `\xNN`.
 public func printable(_ bytes: [UInt8]) -> String {
     if let text = String(validating: bytes, as: UTF8.self) { return printable(text) }
     var result = ""

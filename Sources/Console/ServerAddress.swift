@@ -11,7 +11,7 @@ public enum ServerAddress: Equatable, Sendable {
 
     /// memcached's port, which is the default.
     public static let defaultPort = 11211
-    /// The size of a unix socket's path with its end, in bytes (unix(7)).
+    /// The maximum size of a unix socket path, including its terminator (unix(7)).
     private static let pathLimitBytes = 108
 
     /// Parses `host:port`, `host`, `[::1]:port`, `::1`, `/path` or `unix:/path`.

@@ -1,7 +1,7 @@
 import FoundationEssentials
 public import LoadGenerator
 
-/// The answers of any memcached server.
+/// A report of commands that any memcached server supports.
 public struct ServerReport: Report {
     let server: ServerAddress
     let rows: Table

@@ -16,7 +16,7 @@ public enum Terminal {
         isTerminal && (noColor ?? "").isEmpty && kind != "dumb"
     }
 
-    /// All variables of this process.
+    /// The process's environment variables.
     static var variables: [String: String] { ProcessInfo.processInfo.environment }
 
     /// Writes all of `text` to standard output.

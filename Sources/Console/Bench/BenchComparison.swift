@@ -1,22 +1,22 @@
 // Decides whether a new run differs from an old one, or the difference is noise.
 public import LoadGenerator
 
-/// The ratios of a report's figures to those of an earlier report, with bootstrap intervals.
+/// The ratios of a report's metrics to those of an earlier report, with bootstrap intervals.
 ///
-/// A figure is the median over a report's runs. Its uncertainty is estimated by resampling with
-/// replacement (Efron, "Bootstrap Methods", Annals of Statistics 7(1), 1979): runs among runs, and
-/// within a run seconds for the rate and latencies for a percentile. If a side has only one run,
-/// the interval ignores the differences between runs, and the table says so.
+/// Each metric is the median over a report's runs. Its uncertainty is estimated by resampling with
+/// replacement (Efron, "Bootstrap Methods", Annals of Statistics 7(1), 1979): first the runs, then
+/// within each run the seconds (for the rate) or the latencies (for a percentile). If a report has
+/// only one run, the interval ignores run-to-run variation, and the table says so.
 public struct BenchComparison: Report {
-    /// One compared figure.
+    /// One compared metric.
     struct Figure: Equatable, Sendable {
-        /// Its name.
+        /// The metric's name.
         var name: String
         /// The median of the earlier report's runs; latencies in nanoseconds.
         var old: Double
         /// The median of the new report's runs.
         var new: Double
-        /// ``new`` over ``old``.
+        /// ``new`` divided by ``old``.
         var ratio: Double
         /// The interval with 95 % of the resampled ratios; nil if there is nothing to resample.
         var interval: ClosedRange<Double>?
@@ -27,7 +27,7 @@ public struct BenchComparison: Report {
     private let oldName: String
     private let differences: [String]
     private let hasSingleRun: Bool
-    /// The compared figures.
+    /// The compared metrics.
     let figures: [Figure]
 
     /// The number of resamples; each end of a 95 % interval then rests on 50 of them.
@@ -61,7 +61,7 @@ public struct BenchComparison: Report {
         self.figures = figures
     }
 
-    /// Returns the runs to compare: all of repeated runs, or else the one shown in detail.
+    /// Returns the runs to compare: all repeated runs, or else the one shown in detail.
     private static func compared(_ report: BenchReport) -> [RunResult] {
         report.scenario == "load" ? report.runs : report.detailedRun.map { [$0.run] } ?? []
     }
@@ -104,7 +104,7 @@ public struct BenchComparison: Report {
 
     // MARK: Output
 
-    /// A row per figure.
+    /// Returns a table with one row per metric.
     public func table(styled: Bool) -> String {
         var table = Table(["COMPARED", ">BEFORE", ">NOW", ">RATIO", ">95 % INTERVAL", ""])
         for figure in figures {

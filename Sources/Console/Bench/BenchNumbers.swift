@@ -1,4 +1,4 @@
-// Numbers of benchmarks for people: three significant digits and a unit.
+// Formats benchmark numbers with three significant digits and a unit.
 import LoadGenerator
 
 /// `value` with `places` decimals; `-` when it is not a finite number.
@@ -44,12 +44,12 @@ func durations(_ latency: LatencyHistogram, at percentiles: [Double]) -> [String
         + [duration(latency.longestNanoseconds)]
 }
 
-/// A share of 1 in percent with one decimal; `-` when there is none.
+/// Formats a fraction as a percentage with one decimal; `-` for nil.
 func percentage(_ share: Double?) -> String {
     share.map { "\(decimal($0 * 100, places: 1)) %" } ?? "-"
 }
 
-/// A rate a second: `123456/s`; rates below a hundred keep three digits.
+/// Formats a rate per second, such as `123456/s`, with at least three digits.
 func rateText(_ rate: Double) -> String {
     "\(threeDigits(rate))/s"
 }
@@ -66,7 +66,7 @@ func byteText(_ bytes: UInt64) -> String {
     return unit == 0 ? "\(bytes) B" : "\(threeDigits(value)) \(units[unit])"
 }
 
-/// Does the same for an estimate, which may be a fraction.
+/// Formats an estimated, possibly fractional number of bytes.
 func byteText(_ bytes: Double) -> String { byteText(UInt64(max(0, bytes))) }
 
 /// Returns `count` with the singular or plural of a noun.

@@ -10,7 +10,7 @@ extension BenchTable {
     /// The columns for ``changeCells(_:)``.
     static let changeColumns = [">HITS", ">WORST SECOND", ">ORIGIN/S", ">MOST"]
 
-    /// The hit ratio, that of the worst second, misses a second, and those of the worst second.
+    /// Returns the hit ratio and the miss rate, each overall and in the worst second.
     static func changeCells(_ run: RunResult) -> [String] {
         let seconds = run.wholeSeconds
         let most = seconds.map(\.misses).max()

@@ -1,4 +1,4 @@
-// A benchmark's results for a terminal: settings, figures, and warnings about their validity.
+// A benchmark's results for a terminal: settings, metrics and validity warnings.
 import LoadGenerator
 
 /// The final tables of a benchmark.
@@ -18,7 +18,7 @@ struct BenchTable: Sendable {
         return parts.joined(separator: "\n")
     }
 
-    /// Returns how evenly the servers shared the load while a crowd came and went.
+    /// Describes how evenly the servers shared the load before, during and after a traffic spike.
     private func balance() -> String {
         guard let balance = report.balance else { return "" }
         func ratio(_ value: Double?) -> String { value.map { decimal($0, places: 2) } ?? "-" }
@@ -172,8 +172,8 @@ struct BenchTable: Sendable {
 extension BenchReport {
     /// The run shown in detail; nil without runs.
     ///
-    /// It is the median run, the phase with the crowd, the first change of a cluster, or the
-    /// highest rate that a search found.
+    /// It is the median run, the hot-spot phase, the first cluster change, or the highest rate that
+    /// a search found.
     var detailedRun: (index: Int, run: RunResult)? {
         guard let last = runs.indices.last else { return nil }
         var index = last

@@ -1,17 +1,17 @@
-// The figures of a comparison, and the data for resampling them.
+// The metrics of a comparison, and the data for resampling them.
 import Algorithms
 import LoadGenerator
 
-/// A figure by which two reports are compared.
+/// A metric by which two reports are compared.
 struct FigureKind {
     var name: String
     var isBetterHigh: Bool
     /// True if a single run is enough for resampling.
     var drawsWithinRuns: Bool
-    /// Extracts the figure from a run.
+    /// Extracts the metric from a run.
     var sample: (RunResult) -> FigureSample
 
-    /// All figures, in the order of the table.
+    /// All metrics, in table order.
     static var all: [FigureKind] {
         var kinds = [
             FigureKind(name: "rate", isBetterHigh: true, drawsWithinRuns: true) {
@@ -33,7 +33,7 @@ struct FigureKind {
     }
 }
 
-/// One run's value of a figure, with the data for resampling it.
+/// One run's value of a metric, with the data for resampling it.
 struct FigureSample {
     private enum Source {
         case nothing
@@ -48,7 +48,7 @@ struct FigureSample {
     let value: Double
     private let source: Source
 
-    /// True if the run has no value for the figure.
+    /// True if the run has no value for the metric.
     var isEmpty: Bool {
         if case .nothing = source { return true }
         return false

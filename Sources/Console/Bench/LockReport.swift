@@ -2,7 +2,7 @@ public import LoadGenerator
 
 /// The report of `kiln bench lock`.
 extension LockScenario.Result: BenchResult {
-    /// True if two clients had a lock at once, or a token did not rise.
+    /// True if two clients held a lock at once, or a fencing token did not increase.
     public var hasFailed: Bool { error == nil && violations > 0 }
 
     private var rate: Double { seconds > 0 ? Double(total) / seconds : 0 }

@@ -10,7 +10,7 @@ public enum ProgressLine {
     /// The maximum width; a longer line could wrap on a terminal, and could not be rewritten.
     private static let widthLimit = 100
 
-    /// Returns the line for `snapshot`, which overwrites the former one.
+    /// Returns the line for `snapshot`, which overwrites the previous one.
     public static func overwriting(_ snapshot: ProgressSnapshot) -> String {
         erased + String(text(snapshot).prefix(widthLimit))
     }

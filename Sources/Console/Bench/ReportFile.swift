@@ -35,8 +35,8 @@ public enum ReportFile {
         } catch { throw .unreadableReport(file: path, reason: error.refusal ?? "\(error)") }
     }
 
-    /// Returns true if `path` exists and is no regular file, such as /dev/stdout or a pipe, which
-    /// can't be replaced.
+    /// Returns true if `path` is a special file, such as /dev/stdout or a pipe, that can't be
+    /// replaced.
     private static func isSpecial(_ path: String) -> Bool {
         var status = stat()
         return stat(path, &status) == 0 && status.st_mode & S_IFMT != S_IFREG

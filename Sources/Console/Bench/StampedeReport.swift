@@ -1,6 +1,6 @@
 public import LoadGenerator
 
-/// The report of `kiln bench stampede`, with a row of counts for each way to fill.
+/// The report of `kiln bench stampede`, with one row per fill mode.
 extension Array: Report, BenchResult where Element == StampedeScenario.Result {
     /// The first error that stopped a client.
     public var error: LoadError? { lazy.compactMap(\.error).first }

@@ -1,10 +1,10 @@
-/// A node's answer about its cluster, with what is shown of it.
+/// A node's answer to a cluster command, and its presentation.
 protocol ClusterAnswer: Decodable, Sendable {
-    /// Lines about the whole.
+    /// Summary lines shown above the table.
     var heading: [(name: String, value: String)] { get }
-    /// The table of the parts; nil if there is none.
+    /// The table of details; nil if there is none.
     var rows: Table? { get }
-    /// Returns all of that as text, after the lines of `head`.
+    /// Renders the lines of `head`, the summary and the table.
     func text(after head: [(name: String, value: String)], styled: Bool) -> String
 }
 
@@ -27,7 +27,7 @@ func aligned(_ lines: [(name: String, value: String)], to width: Int) -> String 
     }.joined()
 }
 
-/// The first members of most answers.
+/// The JSON members that most answers start with.
 struct ClusterHead: ClusterAnswer {
     let cluster: String
     let epoch: Int
@@ -150,7 +150,7 @@ struct LocksAnswer: ClusterAnswer {
     }
 }
 
-/// The answer to `kiln usage`: all that is stored under a prefix, by the next part of the keys.
+/// The answer to `kiln usage`: storage under a prefix, grouped by the next key component.
 struct UsageAnswer: ClusterAnswer {
     struct Part: Decodable {
         let prefix: String

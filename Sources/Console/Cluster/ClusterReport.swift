@@ -1,8 +1,8 @@
-// The reports of commands that only Kiln's nodes answer: the answer as JSON or as a table.
+// Reports of Kiln-specific commands, as JSON or as a table.
 
 /// A node's answer to `kiln <words>`.
 public struct ClusterReport: Report {
-    /// The command that it belongs to.
+    /// The command that a report belongs to.
     public struct Kind: Sendable {
         let answer: any ClusterAnswer.Type
         /// True if the answer begins with the cluster, its epoch and its leader.
@@ -27,14 +27,14 @@ public struct ClusterReport: Report {
         public static let flush = Kind(answer: FlushAnswer.self)
         /// `kiln leave`.
         public static let leaving = Kind(answer: LeavingAnswer.self)
-        /// A command that changes something; the answer has the epoch since which the change holds.
+        /// A command that changes something; the answer includes the epoch of the change.
         public static let change = Kind(answer: ChangeAnswer.self)
         /// `kiln hotkeys`.
         public static let hotKeys = Kind(answer: HotKeysAnswer.self)
         /// `kiln why`.
         public static let why = Kind(answer: WhyAnswer.self)
 
-        /// Returns the kind of `kiln events`, with those that `filter` keeps.
+        /// Returns the kind for `kiln events`, showing only the events that `filter` keeps.
         public static func events(_ filter: EventFilter) -> Kind {
             Kind(answer: EventsAnswer.self, filter: filter)
         }
@@ -57,7 +57,7 @@ public struct ClusterReport: Report {
         self.answer = try kind.answer.init(json: answer, from: server)
     }
 
-    /// Returns some lines about the whole, then a table of its parts.
+    /// Returns the summary lines followed by the table.
     public func table(styled: Bool) -> String {
         answer.text(after: head?.heading ?? [], styled: styled)
     }

@@ -1,4 +1,4 @@
-// The progress of a node that gives away its keys, with an estimate of the remaining time.
+// The progress of a drain, with an estimate of the remaining time.
 
 /// The progress of a drain, from repeated queries of the node's share of the ring.
 public struct DrainProgress: Report, Equatable {
@@ -6,8 +6,7 @@ public struct DrainProgress: Report, Equatable {
     public let name: String
     private var first: Double?
     private var arcs = 0
-    /// The share of the ring that it still owns, 0 through 1; nil before the first answer, and once
-    /// it is no member any more.
+    /// The node's remaining share of the ring, 0 through 1; nil if unknown or no longer a member.
     public private(set) var share: Double?
     private var seconds = 0.0
 
@@ -43,7 +42,7 @@ public struct DrainProgress: Report, Equatable {
         return share * seconds / (first - share)
     }
 
-    /// A line for a person.
+    /// A human-readable progress line.
     public var text: String {
         guard !isDone else {
             return
@@ -53,7 +52,7 @@ public struct DrainProgress: Report, Equatable {
         return "\(printable(name)) owns \(percentage(share)) of the ring\(left)"
     }
 
-    /// Returns that line, whatever the style.
+    /// Returns the progress line, ignoring `styled`.
     public func table(styled: Bool) -> String { text + "\n" }
 
     /// `{"schema_version", "node", "share", "seconds"}`.

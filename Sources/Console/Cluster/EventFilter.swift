@@ -9,7 +9,7 @@ struct ClusterEvent: Decodable, Equatable, Sendable {
     let hotKey: HotKey?
 }
 
-/// The choice of events that are shown.
+/// Selects the events to show.
 public struct EventFilter: Equatable, Sendable {
     /// The kinds of events to show; empty for all.
     public var kinds: [String]

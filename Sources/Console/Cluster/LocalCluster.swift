@@ -100,7 +100,7 @@ public final class LocalCluster {
         }
     }
 
-    /// Asks again until `isDone`; returns the time since `start`.
+    /// Polls until `isDone` returns true, and returns the time since `start`.
     @discardableResult
     private func wait(
         for what: String, seconds: Int = 60, since start: Int64 = now,
@@ -141,7 +141,7 @@ public final class LocalCluster {
         Glibc.remove(path)
     }
 
-    // MARK: Questions
+    // MARK: Queries
 
     /// Returns the number of the leader.
     func leader() throws(ConsoleError) -> Int {

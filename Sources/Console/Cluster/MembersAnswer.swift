@@ -1,10 +1,10 @@
-/// The answer to `kiln members`, with the reason if a member owns less than its settings ask for.
+/// The answer to `kiln members`, with a note on members that own less than configured.
 struct MembersAnswer: ClusterAnswer {
     struct Member: Decodable {
         let name, state, client, peer, zone: String
         let inRing, voter: Bool
         let weight: Int
-        /// The weight in effect; nil for a member without a place in the table.
+        /// The weight in effect; nil for a member that is not in the routing table.
         let weightInForce: Int?
         let setWeight, trialS: Int?
         let draining: Bool?

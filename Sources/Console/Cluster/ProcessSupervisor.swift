@@ -2,9 +2,9 @@ import Glibc
 import LoadGenerator
 import Synchronization
 
-/// Ends the nodes and loads of a ``LocalCluster`` if a signal ends this process.
+/// Stops the nodes and load generators of a ``LocalCluster`` if a signal terminates this process.
 ///
-/// Nodes take a hang-up as a request to reload their settings, so nothing else would stop them.
+/// Nodes treat SIGHUP as a request to reload their settings, so nothing else would stop them.
 enum ProcessSupervisor {
     private struct Charge {
         var processes: [pid_t] = []
@@ -12,7 +12,7 @@ enum ProcessSupervisor {
     }
 
     private static let charge = Mutex(Charge())
-    /// The time that the processes have to end, in tenths of a second.
+    /// The time that the processes get to exit, in tenths of a second.
     private static let patience = 100
 
     /// Handles SIGHUP, SIGINT and SIGTERM from now on, in a separate thread.
@@ -21,15 +21,15 @@ enum ProcessSupervisor {
     static func watch(_ directory: String) throws(ConsoleError) {
         charge.withLock { $0 = Charge(directory: directory) }
         block(signals)
-        // Without a reader of the output, writing fails instead, and that error ends everything in
-        // order.
+        // With SIGPIPE blocked, writing to a closed pipe throws, which leads to an orderly
+        // shutdown.
         block(signalSet([SIGPIPE]))
         guard WorkerThread("kiln-supervisor", { wait() }) != nil else {
             throw .streamFailed(name: "a thread", reason: systemText(errno))
         }
     }
 
-    /// Starts a node or a load, unless all are being ended.
+    /// Starts a node or a load generator, unless shutdown has begun.
     static func start(
         _ launch: () throws(ConsoleError) -> pid_t
     ) throws(ConsoleError) -> pid_t {
@@ -47,7 +47,7 @@ enum ProcessSupervisor {
     private static var signals: sigset_t {
         signalSet(
             [SIGHUP, SIGINT, SIGTERM].filter { signal in
-                // `nohup` makes the process ignore it; then it must not be waited for either.
+                // Leave out signals that the process ignores, as under `nohup`.
                 var action = sigaction()
                 sigaction(signal, nil, &action)
                 return unsafeBitCast(action.__sigaction_handler.sa_handler, to: Int.self) != 1

@@ -12,8 +12,7 @@ extension ArcsOnTheWay {
     }
 }
 
-/// The answer to `kiln rebalance` and related commands: the hand-offs under way, those still to
-/// come, and each member's share.
+/// The answer to `kiln rebalance`: running and pending hand-offs, and each member's share.
 struct RebalancingAnswer: ClusterAnswer {
     struct HandOff: ArcsOnTheWay {
         let from, to, phase: String

@@ -1,6 +1,6 @@
 import Glibc
 
-/// The steps of `kiln demo`: three nodes, a hot key, a node's death and its return.
+/// The steps of `kiln demo`: three nodes, a hot key, a node failure and its recovery.
 public struct Demo {
     private let cluster: LocalCluster
     private let seconds: Int
@@ -35,7 +35,7 @@ public struct Demo {
     // MARK: A hot key
 
     private func tellOfCelebrity() throws(ConsoleError) {
-        // Stores all keys before the crowd comes.
+        // Store all keys before the load starts.
         cluster.finish(try cluster.begin(crowdWords("--load", "--requests", "1")))
         let beginning = LocalCluster.now
         let crowd = try cluster.begin(crowdWords("--time", "\(Self.staySeconds)"))
@@ -55,8 +55,7 @@ public struct Demo {
         cluster.finish(try cluster.begin(crowdWords("--time", "\(seconds)"), isShown: true))
     }
 
-    /// Rates are those of the last second: after this time they no longer include reads from before
-    /// the copies.
+    /// Rates cover the last second, so after this delay they exclude reads from before replication.
     private static let settlingSeconds = 2
 
     /// Returns a table of the reads of a key that each node answers.
@@ -73,7 +72,7 @@ public struct Demo {
         return table
     }
 
-    // MARK: A death and a return
+    // MARK: Failure and recovery
 
     /// Returns the number of a node that survived.
     private func tellOfDeath() throws(ConsoleError) -> Int {
@@ -113,8 +112,8 @@ public struct Demo {
 
     // MARK: The end
 
-    /// The time for which the nodes stay for the user, and the maximum duration of the crowd: a
-    /// script on a terminal must come to an end, and so must a load that has lost its demo.
+    /// The limit on the final pause and on the background load, so that neither runs forever if
+    /// unattended.
     private static let staySeconds: Int32 = 90
 
     /// True if the user can type here; in the background, the keyboard belongs to another program.
@@ -123,7 +122,7 @@ public struct Demo {
             && tcgetpgrp(STDIN_FILENO) == getpgrp()
     }
 
-    /// Keeps the nodes running, with the crowd, while the user looks at them.
+    /// Keeps the nodes running under load while the user inspects them.
     private func stay(asking number: Int) throws(ConsoleError) {
         guard Self.hasKeyboard else { return }
         let crowd = try cluster.begin(crowdWords("--time", "\(Self.staySeconds)"))

@@ -1,4 +1,4 @@
-/// The answer to `kiln why`: a node's judgement of one key, with its history.
+/// The answer to `kiln why`: a node's assessment of one key, with its history.
 struct WhyAnswer: ClusterAnswer {
     struct Move: Decodable, Sendable {
         let timeUnixS: Int64

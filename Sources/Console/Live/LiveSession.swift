@@ -7,7 +7,7 @@ public struct LiveSession: Sendable {
     public var seconds = 1.0
     /// The maximum number of keys.
     public var keys = 100
-    /// The number of answers to print if the output is no terminal; nil for no limit.
+    /// The number of answers to print if the output is not a terminal; nil for no limit.
     public var answers: Int?
     private let address: ServerAddress
 
@@ -58,7 +58,7 @@ public struct LiveSession: Sendable {
     /// The longest wait before signals and the terminal's size are checked again, in seconds.
     private static let longestWait = 0.2
 
-    /// Polls the node; connects anew after an error.
+    /// Polls the node, reconnecting after an error.
     private func snapshot(_ client: inout MemcachedClient?) throws(ConsoleError) -> LiveSnapshot {
         var answer: [UInt8] = []
         do throws(ConsoleError) {

@@ -37,7 +37,7 @@ struct LiveTerminal: ~Copyable {
         return (Int(size.ws_col), Int(size.ws_row))
     }
 
-    /// Draws `state` over the former screen.
+    /// Draws `state` over the previous screen.
     func show(_ state: LiveState) throws(ConsoleError) {
         let (columns, lines) = size
         let drawn = LiveScreen(columns: columns, lines: lines, styled: styled).draw(state)
@@ -45,13 +45,13 @@ struct LiveTerminal: ~Copyable {
         try Terminal.write("\u{1B}[H" + rows.joined(separator: "\r\n") + "\u{1B}[J")
     }
 
-    /// Returns the keys pressed within `milliseconds`; ends early with the first of them.
+    /// Waits up to `milliseconds` for input, and returns the keys pressed.
     func keys(within milliseconds: Int32) -> [LiveKey] {
         var descriptor = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
         guard poll(&descriptor, 1, milliseconds) > 0 else { return [] }
         var bytes = [UInt8](repeating: 0, count: 256)
         let count = read(STDIN_FILENO, &bytes, bytes.count)
-        // Without input the user could not leave the screen, so its end closes the session.
+        // End the session at end of input, because the user could no longer quit.
         return count <= 0 ? [.interrupt] : LiveKey.keys(in: Array(bytes[..<count]))
     }
 

@@ -11,7 +11,7 @@ struct ChildProcess {
     private let id: pid_t
     /// True if the command has its own process group, so that its children end with it.
     private let leadsGroup: Bool
-    /// Processes that existed before: a shell that becomes this process leaves its children to it.
+    /// Pre-existing descendants, inherited from a shell that replaced itself with this process.
     private let strangers: [pid_t]
 
     /// Starts a command, with the lock's name and fencing token in its environment.

@@ -69,10 +69,9 @@ final class LockKeeper: Sendable {
         }
     }
 
-    /// Renews the lock through one node; returns true if it has answered.
+    /// Renews the lock through one node, and returns true if the node answered.
     ///
-    /// The time-out is a sixth of the lock's time to live, so that two other nodes can be tried
-    /// after it.
+    /// The timeout is a sixth of the lock's TTL, which leaves time to try two other nodes.
     private func renew(by server: ServerAddress, _ kept: inout MemcachedClient?) -> Bool {
         let (asked, patience) = (Self.now, seconds * 1_000 / 6)
         do throws(ConsoleError) {
