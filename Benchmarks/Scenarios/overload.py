@@ -48,7 +48,7 @@ def goodput(run: dict, limit_ms: float) -> dict[str, float]:
 
 def news(cluster: Cluster) -> list[str]:
     events = cluster.nodes[0].verb("events")["events"]
-    return [event["text"] for event in events if any(word in event["text"] for word in ("suspect", "dead", "leads"))]
+    return [event["text"] for event in events if any(word in event["text"] for word in ("suspect", "dead", "is the leader"))]
 
 
 def table(peak: dict[str, float], overload: dict[str, float]) -> str:

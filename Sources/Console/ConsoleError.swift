@@ -85,7 +85,7 @@ extension ConsoleError: CustomStringConvertible {
             "\(printable(server)) refused the login of \(printable(user)) (authentication failure):"
                 + " the password is wrong, or there is no such user"
         case .notKiln(let server):
-            "\(printable(server)) refused: ERROR; it is no node of Kiln, but a memcached, perhaps:"
+            "\(printable(server)) refused: ERROR; it is not a Kiln node (perhaps memcached):"
                 + " name a node with --server"
         case .cannotConnect(let server, let reason):
             "cannot connect to \(printable(server)) (\(reason)): check that a node runs there, or"
@@ -111,7 +111,7 @@ extension ConsoleError: CustomStringConvertible {
             "the drain of \(printable(node)) has ended early: it was cancelled, or the node has"
                 + " restarted; drain it again"
         case .drainHalted(let node, .paused):
-            "the drain of \(printable(node)) waits while rebalancing is paused: continue it by"
+            "the drain of \(printable(node)) is on hold because rebalancing is paused: run"
                 + " `kiln rebalance resume`"
         case .unreadableReport(let file, let reason):
             "cannot use \(printable(file)) (\(reason)): give a file that kiln bench --json wrote"

@@ -18,10 +18,10 @@ public struct JSONProblem: Error, CustomStringConvertible {
         case .keyNotFound(let key, _): description = "\(spelled(key)) is missing"
         case .typeMismatch(_, let place), .valueNotFound(_, let place):
             let name = place.codingPath.last { $0.intValue == nil }.map(spelled)
-            description = name.map { "\($0) is of another kind" } ?? "it is no JSON object"
+            description = name.map { "\($0) has the wrong type" } ?? "it is not a JSON object"
         case .dataCorrupted(let place) where !place.codingPath.isEmpty:
             description = printable(place.debugDescription)
-        default: description = "it is no JSON, or has a number that does not fit"
+        default: description = "it is not JSON, or has a number that is out of range"
         }
     }
 }

@@ -139,7 +139,7 @@ groups:
         annotations:
           summary: "Keys of {{ $labels.job }} can't move between its nodes"
           runbook: >-
-            `kiln events` names the hand-offs that are called off, and from whom to whom: the link between these two
+            `kiln events` names the hand-offs that were aborted, and from whom to whom: the link between these two
             breaks, or one of them restarts. `kiln rebalance pause` until it is mended. See docs/rebalancing.md.
       - alert: KilnForeignDatagrams
         expr: rate(kiln_gossip_refused_total[5m]) > 0.2

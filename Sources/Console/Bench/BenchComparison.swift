@@ -119,7 +119,8 @@ public struct BenchComparison: Report {
         var text = "compared with \(printable(oldName))\n" + table.text(styled: styled)
         for difference in differences { text += "differs: \(printable(difference))\n" }
         if hasSingleRun {
-            text += "one run on a side: the intervals do not hold how runs differ; use --runs\n"
+            text +=
+                "a report has only one run, so the intervals omit run-to-run noise; use --runs\n"
         }
         return text
     }

@@ -10,14 +10,14 @@ extension BenchHTML {
         // 100.
         return wholeSeconds(
             "Miss ratio over time", "percent",
-            "Keys not found of those that were read, in each second."
+            "The share of keys read that missed, per second."
         ) { $0.hitRatio.map { (1 - $0) * 100 } }
             + wholeSeconds(
                 "Origin load over time", "misses a second",
-                "Keys that were not found: an origin is asked for them."
+                "Misses, each of which causes a request to the origin."
             ) { Double($0.misses) }
             + wholeSeconds(
-                "p99 over time", "milliseconds", "What 99 % of a second's operations took at most."
+                "p99 over time", "milliseconds", "The 99th percentile of latency in each second."
             ) { Double($0.p99Nanoseconds) / 1e6 }
             + wholeSeconds(
                 "Errors over time", "errors a second",

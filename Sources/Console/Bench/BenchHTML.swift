@@ -70,7 +70,7 @@ struct BenchHTML: Sendable {
     private var plots: String {
         guard let shown = report.detailedRun else { return "<p>Nothing was measured.</p>" }
         return changePlots
-            + section(latencyPlot(shown.run), "How long the slowest of so many operations took.")
+            + section(latencyPlot(shown.run), "The latency at each percentile.")
             + section(ratePlot, "Answered operations in each second.")
             + section(
                 "Share per server", "Commands each server was sent; the line is an even share.",

@@ -18,7 +18,7 @@ extension BenchJSON {
     static func report(from bytes: [UInt8], name: String) throws(ConsoleError) -> BenchReport {
         do throws(JSONProblem) {
             guard try Head(json: bytes).kind == kind else {
-                throw JSONProblem("it is not the JSON of a benchmark")
+                throw JSONProblem("it is not a benchmark report")
             }
             try checkVersion(of: bytes)
             let read = try Report(json: bytes)

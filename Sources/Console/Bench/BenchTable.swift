@@ -26,8 +26,8 @@ struct BenchTable: Sendable {
         let verdict =
             switch balance.verdict {
             case .balanced(let seconds):
-                "balanced \(decimal(seconds, places: 1)) s after the crowd began"
-            case .unbalanced: "not balanced while the crowd was there"
+                "balanced \(decimal(seconds, places: 1)) s after the hot spot began"
+            case .unbalanced: "not balanced during the hot spot"
             case .unknown: "balance unknown: a server did not answer in time"
             }
         return "\(verdict) (busiest server at most \(limit) x the mean in \(LoadBalance.windows)"
@@ -136,7 +136,7 @@ struct BenchTable: Sendable {
         var text = table.text(styled: styled)
         if run.servers.count > 1 {
             text += "imbalance \(decimal(run.imbalance, places: 2)): the busiest server's commands"
-            text += " over the mean of all\n"
+            text += " divided by the mean\n"
         }
         return text
     }

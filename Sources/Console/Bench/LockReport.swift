@@ -16,14 +16,14 @@ extension LockScenario.Result: BenchResult {
         let thousandths = Int((fairness * 1_000).rounded())
         var text = table.text(styled: styled)
         text += "\(total) locks, \(Int(rate.rounded())) per second; fairness 0.001 x"
-        text += " \(thousandths) (1,000: all clients had as many turns)\n"
-        if timeouts > 0 { text += "\(timeouts) times somebody waited in vain\n" }
+        text += " \(thousandths) (1,000: all clients had equal turns)\n"
+        if timeouts > 0 { text += "\(timeouts) lock requests timed out\n" }
         if violations > 0 {
             text +=
-                "VIOLATED \(violations) times: two holders, or a token that did not rise\n"
+                "VIOLATED \(violations) times: two holders, or a token that did not increase\n"
         }
         if failedClients > 0 {
-            text += "\(counted(failedClients, "client")) ended on an error\n"
+            text += "\(counted(failedClients, "client")) stopped with an error\n"
         }
         return text
     }

@@ -23,11 +23,11 @@ extension Array: Report, BenchResult where Element == StampedeScenario.Result {
                 ] + durations(result.latency, at: [50, 99]))
         }
         var text = table.text(styled: styled)
-        text += "concurrently: while the origin was asked for the same key already; needlessly:"
-        text += " the same, or the value was still alive; peak: most at once\n"
+        text += "concurrently: the same key was already being fetched; needlessly: concurrently"
+        text += " or while the value was still valid; peak: most origin requests at once\n"
         for result in self where result.failedClients > 0 {
             let clients = counted(result.failedClients, "client")
-            text += "\(result.mode.rawValue): \(clients) ended on an error\n"
+            text += "\(result.mode.rawValue): \(clients) stopped with an error\n"
         }
         return text
     }

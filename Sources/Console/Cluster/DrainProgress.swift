@@ -46,7 +46,7 @@ public struct DrainProgress: Report, Equatable {
     public var text: String {
         guard !isDone else {
             return
-                "\(printable(name)) owns nothing any more, after \(decimal(seconds, places: 1)) s"
+                "\(printable(name)) is drained, after \(decimal(seconds, places: 1)) s"
         }
         let left = secondsLeft.map { ", about \(decimal($0.rounded(.up), places: 0)) s left" } ?? ""
         return "\(printable(name)) owns \(percentage(share)) of the ring\(left)"

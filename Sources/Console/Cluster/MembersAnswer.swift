@@ -16,7 +16,7 @@ struct MembersAnswer: ClusterAnswer {
             if state == "dead" { notes.append("start it, or `kiln forget` it") }
             if draining { notes.append(weightInForce == 0 ? "drained" : "being drained") }
             if let trialS, trialS > 0, !inRing {
-                notes.append("on trial after its death: owns keys again in \(trialS) s")
+                notes.append("on probation after a failure: owns keys again in \(trialS) s")
             }
             if let setWeight {
                 notes.append("weight \(setWeight) by `kiln weight`, started with \(weight)")

@@ -54,9 +54,9 @@ struct RebalancingAnswer: ClusterAnswer {
     let remainingBytes, leastBytes: UInt64
 
     var heading: [(name: String, value: String)] {
-        var state = paused ? "paused" : movesItems ? "on" : "off: new owners begin with nothing"
+        var state = paused ? "paused" : movesItems ? "on" : "off: new owners start empty"
         if let waitsS, waitsS > 0 {
-            state += "; waits \(waitsS) s more for a lost member to come back"
+            state += "; waiting \(waitsS) s more for a lost member to come back"
         }
         let members = members.map { member in
             "\(printable(member.name)) \(percentage(member.share))"

@@ -13,10 +13,10 @@ public struct Demo {
     }
 
     private func tell() throws(ConsoleError) {
-        try say("Three nodes, each on ports of its own; the second and third join the first.")
+        try say("Starting three nodes on free ports; the second and third join the first.")
         for number in 1...3 { try cluster.start(number) }
         let formed = try cluster.awaitRing(of: 3, asking: 1)
-        try say("One ring after \(milliseconds(formed)). Any node answers any key:")
+        try say("The cluster formed in \(milliseconds(formed)). Any node serves any key:")
         try cluster.show(["members"], asking: 2)
         try cluster.show(["set", "greeting", "hello from kiln"], asking: 1)
         try cluster.show(["get", "greeting"], asking: 3)
@@ -41,17 +41,17 @@ public struct Demo {
         let crowd = try cluster.begin(crowdWords("--time", "\(Self.staySeconds)"))
         let copied = try cluster.awaitCopies(asking: 1, since: beginning)
         try say(
-            "A crowd comes, and six in ten of its requests are for one key, which one node owns."
-                + " After \(milliseconds(copied)) all three nodes answer for it:")
+            "A load starts, with 60 % of its requests for a single key on a single node."
+                + " After \(milliseconds(copied)) all three nodes serve that key:")
         sleep(UInt32(Self.settlingSeconds))
         try cluster.show(["hotkeys", "-n", "3"], asking: 1)
         if let key = try cluster.hottestKey(asking: 1) {
             try Terminal.write("\n" + readers(of: key).text(styled: Terminal.isStyled))
-            try say("No copy is ever old: a write ends all of them first. Why the key has some:")
+            try say("Copies are never stale: a write invalidates them first. Why it has copies:")
             try cluster.show(["why", key.key], asking: 2)
         }
         cluster.interrupt(crowd)
-        try say("What the crowd feels:")
+        try say("Throughput and latency as the clients see them:")
         cluster.finish(try cluster.begin(crowdWords("--time", "\(seconds)"), isShown: true))
     }
 
@@ -85,15 +85,15 @@ public struct Demo {
         let taken = try cluster.awaitWrites(asking: other, since: beginning)
         try say(
             "Every key can be written again \(milliseconds(taken)) after the kill: the others"
-                + " waited until the dead node's right to serve had run out, so that nobody reads"
-                + " an old value from it.")
+                + " waited for the dead node's serve lease to expire, so that no client reads"
+                + " a stale value from it.")
         try cluster.show(["members"], asking: other)
         cluster.finish(crowd)
 
-        try say("It comes back, with nothing in memory, and takes its part of the keys again:")
+        try say("The node restarts with an empty cache and takes back its share of the keys:")
         try cluster.start(victim)
         let back = try cluster.awaitRing(of: 3, asking: other)
-        try say("One ring of three after \(milliseconds(back)).")
+        try say("All three nodes own keys again after \(milliseconds(back)).")
         cluster.finish(try cluster.begin(crowdWords("--time", "\(seconds)"), isShown: true))
         return other
     }
@@ -129,7 +129,7 @@ public struct Demo {
         // Drops keys that were typed during the tour, as they were not meant for this.
         tcflush(STDIN_FILENO, TCIFLUSH)
         try say(
-            "The crowd is back. On a terminal the nodes stay for \(Self.staySeconds) seconds, or"
+            "The load is running again. The nodes stay up for \(Self.staySeconds) seconds, or"
                 + " until you press Enter:")
         try sayWhereToLook(asking: number)
         var keyboard = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)

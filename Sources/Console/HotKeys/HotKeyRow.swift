@@ -41,6 +41,6 @@ struct HotKeyRow: Decodable, Equatable, Sendable {
 /// Returns the nodes with copies of a key, and the reads that each answers: `n2 1200/s, n3 900/s`.
 func holderText(_ holders: [HotKeyRow.Holder]) -> String {
     holders.isEmpty
-        ? "nobody"
+        ? "none"
         : holders.map { "\(printable($0.node)) \(rateText($0.readsPerS))" }.joined(separator: ", ")
 }

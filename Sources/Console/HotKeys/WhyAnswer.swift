@@ -35,17 +35,17 @@ struct WhyAnswer: ClusterAnswer {
             lines.append(("policy", "\(policy ?? "auto"), for \(printable(prefix))*"))
         }
         if let copies = pinnedCopies {
-            lines.append(("pinned", "copies \(copies) wanted, whatever the traffic is"))
+            lines.append(("pinned", "copies \(copies) requested, regardless of traffic"))
         }
         if let because { lines.append(("because", printable(because))) }
         lines += [
             (
                 "heat",
-                "\(percentage(heat)) of a node's load (hot from \(percentage(promoteHeat)) on)"
+                "\(percentage(heat)) of a node's load (threshold \(percentage(promoteHeat)))"
             ),
             (
                 "rate",
-                "\(rateText(opsPerS)) (hot from \(rateText(promoteOpsPerS)) on),"
+                "\(rateText(opsPerS)) (threshold \(rateText(promoteOpsPerS))),"
                     + " \(byteText(bytesPerS))/s (or \(byteText(promoteBytesPerS))/s)"
             ),
             ("share", percentage(share)),
@@ -58,7 +58,7 @@ struct WhyAnswer: ClusterAnswer {
         if let holders, !holders.isEmpty {
             let benefit = percentage(benefit ?? 0)
             lines.append(("copies", holderText(holders)))
-            lines.append(("benefit", "\(benefit) of the reads are taken from the owner"))
+            lines.append(("benefit", "\(benefit) of the reads are served by copies"))
         }
         return lines + [("mode", mode)]
     }

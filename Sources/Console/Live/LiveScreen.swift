@@ -84,7 +84,7 @@ struct LiveScreen {
         if let problem = state.problem { return style(padded(printable(problem)), .red) }
         if state.isEditingFilter {
             return style(
-                padded("filter: \(printable(state.filter))_   enter: done  esc: none"), .reversed)
+                padded("filter: \(printable(state.filter))_   enter: done  esc: clear"), .reversed)
         }
         return style(
             padded("q quit  s/o/b/w sort  / filter  p pause  enter detail  ? help"), .reversed)
@@ -105,17 +105,17 @@ struct LiveScreen {
     }
 
     private static let help = [
-        "  o, b, w    order by operations, bytes or writes a second; s: the next of them",
-        "  /          show only keys that contain a text; esc: all again",
-        "  p, space   stop the clock; press again to go on",
-        "  up, down   choose a key; enter: all that is known of it",
+        "  o, b, w    sort by operations, bytes or writes per second; s: next order",
+        "  /          filter keys by substring; esc: clear the filter",
+        "  p, space   pause or resume updates",
+        "  up, down   select a key; enter: show its details",
         "  ?          this page",
-        "  q, ctrl-C  leave",
+        "  q, ctrl-C  quit",
         "",
-        "  +-         how far OPS/S may be off",
+        "  +-         the error bound of OPS/S",
         "  R/W        reads and writes, in percent of the key's operations",
-        "  TREND      the last 8 answers, the newest right",
-        "  [###...]   how busy a node's busiest event loop is: at 100% it cannot do more",
+        "  TREND      the last 8 samples, newest on the right",
+        "  [###...]   the load of a node's busiest event loop; 100% is saturated",
     ]
 
     private func detail(_ row: HotKeyRow, trend: [Double]) -> [String] {

@@ -17,7 +17,7 @@ extension ControlThread {
             let text =
                 switch reason {
                 case nil: change?.done
-                case .impossible: "nothing: no table can be made of it; somebody has to own keys"
+                case .impossible: "nothing changed: at least one member must own keys"
                 default: change?.wasSo
                 }
             json.add("done", optional: text)
@@ -47,44 +47,44 @@ struct ChangeText: Equatable {
         switch (words.first ?? "", words.dropFirst().first ?? "") {
         case ("forget", let name):
             // A member is forgotten even if it was not in the routing table.
-            let text = "\(name) is forgotten: no node lists it any more, and its vote is free"
+            let text = "\(name) is forgotten: it is no longer a member or a voter"
             self.init(text, orElse: text)
         case ("weight", let name):
             self.init(
                 last == "own"
-                    ? "\(name) has the weight that it was started with again"
+                    ? "\(name) is back to its configured weight"
                     : "\(name) has weight \(last) from now on; `kiln rebalance` shows what moves",
                 orElse: last == "own"
-                    ? "\(name) has the weight that it was started with: nobody had set another"
-                    : "\(name) had weight \(last) before")
+                    ? "\(name) already has its configured weight"
+                    : "\(name) already has weight \(last)")
         case ("drain", let name) where last == "cancel":
             self.init(
-                "the drain of \(name) is cancelled: it takes its part of the keys again",
+                "the drain of \(name) is cancelled: it gets its share of the keys back",
                 orElse: "\(name) was not being drained")
         case ("drain", let name):
             self.init(
-                "\(name) gives its keys to others from now on; `kiln rebalance` shows how far",
+                "\(name) is being drained; `kiln rebalance` shows the progress",
                 orElse: "\(name) is being drained already")
         case ("rebalance", "pause"):
             self.init(
-                "no keys begin to move any more; what moves now goes on to its end",
-                orElse: "the rebalancing was paused before")
+                "rebalancing is paused; running hand-offs will finish",
+                orElse: "rebalancing is already paused")
         case ("rebalance", "resume"):
-            self.init("keys move again", orElse: "the rebalancing was not paused")
+            self.init("rebalancing has resumed", orElse: "rebalancing was not paused")
         case ("hotkeys", "pin"):
             let name = key(words.count > 2 ? words[2] : "")
             let copies = last.drop { $0 != "=" }.dropFirst()
             self.init(
-                "\(name) is pinned: copies \(copies), whatever its traffic is",
-                orElse: "\(name) was pinned before, with as many copies")
+                "\(name) is pinned: copies \(copies), regardless of its traffic",
+                orElse: "\(name) is already pinned with that many copies")
         case ("hotkeys", "unpin"):
             self.init(
-                "\(key(last)) is pinned no longer: its traffic decides",
+                "\(key(last)) is no longer pinned: its copies depend on its traffic",
                 orElse: "\(key(last)) was not pinned")
         case ("ring", "split"):
             self.init(
-                "the arc of \(key(last)) is cut at that key",
-                orElse: "the arc of \(key(last)) was cut there before")
+                "the arc of \(key(last)) is split at that key",
+                orElse: "the arc of \(key(last)) is already split at that key")
         case ("locks", "break"):
             let text = "the lock \(key(last)) is taken from its holder"
             self.init(text, orElse: text)

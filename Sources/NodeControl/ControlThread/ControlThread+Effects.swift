@@ -43,7 +43,7 @@ extension ControlThread {
         case .unreadableEntry(let index):
             node.logger.critical(
                 """
-                entry \(index) of the cluster's log is of a later release: run the release that \
+                entry \(index) of the cluster's log is from a newer release: run the release that \
                 the other nodes run
                 """)
             exit(78)

@@ -52,7 +52,7 @@ extension ControlThread {
             let times = line.count == 1 ? "once" : "\(line.count) times"
             node.logger.log(
                 level: line.isWarning ? .warning : .notice,
-                "\(line.text) (\(times) more within a minute)")
+                "\(line.text) (repeated \(times) within a minute)")
         }
     }
 
@@ -85,8 +85,8 @@ extension ControlThread {
         case .tableRestored(let epoch):
             "epoch \(epoch): this node has restored the table from a snapshot"
         case .leaderChanged(let leader, let term):
-            leader.map { "\(name(of: $0)) leads in term \(term): it coordinates the cluster" }
-                ?? "no leader in term \(term): the cluster has to elect a coordinator"
+            leader.map { "\(name(of: $0)) is the leader in term \(term)" }
+                ?? "no leader in term \(term): waiting for an election"
         case .votersChanged(let voters):
             "the voters are now \(voters.map { name(of: $0) }.joined(separator: ", "))"
         case .memberRefused(let member):
@@ -104,10 +104,10 @@ extension ControlThread {
                 : "members answer this node again"
         case .removalsFrozen(let isFrozen):
             isFrozen
-                ? "more than half of the members are in doubt: none is taken out"
-                : "most members answer again: dead ones are taken out again"
+                ? "more than half of the members are unresponsive: removals are suspended"
+                : "most members respond again: removal of dead members has resumed"
         case .leaseHeld(let isHeld):
-            isHeld ? "this node may serve what it owns" : voterCount.whyNothingIsServed
+            isHeld ? "this node is serving its keys" : voterCount.whyNothingIsServed
         case .voteGivenUp: "this node has given up its vote"
         case .pinChanged(let command): describe(command)
         case .steered(let change): describe(change)
@@ -122,30 +122,30 @@ extension ControlThread {
     private func describe(_ command: Command) -> String {
         switch command {
         case .join(let member), .admit(let member): "\(member.name) joins"
-        case .remove(let id, _, let departure): "\(name(of: id)) is out: \(departure)"
-        case .flush: "flush_all has ended all items on all nodes"
+        case .remove(let id, _, let departure): "\(name(of: id)) was removed: \(departure)"
+        case .flush: "flush_all invalidated all items on all nodes"
         case .flushPrefixes: "keys with some prefixes were flushed on all nodes"
-        case .renew: "a new epoch has begun, as the versions of items ran short"
+        case .renew: "started a new epoch because item versions were running out"
         case .tell: "the list of members for clients was updated"
         case .split(let mark): "an arc of the ring is split in two at \(mark)"
         case .arrange(let change):
             "key ranges were split at \(change.cuts.count) keys;"
-                + " \(change.overrides.count) have another owner than by the ring"
+                + " \(change.overrides.count) were assigned to a different owner"
         case .replicate(let mark, let replicas):
             replicas.isEmpty
                 ? "the arc at \(mark) has no replicas any more"
                 : "the arc at \(mark) is replicated on "
                     + replicas.map { name(of: $0) }.joined(separator: ", ")
         case .beginHandOff(let arcs, let source, let target, _):
-            "\(arcs.count) arcs begin to go from \(name(of: source)) to \(name(of: target))"
+            "moving \(arcs.count) arcs from \(name(of: source)) to \(name(of: target))"
                 + (move(command, epoch: 0, unixSeconds: 0).map { " (\($0.because))" } ?? "")
         case .switchHandOff(let id): "the keys of \(handOff(id)) have their new owner"
         case .endHandOff(let id): "\(handOff(id)) is complete"
-        case .abortHandOff(let id): "\(handOff(id)) is called off"
-        case .beginCold(let id): "\(handOff(id)) has lost its last changes: its keys are misses"
+        case .abortHandOff(let id): "\(handOff(id)) was aborted"
+        case .beginCold(let id): "\(handOff(id)) lost its final updates: its keys will miss"
         case .pin(let pin):
             "the key \(node.shownName(pin.key)) is pinned, copies \(pin.copies)"
-        case .unpin(let key): "the key \(node.shownName(key)) is pinned no longer"
+        case .unpin(let key): "the key \(node.shownName(key)) is no longer pinned"
         case .steer(let change): describe(change)
         case .lock: "a lock was granted or released"
         }
@@ -202,11 +202,11 @@ extension Member {
         if former.weight != weight {
             changes.append(
                 isDrained && weight == 0
-                    ? "is drained and owns nothing any more"
-                    : "has weight \(weight) now, it was \(former.weight)")
+                    ? "is drained and owns no keys"
+                    : "changed weight from \(former.weight) to \(weight)")
         }
         if former.client != client { changes.append("serves clients at \(client.text) now") }
-        if former.peer != peer { changes.append("is reached by other nodes at \(peer.text) now") }
+        if former.peer != peer { changes.append("has the new peer address \(peer.text)") }
         if former.zone != zone { changes.append("is in zone \"\(zone)\" now") }
         return "\(name) "
             + (changes.isEmpty

@@ -242,11 +242,11 @@ extension ControlThread {
     func describe(_ change: OperatorOverrides.Change) -> String {
         switch change {
         case .pause: "rebalancing is paused"
-        case .resume: "rebalancing goes on"
+        case .resume: "rebalancing has resumed"
         case .drain(let drain): "\(name(of: drain.member)) is being drained: its keys go to others"
-        case .keep(let member): "\(name(of: member)) is drained no longer: it takes its part again"
+        case .keep(let member): "\(name(of: member)) is no longer drained: it gets its share back"
         case .weigh(let item): "\(name(of: item.member)) has weight \(item.weight) from now on"
-        case .unweigh(let member): "\(name(of: member)) has its own weight again"
+        case .unweigh(let member): "\(name(of: member)) is back to its configured weight"
         }
     }
 }

@@ -63,9 +63,9 @@ extension ControlThread {
         let others = instance.swim.members.count { $0.status == .alive }
         let expected = cluster.configuration.bootstrapExpect
         if instance.identity.cluster == 0, others > 0, expected > others + 1 {
-            return "\(others + 1) of the \(expected) nodes of --bootstrap-expect are here"
+            return "\(others + 1) of the \(expected) nodes of --bootstrap-expect are up"
         }
-        if others > 0 { return "\(others) of its nodes answer, and none has let this one in yet" }
+        if others > 0 { return "\(others) of its nodes respond, but this node is not admitted yet" }
         return WaitingCause(
             join: cluster.configuration.join, own: cluster.member.peer,
             isAdvertised: cluster.configuration.advertise != nil, meetsItself: start.meetsItself,

@@ -211,8 +211,8 @@ final class ControlThread {
             case .diskFull:
                 node.logger.error(
                     """
-                    the disk under --data-dir is full: this node serves on and has no say in what \
-                    the cluster decides; make room and restart it
+                    the disk under --data-dir is full: this node keeps serving but cannot vote; \
+                    free some space and restart it
                     """)
                 step(.diskFailed)
             case .diskFailed(let error):
@@ -275,7 +275,7 @@ final class ControlThread {
         } catch {
             // The state machine validated this table, so this is a bug and serving is unsafe.
             node.logger.critical(
-                "this node exits on a bug: it can't use table \(topology.epoch): \(error)")
+                "exiting on an internal error: cannot use table \(topology.epoch): \(error)")
             exit(70)
         }
     }

@@ -262,7 +262,7 @@ extension ControlThread {
         case (.refused, .silent) where link.tls != nil:
             // Safe to log verbatim: only a peer with a certificate or the key gets this far.
             return "it refuses this node: \(String(decoding: payload, as: UTF8.self))"
-        default: return "it asks before it has said who it is"
+        default: return "it sent a request before identifying itself"
         }
     }
 
@@ -359,7 +359,7 @@ extension ControlThread {
             // A message of a later release that this one cannot read is skipped.
             guard let message = try? Message(protobuf: text) else { continue }
             guard case .control(message.sender) = link.state else {
-                refuse(&link, "it speaks in another node's name")
+                refuse(&link, "it sent a message in another node's name")
                 return false
             }
             // If another node used to have this address, the peer would keep sending to it forever,

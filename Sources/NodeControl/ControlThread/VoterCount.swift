@@ -19,10 +19,10 @@ package struct VoterCount: Equatable, Sendable {
     /// The reason why the node cannot serve its keys, and the remedy.
     package var whyNothingIsServed: String {
         guard !isMajority else {
-            return "no leader has confirmed this node lately, so it serves nothing it owns: see"
+            return "no leader has renewed this node's lease, so it cannot serve its keys: see"
                 + " `kiln raft` on several nodes"
         }
-        return "this node hears no majority of the \(voters) voters and serves nothing it owns: "
+        return "this node cannot serve its keys without a majority of the \(voters) voters: "
             + remedy
     }
 

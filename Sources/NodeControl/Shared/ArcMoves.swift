@@ -26,13 +26,13 @@ package struct ArcMove: Sendable {
     /// The reason as human-readable text.
     package var because: String {
         switch reason {
-        case .balance: return "so that everybody owns its part of the keys"
-        case .drain: return "\(from) is to own nothing"
+        case .balance: return "rebalancing"
+        case .drain: return "draining \(from)"
         case .load(let percent):
             let rest = percent % 100
             let times = "\(percent / 100).\(rest < 10 ? "0" : "")\(rest)"
             return "\(from) has \(times) times its fair share of the load"
-        case .exchange: return "hardly asked for, in exchange for busier ones of \(to)"
+        case .exchange: return "cold arcs, in exchange for busier arcs of \(to)"
         }
     }
 

@@ -129,7 +129,7 @@ def test_filter_sort_pause_detail_help(open_top: Callable) -> None:
     terminal.keys("p", "Enter")
     terminal.wait_for(lambda s: any("owner" in line for line in s), "the key's detail is shown")
     terminal.keys("x", "?")
-    terminal.wait_for(lambda s: any("ctrl-C  leave" in line for line in s), "the help is shown")
+    terminal.wait_for(lambda s: any("ctrl-C  quit" in line for line in s), "the help is shown")
 
 
 @pytest.mark.parametrize("key", ["q", "C-c"])

@@ -171,7 +171,7 @@ def test_a_full_disk_costs_a_node_its_vote_and_nobody_the_service(small_disk: Pa
 
                 # Load can cause an election, which refuses some of the flushes.
                 wait_until(are_flushed, "250 flushes in a row succeed", timing.pick(idle=0, loaded=60))
-            wait_until(lambda: "has no say in what the cluster decides" in node.log(), "it says so")
+            wait_until(lambda: "keeps serving but cannot vote" in node.log(), "it says so")
             with node.connect() as connection:
                 assert connection.ask_line(b"set k 0 0 1\r\nx\r\n") == b"STORED"
             assert node.verb("raft")["has_disk"] is False

@@ -55,7 +55,7 @@ def test_raft_and_events_tell_what_happened(five: Cluster) -> None:
     assert len(leader.verb("raft")["followers"]) == 4
     events = [event["text"] for event in ask(five, "events")["events"]]
     assert any("joined cluster" in text for text in events)
-    assert any("may serve" in text for text in events)
+    assert any("is serving its keys" in text for text in events)
 
 
 def test_statistics_and_the_list_of_nodes(five: Cluster) -> None:

@@ -21,7 +21,7 @@ def test_neither_nodes_nor_loads_outlive_it(end: str) -> None:
     command = [kiln_binary(), "demo", "--seconds", "1"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as demo:
         # Then the crowd goes on for two seconds.
-        assert any("A crowd comes" in line for line in demo.stdout)
+        assert any("A load starts" in line for line in demo.stdout)
         children = Path(f"/proc/{demo.pid}/task/{demo.pid}/children").read_text().split()
         assert len(children) == 4
         if end == "signal":

@@ -74,7 +74,7 @@ def test_why_comes_from_the_owner_whoever_is_asked(trio: Cluster) -> None:
             assert "heat" in why["because"]
             shown = run_kiln("why", KEY, "--server", node.name)
             assert shown.returncode == 0
-            assert "of the reads are taken from the owner" in shown.stdout
+            assert "of the reads are served by copies" in shown.stdout
         table = run_kiln("hotkeys", "--server", trio.nodes[owner - 1].name).stdout
         assert "BENEFIT" in table
         assert KEY in table

@@ -102,7 +102,7 @@ def test_arcs_with_a_large_item_get_another_owner(former: list[str], newcomer: l
                 expected = b"x" * size if fits or owners[key.decode()] == 0 else None
                 assert connection.get(key) == expected
         assert " refused: " not in cluster.nodes[1].log()
-        assert "is called off" not in home.log()
+        assert "was aborted" not in home.log()
 
 
 def test_clients_that_read_nothing_cost_a_share_of_memory() -> None:

@@ -115,7 +115,7 @@ def test_a_node_that_comes_back_late_keeps_its_items_and_those_of_the_others() -
         there = [key for key in left if owners[key] < 2]
         node = cluster.nodes[0]
         wait_until(lambda: len(read(node)) >= 0.95 * len(there), lambda: f"{len(read(node))}: {node.log()}")
-        wait_until(lambda: "n2 is out" in node.log(), "others have its keys", 20)
+        wait_until(lambda: "n2 was removed" in node.log(), "others have its keys", 20)
         gone = [key for key in left if owners[key] == 2]
         client = pylibmc.Client([node.name])
         changed = gone[::10]

@@ -72,8 +72,8 @@ def test_changes_are_told_as_what_they_are(tmp_path: Path) -> None:
         wait_until(lambda: members(cluster.nodes[0])["n1"]["weight_in_force"] == 0, "it is drained")
         assert re.search(r"n1 .* drained; weight 3 by", run_kiln("members", *server).stdout)
         texts = [event["text"] for event in cluster.nodes[0].verb("events")["events"]]
-        assert any(text.endswith("n1 has weight 3 now, it was 1") for text in texts)
-        assert any(text.endswith("n1 is drained and owns nothing any more") for text in texts)
+        assert any(text.endswith("n1 changed weight from 1 to 3") for text in texts)
+        assert any(text.endswith("n1 is drained and owns no keys") for text in texts)
         assert len([text for text in texts if "n1 joins" in text]) == 1
 
 
@@ -87,7 +87,7 @@ def test_without_a_majority_a_node_says_whom_to_start() -> None:
         answer = last.verb("members")
         assert sorted(answer["silent_voters"]) == ["n0", "n1"]
         assert "start 1 of them" in run_kiln("members", "--server", last.name).stdout
-        wait_until(lambda: any("hears no majority" in line for line in told(last)), "the log says so", 30)
+        wait_until(lambda: any("without a majority" in line for line in told(last)), "the log says so", 30)
 
 
 @pytest.fixture
@@ -134,4 +134,4 @@ def test_a_name_that_is_found_at_once_is_no_trouble(founder: Node) -> None:
 def test_who_is_no_node_is_called_that(founder: Node) -> None:
     with Server("memcached", "-m", "64") as other:
         done = run_kiln("members", "--server", other.name)
-        assert done.returncode == 1 and "is no node of Kiln" in done.stderr
+        assert done.returncode == 1 and "is not a Kiln node" in done.stderr

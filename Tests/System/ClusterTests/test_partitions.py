@@ -152,7 +152,7 @@ def test_a_hand_off_between_two_that_can_not_reach_each_other_is_called_off(five
     told = len(cluster.nodes[source].log())
     cluster.network.cut([source], [target])
     cluster.restart(target)
-    line = f"from n{source} to n{target} is called off"
+    line = f"from n{source} to n{target} was aborted"
     wait_until(lambda: line in cluster.nodes[source].log()[told:], "the hand-off between them ends", 60)
     wait_until(lambda: target in cluster.owners(keys).values(), "the others give it their part", 30)
     cluster.network.heal()

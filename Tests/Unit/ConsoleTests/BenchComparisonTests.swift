@@ -73,7 +73,7 @@ import Testing
     @Test func singleRunsAreSaidToHideTheScatter() throws {
         let report = SampleReports.closedLoop()
         let comparison = BenchComparison(old: report, oldName: "x", new: report)
-        #expect(comparison.table(styled: false).contains("one run on a side"))
+        #expect(comparison.table(styled: false).contains("a report has only one run"))
         let processor = try #require(figure("server CPU/request", comparison))
         #expect(processor.interval == nil, "one number per run: nothing to draw from")
     }

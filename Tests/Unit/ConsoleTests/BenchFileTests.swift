@@ -50,11 +50,11 @@ import Testing
     }
 
     @Test(arguments: [
-        ("", "it is no JSON"), ("{}", "kind is missing"), ("[]", "it is no JSON object"),
-        (#"{"kind":"kiln bench verify"}"#, "not the JSON of a benchmark"),
+        ("", "it is not JSON"), ("{}", "kind is missing"), ("[]", "it is not a JSON object"),
+        (#"{"kind":"kiln bench verify"}"#, "not a benchmark report"),
         (#"{"kind":"kiln bench","schema_version":2}"#, "schema_version is 2"),
         (#"{"kind":"kiln bench","schema_version":1}"#, "machine is missing"),
-        ("GIF89a", "it is no JSON"),
+        ("GIF89a", "it is not JSON"),
     ])
     func anythingElseIsRefused(_ text: String, _ reason: String) {
         let error = #expect(throws: ConsoleError.self) {

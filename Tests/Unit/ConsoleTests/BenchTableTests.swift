@@ -80,7 +80,7 @@ import Testing
                 SERVER           COMMANDS   SHARE    CPU  CPU/COMMAND
                 127.0.0.1:11211        20  25.0 %  0.0 %      5.00 us
                 127.0.0.1:11212        60  75.0 %      -            -
-                imbalance 1.50: the busiest server's commands over the mean of all
+                imbalance 1.50: the busiest server's commands divided by the mean
 
                 generator: 1 thread, 2.00 us of CPU a request, busiest thread 12.5 % of a \
                 processor

@@ -62,7 +62,7 @@ import Testing
         ),
         (
             #","weight_in_force":null,"set_weight":null,"draining":false,"trial_s":12"#,
-            "1  yes    on trial after its death: owns keys again in 12 s\n"
+            "1  yes    on probation after a failure: owns keys again in 12 s\n"
         ),
     ])
     func membersExplainThemselves(_ facts: String, _ end: String) throws {

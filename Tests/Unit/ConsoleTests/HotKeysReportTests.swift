@@ -48,7 +48,7 @@ struct HotKeysReportTests {
     @Test("an answer that is no list of hot keys is refused with what is missing")
     func refusesOtherAnswers() {
         for (text, missing) in [
-            ("{}", "window_ms"), ("[1", "it is no JSON"), ("[]", "no JSON object"),
+            ("{}", "window_ms"), ("[1", "it is not JSON"), ("[]", "not a JSON object"),
         ] {
             let error = #expect(throws: ConsoleError.self) {
                 _ = try ClusterReport(.hotKeys, Array(text.utf8), server: Self.server)
@@ -80,14 +80,14 @@ struct HotKeysReportTests {
         #expect(longer.contains("copies      n2 250/s\n"))
         let moved = "moved       1970-01-01 00:01:02 UTC from n3 to n1: n3 has too much to do\n"
         #expect(longer.contains(moved))
-        #expect(longer.contains("benefit     50.0 % of the reads are taken from the owner\n"))
+        #expect(longer.contains("benefit     50.0 % of the reads are served by copies\n"))
         #expect(
             report.table(styled: false) == """
                 key         k
                 owner       n1
                 state       hot, flapped 2 times
-                heat        21.0 % of a node's load (hot from 5.0 % on)
-                rate        500/s (hot from 200/s on), 1.95 KiB/s (or 1.91 MiB/s)
+                heat        21.0 % of a node's load (threshold 5.0 %)
+                rate        500/s (threshold 200/s), 1.95 KiB/s (or 1.91 MiB/s)
                 share       21.0 %
                 writes      2.0 % (no copies above 5.0 %)
                 served by   1

@@ -22,17 +22,23 @@ import Testing
 
     @Test(arguments: [
         (#"{"hot_keys":[]}"#, "window_ms is missing"),
-        (#"{"window_ms":"1","hot_keys":[]}"#, "window_ms is of another kind"),
+        (#"{"window_ms":"1","hot_keys":[]}"#, "window_ms has the wrong type"),
         (#"{"window_ms":1,"hot_keys":[{}]}"#, "reads_per_s is missing"),
-        (#"{"window_ms":1,"hot_keys":[{"reads_per_s":null}]}"#, "reads_per_s is of another kind"),
-        (#"{"window_ms":1,"hot_keys":[],"silent":[1]}"#, "silent is of another kind"),
-        (#"{"window_ms":1,"hot_keys":[]} {}"#, "it is no JSON, or has a number that does not fit"),
-        (#"{"window_ms":1e99,"hot_keys":[]}"#, "it is no JSON, or has a number that does not fit"),
+        (#"{"window_ms":1,"hot_keys":[{"reads_per_s":null}]}"#, "reads_per_s has the wrong type"),
+        (#"{"window_ms":1,"hot_keys":[],"silent":[1]}"#, "silent has the wrong type"),
+        (
+            #"{"window_ms":1,"hot_keys":[]} {}"#,
+            "it is not JSON, or has a number that is out of range"
+        ),
+        (
+            #"{"window_ms":1e99,"hot_keys":[]}"#,
+            "it is not JSON, or has a number that is out of range"
+        ),
         (
             String(repeating: "[", count: 100_000),
-            "it is no JSON, or has a number that does not fit"
+            "it is not JSON, or has a number that is out of range"
         ),
-        ("[]", "it is no JSON object"),
+        ("[]", "it is not a JSON object"),
     ])
     func problemsNameTheMember(_ json: String, _ text: String) {
         #expect(Self.problem(json) == text)

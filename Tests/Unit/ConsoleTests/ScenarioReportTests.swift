@@ -84,7 +84,7 @@ import Testing
                 3    0 ns    0 ns    0 ns
                 concurrently: while the origin was asked for the same key already; needlessly: \
                 the same, or the value was still alive; peak: most at once
-                plain: 1 client ended on an error
+                plain: 1 client stopped with an error
 
                 """)
         let json = report.json.description

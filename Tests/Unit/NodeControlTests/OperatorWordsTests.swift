@@ -20,10 +20,10 @@ import Testing
         #expect(before.change(from: nil, isDrained: false) == "n1 joins, weight 1")
         #expect(
             Self.member(weight: 3).change(from: before, isDrained: false)
-                == "n1 has weight 3 now, it was 1")
+                == "n1 changed weight from 1 to 3")
         #expect(
             Self.member(weight: 0).change(from: before, isDrained: true)
-                == "n1 is drained and owns nothing any more")
+                == "n1 is drained and owns no keys")
         #expect(
             Self.member(life: 2, port: 5).change(from: before, isDrained: false)
                 == "n1 has restarted, serves clients at a:5 now")
@@ -36,15 +36,15 @@ import Testing
         "whoever changes something is told what it was",
         arguments: [
             ("forget n1", "n1 is forgotten", "n1 is forgotten"),
-            ("weight n1 3", "n1 has weight 3 from now on", "n1 had weight 3 before"),
-            ("weight n1 own", "started with again", "nobody had set another"),
-            ("drain n1", "n1 gives its keys to others", "is being drained already"),
+            ("weight n1 3", "n1 has weight 3 from now on", "n1 already has weight 3"),
+            ("weight n1 own", "back to its configured weight", "already has its configured"),
+            ("drain n1", "n1 is being drained;", "is being drained already"),
             ("drain n1 cancel", "drain of n1 is cancelled", "was not being drained"),
-            ("rebalance pause", "no keys begin to move", "was paused before"),
-            ("rebalance resume", "keys move again", "was not paused"),
-            ("hotkeys pin k copies=2", "<k> is pinned: copies 2", "<k> was pinned before"),
-            ("hotkeys unpin k", "<k> is pinned no longer", "<k> was not pinned"),
-            ("ring split k", "<k> is cut", "was cut there before"),
+            ("rebalance pause", "running hand-offs will finish", "is already paused"),
+            ("rebalance resume", "rebalancing has resumed", "was not paused"),
+            ("hotkeys pin k copies=2", "<k> is pinned: copies 2", "<k> is already pinned"),
+            ("hotkeys unpin k", "<k> is no longer pinned", "<k> was not pinned"),
+            ("ring split k", "<k> is split", "is already split"),
             ("locks break k", "<k> is taken from its holder", "<k>"),
         ])
     func saysWhatWasDone(verb: String, done: String, wasSo: String) throws {
