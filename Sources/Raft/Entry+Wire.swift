@@ -14,8 +14,7 @@ extension RaftInstance.Entry: ProtobufPart {
 
     /// Reads an entry.
     ///
-    /// An entry with an unknown payload is an error: skipped, it would be applied as nothing here
-    /// and as something on other servers.
+    /// An unknown payload is an error, because skipping it would make this server's state diverge.
     package init(_ reader: inout ProtobufReader) throws(ProtobufError) {
         var term: UInt64 = 0
         var index: UInt64 = 0

@@ -6,7 +6,7 @@ extension RaftInstance {
     /// A period with at most one leader, numbered from 1; 0 is before the first (section 5.1).
     public typealias Term = UInt64
 
-    /// A place in the log, numbered from 1; 0 is before the first.
+    /// A position in the log, numbered from 1; 0 is before the first.
     public typealias LogIndex = UInt64
 
     /// One entry of the log: what to apply, and where and in which term it was appended.
@@ -15,7 +15,7 @@ extension RaftInstance {
         public enum Payload: Equatable, Sendable {
             /// Nothing: a new leader's first entry, which commits those of earlier terms (5.4.2).
             case noOperation
-            /// A command of the state machine; this room does not read its bytes.
+            /// A state machine command, opaque to this module.
             case command([UInt8])
             /// The members from this entry on (dissertation section 4.1).
             case configuration(Configuration)
@@ -23,7 +23,7 @@ extension RaftInstance {
 
         /// The term in which a leader appended it.
         public var term: Term
-        /// Its place in the log.
+        /// The entry's log index.
         public var index: LogIndex
         /// Its content.
         public var payload: Payload

@@ -9,22 +9,22 @@ extension RaftInstance {
         public var id: NodeID
         /// True if the member votes.
         public var isVoter: Bool
-        /// The last index up to which its log is known to agree with the leader's.
+        /// The last index up to which the member's log is known to match the leader's.
         public var match: LogIndex
-        /// True if it lacks entries that it has acknowledged: its disk was replaced, or restored
-        /// from an older copy.
+        /// True if the member has lost acknowledged entries, as after a disk replacement or
+        /// restore.
         ///
         /// Such a voter has to be replaced; a learner is sent everything again.
         public var hasForgotten: Bool
-        /// The time of its last message.
+        /// The time of the member's last message.
         public var lastContact: Instant
-        /// True while it is being sent a snapshot.
+        /// True while the member is being sent a snapshot.
         public var isInstalling: Bool
-        /// The number of append messages in flight to it.
+        /// The number of append messages in flight to the member.
         public var inFlightMessages: Int
     }
 
-    /// The other members as this leader sees them, in ascending order; empty if it does not lead.
+    /// The other members as the leader sees them, sorted by ID; empty on other servers.
     public var followers: [FollowerStatus] {
         (leadership?.peers ?? []).map { peer in
             var isInstalling = false

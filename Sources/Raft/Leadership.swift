@@ -16,25 +16,24 @@ extension RaftInstance {
         /// Bytes of entries not committed yet.
         var uncommittedBytes = 0
 
-        /// The newest round of heartbeats; only this leader counts it up.
+        /// The number of the latest heartbeat round.
         var round: UInt64 = 0
         /// The start times of the newest rounds; the last one is that of ``round``.
         var roundStarts: [Instant] = []
-        /// The number of rounds remembered: more than a lease's worth unless reads start one every
-        /// 4 ms.
+        /// The number of rounds remembered, which covers a lease unless reads start one every 4 ms.
         ///
-        /// Forgetting a round only makes the lease shorter.
+        /// Forgetting a round only shortens the lease.
         static let roundLimit = 64
         var heartbeatDue: Instant
 
         /// Reads that wait for a round begun after them.
         var reads: [PendingRead] = []
 
-        /// The leadership transfer under way.
+        /// The leadership transfer in progress.
         var transfer: Transfer?
-        /// True once a member was told to stand for election.
+        /// True once a member was told to start an election.
         ///
-        /// That message may arrive late, so the lease is gone for the rest of the term.
+        /// That message may arrive late, so the leader has no lease for the rest of the term.
         var isLeaseVoid = false
 
         func position(of peer: NodeID) -> Int? {
@@ -49,7 +48,7 @@ extension RaftInstance {
         }
     }
 
-    /// A leadership transfer under way.
+    /// A leadership transfer in progress.
     struct Transfer: Sendable {
         let target: NodeID
         let deadline: Instant
@@ -58,7 +57,7 @@ extension RaftInstance {
 
     /// A read that waits for a majority to confirm the leader.
     struct PendingRead: Sendable {
-        /// The server that asked: this one, by ticket, or another one.
+        /// The origin of the read: a local ticket, or another server.
         enum Asker: Sendable {
             case local(ticket: UInt64)
             case remote(NodeID, RequestID)
@@ -67,7 +66,7 @@ extension RaftInstance {
         let asker: Asker
         /// True if the read starts no round of its own and waits for the next one.
         let isPatient: Bool
-        /// The lowest round that confirms the read: the first one begun after it came.
+        /// The first round started after the read arrived, which is the earliest that confirms it.
         let round: UInt64
         /// The index that must be applied before the answer.
         ///
@@ -76,7 +75,7 @@ extension RaftInstance {
         var index: LogIndex?
     }
 
-    /// A read that has its index and waits until this server has applied so far.
+    /// A confirmed read that waits for this server to apply its index.
     struct RipeningRead: Sendable {
         let ticket: UInt64
         let index: LogIndex
@@ -85,23 +84,25 @@ extension RaftInstance {
 
     /// A leader's knowledge of one other member.
     struct Progress: Sendable {
-        /// The way in which entries are sent to it.
+        /// The mode of replication to the member.
         enum Mode: Equatable, Sendable {
-            /// The end of its log is not known: one message at a time.
+            /// The end of the member's log is unknown, so one message is sent at a time.
             case probing(isWaiting: Bool)
-            /// Message after message, without waiting for answers.
+            /// Messages are pipelined without waiting for replies.
             case streaming
-            /// The leader's log no longer reaches back to what it lacks, so it gets a snapshot.
+            /// The entries that the member lacks were compacted, so it gets a snapshot.
             case installing(SnapshotTransfer)
         }
 
         let id: NodeID
-        /// The last index up to which its log is known to agree (`matchIndex`).
+        /// The last index up to which the member's log is known to match (`matchIndex`).
         var match: LogIndex = 0
-        /// The number of times in a row that it has denied entries it had acknowledged.
+        /// The number of consecutive times the member has denied having entries that it
+        /// acknowledged.
         ///
-        /// A reordered message looks the same now and then, so only ``lapseLimit`` in a row count,
-        /// and one for each heartbeat: a server that stood still answers many at once.
+        /// A reordered message can look the same, so only ``lapseLimit`` in a row are conclusive.
+        /// At most one counts per heartbeat interval, because a stalled server answers many
+        /// messages at once.
         private(set) var lapses = 0
         private var nextLapse: Instant
         static let lapseLimit = 8
@@ -111,9 +112,9 @@ extension RaftInstance {
         /// Append messages in flight: the last index and the bytes of each.
         var inFlight: [(lastIndex: LogIndex, bytes: Int)] = []
         var inFlightBytes = 0
-        /// The newest round it has answered.
+        /// The latest heartbeat round that the member has answered.
         var round: UInt64 = 0
-        /// The time of its last message.
+        /// The time of the member's last message.
         var lastContact: Instant
 
         init(id: NodeID, next: LogIndex, at now: Instant) {
@@ -123,14 +124,14 @@ extension RaftInstance {
             nextLapse = now
         }
 
-        /// Notes that it denies entries that it had acknowledged.
+        /// Records that the member denied having entries that it had acknowledged.
         mutating func denies(at now: Instant, _ settings: Settings) {
             guard now >= nextLapse else { return }
             nextLapse = now.advanced(by: .milliseconds(settings.heartbeatMilliseconds))
             lapses = min(lapses + 1, Self.lapseLimit)
         }
 
-        /// Notes that it has all that it had acknowledged.
+        /// Records that the member still has everything that it acknowledged.
         mutating func remembers() { lapses = 0 }
 
         mutating func sent(through lastIndex: LogIndex, bytes: Int) {

@@ -13,8 +13,7 @@ extension RaftInstance {
         private(set) var baseIndex: LogIndex
         private var baseTerm: Term
         private var entries: [Entry]
-        /// Configurations by the index from which they count: that of the base, then one per entry
-        /// that changes it.
+        /// Configurations by the index at which they take effect, starting with that of the base.
         private var configurations: [(index: LogIndex, members: Configuration)]
         /// ``Entry/weight`` of the entries after the snapshot.
         private(set) var bytesSinceSnapshot: Int
@@ -43,10 +42,10 @@ extension RaftInstance {
 
         /// The newest configuration, committed or not.
         var configuration: Configuration { configurations[configurations.count - 1].members }
-        /// The index of the entry that brought the newest configuration.
+        /// The index of the entry that introduced the newest configuration.
         var configurationIndex: LogIndex { configurations[configurations.count - 1].index }
 
-        /// The configuration that counted at `index`.
+        /// Returns the configuration in effect at `index`.
         func configuration(at index: LogIndex) -> Configuration {
             configurations.last { $0.index <= index }?.members ?? configurations[0].members
         }
@@ -114,7 +113,7 @@ extension RaftInstance {
             }
         }
 
-        /// Removes the entries from `index` on, and the configurations that they brought.
+        /// Removes the entries from `index` on, including their configurations.
         mutating func truncate(from index: LogIndex) {
             precondition(index > snapshot.index, "entry \(index) is in the snapshot")
             guard index <= lastIndex else { return }

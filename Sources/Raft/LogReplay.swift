@@ -1,4 +1,4 @@
-// Reads log segments back into a log. Pure, so that simulated and real disks share the code.
+// Rebuilds a log from its segments. It does no I/O, so simulated and real disks share the code.
 
 public import Primitives
 
@@ -12,7 +12,7 @@ extension RaftInstance {
         case batch([Entry])
     }
 
-    /// Reads segments in order and collects the entries that count.
+    /// Reads segments in order and collects the entries that were not overwritten.
     public struct LogReplay: Sendable {
         /// The log so far, without gaps.
         public private(set) var entries: [Entry] = []
@@ -21,7 +21,7 @@ extension RaftInstance {
         /// The highest index that the log had while the segment read last was written.
         public private(set) var highestIndexOfSegment: LogIndex = 0
 
-        /// Begins without an entry.
+        /// Creates an empty replay.
         public init() {}
 
         /// Reads the next segment.

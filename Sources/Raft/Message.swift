@@ -5,8 +5,8 @@ import Primitives
 extension RaftInstance {
     /// A message between two servers: the sender's term and a body.
     ///
-    /// A ``Body/preVoteRequest(_:)`` and the answer that grants it carry the term the candidate
-    /// would stand in.
+    /// A ``Body/preVoteRequest(_:)`` and a reply that grants it carry the candidate's prospective
+    /// term.
     public struct Message: Equatable, Sendable {
         /// The sender's term.
         public var term: Term
@@ -35,16 +35,15 @@ extension RaftInstance {
             case appendResponse(AppendResponse)
             /// Says that the leader is alive, and how much of the receiver's log is committed.
             case heartbeat(commitIndex: LogIndex, round: UInt64)
-            /// Answers heartbeat `round`, with the last index up to which the sender knows its log
-            /// to agree with the leader's. After a restart it knows nothing until an append shows
-            /// it.
+            /// Answers heartbeat `round` with the last index at which the sender's log is known to
+            /// match the leader's. After a restart, that is unknown until an append establishes it.
             case heartbeatResponse(round: UInt64, agreedIndex: LogIndex)
             /// InstallSnapshot (Figure 13).
             case snapshotChunk(SnapshotChunk)
             /// Answers ``snapshotChunk(_:)``: the chunk, and how many bytes of the snapshot have
             /// arrived.
             case snapshotResponse(index: LogIndex, chunkOffset: Int, received: Int)
-            /// Asks the receiver to stand for election at once (dissertation 3.10).
+            /// Asks the receiver to start an election immediately (dissertation 3.10).
             case timeoutNow
             /// Forwards a proposal to the leader.
             case proposal(RequestID, Proposal)
@@ -58,14 +57,13 @@ extension RaftInstance {
         }
     }
 
-    /// A candidate's account of its log.
+    /// A candidate's request for a vote, describing its log.
     public struct VoteRequest: Equatable, Sendable {
-        /// The index of its last entry.
+        /// The index of the candidate's last entry.
         public var lastIndex: LogIndex
-        /// The term of its last entry.
+        /// The term of the candidate's last entry.
         public var lastTerm: Term
-        /// True if the leader itself asked for this election: loyalty to it is then no reason to
-        /// refuse.
+        /// True if the leader asked for this election, so voters may vote despite hearing from it.
         public var isTransfer: Bool
 
         /// Creates the request of a candidate whose log ends with this entry.
@@ -100,7 +98,7 @@ extension RaftInstance {
 
     /// A follower's answer to an append.
     public enum AppendResponse: Equatable, Sendable {
-        /// Its log agrees with the leader's up to and including this index, on disk.
+        /// The follower's log matches the leader's through this index, and is on disk.
         case accepted(match: LogIndex)
         /// Its log has no entry `previous` of the term that the leader named.
         ///
@@ -140,15 +138,15 @@ extension RaftInstance {
         }
     }
 
-    /// The name of a request by one process of a server, so that a late answer is never taken for
-    /// another request's.
+    /// A request ID that is unique across restarts, so that a late reply never matches another
+    /// request.
     public struct RequestID: Equatable, Sendable {
         /// A random number, drawn when the server started.
         public var session: UInt64
         /// The number of the request in that session.
         public var sequence: UInt64
 
-        /// Creates the name of request `sequence` in `session`.
+        /// Creates the ID of request `sequence` in `session`.
         public init(session: UInt64, sequence: UInt64) {
             self.session = session
             self.sequence = sequence
@@ -178,11 +176,11 @@ extension RaftInstance {
     public enum Rejection: UInt8, Error, Equatable, CaseIterable {
         /// No leader is known; try again after an election.
         case noLeader = 1
-        /// The server that was asked does not lead, or has stopped leading.
+        /// The server is not the leader, or is no longer.
         case notLeader = 2
         /// A limit on waiting requests is reached; try again later.
         case busy = 3
-        /// The leader is transferring its leadership; try again at the next one.
+        /// The leader is transferring its leadership; retry with the next leader.
         case transferring = 4
         /// The command is longer than the limit.
         case tooLarge = 5

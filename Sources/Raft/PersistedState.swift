@@ -11,7 +11,7 @@ extension RaftInstance {
         /// The candidate that this server voted for in ``term``.
         public var vote: NodeID?
 
-        /// Creates the state of a server that voted so in `term`.
+        /// Creates a state from a term and a vote.
         public init(term: Term = 0, vote: NodeID? = nil) {
             self.term = term
             self.vote = vote
@@ -26,7 +26,7 @@ extension RaftInstance {
         public var term: Term
         /// The configuration as of that entry.
         public var configuration: Configuration
-        /// The state machine's state; this room does not read its bytes.
+        /// The state machine's state, opaque to this module.
         public var data: [UInt8]
 
         /// Creates a snapshot after entry `index` of `term`; without arguments, one before the
@@ -119,9 +119,9 @@ extension RaftInstance {
         }
     }
 
-    /// The changes that a step must have on disk before any message of it leaves the server.
+    /// The changes that must be on disk before any message of the same step is sent.
     ///
-    /// They are carried out in the order of the fields. A crash may leave any prefix of them done.
+    /// They are written in field order. A crash may leave any prefix of them done.
     public struct Persistence: Equatable, Sendable {
         /// Term and vote, if they changed.
         ///
@@ -155,9 +155,9 @@ extension RaftInstance {
             hardState == nil && snapshot == nil && entries.isEmpty
         }
 
-        /// Returns the last index of a log that ended at `former` before these changes.
+        /// Returns the log's last index after these changes, given that it was `former` before.
         ///
-        /// A server's own snapshot leaves the entries behind it where they are.
+        /// A locally taken snapshot keeps the entries that follow it.
         public func lastIndex(after former: LogIndex) -> LogIndex {
             entries.last?.index ?? max(resetsLog ? 0 : former, snapshot?.index ?? 0)
         }

@@ -10,9 +10,9 @@ public enum RaftError: Error, Equatable, Sendable {
     case termsOutOfOrder(index: UInt64, term: UInt64)
     /// The file's content at `offset` was changed after it was safely on disk.
     case damagedRecord(offset: Int)
-    /// A record is whole, but this version cannot read it.
+    /// A record is intact, but this version cannot read it.
     case unreadableRecord(offset: Int, ProtobufError)
-    /// A setting is outside what keeps the protocol working.
+    /// A setting is outside the range in which the protocol works.
     case setting(name: String, value: Int, allowed: ClosedRange<Int>)
 }
 
@@ -36,7 +36,7 @@ extension RaftError: CustomStringConvertible {
                 + " \(allowed.upperBound)"
         }
     }
-    /// A server that lost part of its log or its vote must not speak for what it once promised.
+    /// The remedy for a lost log or vote: such a server cannot keep its promises under its old ID.
     public static let remedy =
         "remove this node's data directory and let it join again under a new name"
 }

@@ -13,10 +13,10 @@ extension RaftInstance {
             by: .milliseconds(range.lowerBound) + .nanoseconds(extra))
     }
 
-    /// Returns true if this server leads, or has heard its leader within the shortest election
+    /// Returns true if this server is the leader or heard from it within the minimum election
     /// timeout.
     ///
-    /// Then it helps no other server to replace that leader.
+    /// A loyal server refuses to vote for other candidates.
     func isLoyal(at now: Instant) -> Bool {
         role == .leader || now < loyalUntil
     }
@@ -30,7 +30,7 @@ extension RaftInstance {
     var mayStand: Bool {
         var isVoter = configuration.voters.contains(id)
         if !isVoter && log.configurationIndex > commitIndex {
-            // Changes wait for one another: the members before this one are committed.
+            // Only one change is pending at a time, so the previous configuration is committed.
             isVoter = log.configuration(at: log.configurationIndex - 1).voters.contains(id)
         }
         return isVoter && (settings.mayVote || configuration.voters == [id])
@@ -53,7 +53,7 @@ extension RaftInstance {
         }
     }
 
-    /// Lets time pass for a server that cannot stand for election because its disk is busy.
+    /// Advances time while the disk is busy, during which the server cannot start an election.
     mutating func wait(at now: Instant, _ effects: inout [Effect]) {
         expireForwards(at: now, &effects)
         let earliest = now.advanced(by: .milliseconds(settings.electionMilliseconds.lowerBound))
@@ -68,10 +68,10 @@ extension RaftInstance {
         askForPreVotes(except: [id], at: now, &effects)
     }
 
-    /// Asks the voters that have not granted a pre-vote, again after each heartbeat interval.
+    /// Asks the voters that have not granted a pre-vote, repeating every heartbeat interval.
     ///
-    /// A voter may have heard the leader a few milliseconds later than this server, and asking
-    /// costs nothing.
+    /// A voter may have heard from the leader slightly later than this server, and asking is
+    /// harmless.
     private mutating func askForPreVotes(
         except votes: [NodeID], at now: Instant, _ effects: inout [Effect]
     ) {
@@ -166,10 +166,10 @@ extension RaftInstance {
         if configuration.isQuorum(ballots) { becomeLeader(at: now, &effects) }
     }
 
-    /// "If the logs have last entries with different terms, then the log with the later term is
-    /// more up-to-date.
+    /// Returns true if the candidate's log is at least as up-to-date as this one.
     ///
-    /// If the logs end with the same term, then whichever log is longer" (5.4.1).
+    /// "If the logs have last entries with different terms, then the log with the later term is
+    /// more up-to-date. If the logs end with the same term, then whichever log is longer" (5.4.1).
     private func isUpToDate(_ request: VoteRequest) -> Bool {
         (request.lastTerm, request.lastIndex) >= (log.lastTerm, log.lastIndex)
     }

@@ -1,5 +1,5 @@
-// Rounds of heartbeats: they keep followers loyal, tell a leader that it still has a majority
-// (check-quorum, dissertation 6.2), confirm reads, and carry the lease.
+// Heartbeat rounds suppress elections, tell a leader that it still has a majority (check-quorum,
+// dissertation 6.2), confirm reads, and renew the leader's lease.
 
 public import Primitives
 
@@ -57,8 +57,9 @@ extension RaftInstance {
         return confirmed ?? 0
     }
 
-    /// Steps down if a leader has not heard a majority for the shortest election timeout: it can
-    /// commit nothing, and its clients should look elsewhere.
+    /// Steps down if the leader has not heard from a majority for the minimum election timeout.
+    ///
+    /// Such a leader cannot commit anything, and its clients should try another server.
     mutating func checkQuorum(at now: Instant, _ effects: inout [Effect]) {
         guard let leading = leadership else { return }
         let reached = configuration.quorumValue { voter in

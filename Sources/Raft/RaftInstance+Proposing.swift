@@ -52,8 +52,8 @@ extension RaftInstance {
         return .appended(term: ownTerm, index: appendToLog(payload, at: now, &effects))
     }
 
-    /// Handles requests and their answers whatever the terms of the two servers: they claim nothing
-    /// about terms, and a server that lags must be able to ask.
+    /// Handles forwarded requests and their replies regardless of term, so that a lagging server
+    /// can ask.
     mutating func receiveRequest(
         _ body: Message.Body, from sender: NodeID, at now: Instant, _ effects: inout [Effect]
     ) {

@@ -1,7 +1,7 @@
-// Linearizable reads without log entries (dissertation 6.4). The leader notes its commit index,
-// makes sure that it still led after the read was asked for, and the read waits until that index is
-// applied. A read is confirmed by a round of heartbeats begun after it. The leader numbers the
-// rounds, so neither a repeated request nor a late answer can confirm a younger read.
+// Linearizable reads without log entries (dissertation 6.4). The leader records its commit index
+// and confirms that it was still the leader after the read arrived; the read then waits until that
+// index is applied. Confirmation takes a heartbeat round started after the read. Rounds are
+// numbered, so neither a duplicate request nor a late reply can confirm a newer read.
 
 import Primitives
 

@@ -1,5 +1,4 @@
-// Dispatches messages: drops those that must not be heard, compares terms, and calls the rule for
-// each kind.
+// Dispatches messages: drops invalid ones, compares terms, and calls the handler for each kind.
 
 import Primitives
 
@@ -29,9 +28,8 @@ extension RaftInstance {
 
     /// Returns true if this server may adopt the message's newer term.
     ///
-    /// It may not if a candidate sent the message while a leader is heard: a removed or cut-off
-    /// server cannot depose a leader that a majority hears (dissertation 4.2.3). And it may not if
-    /// the message is an answer from a server that is not a member.
+    /// A vote request is ignored while the leader is alive, so that a removed or partitioned server
+    /// cannot depose it (dissertation 4.2.3). Replies from non-members are ignored too.
     private func mayRaiseTerm(_ message: Message, from sender: NodeID, at now: Instant) -> Bool {
         switch message.body {
         case .voteRequest(let request): request.isTransfer || !isLoyal(at: now)
@@ -42,8 +40,8 @@ extension RaftInstance {
 
     /// Tells a leader or candidate of an older term about the newer one (section 5.1).
     ///
-    /// A leader must hear it from any server: one with a newer term would otherwise ignore this
-    /// leader, and be refused pre-votes by the others, for ever.
+    /// Otherwise a server with a newer term would ignore this leader forever, while the others
+    /// refuse its pre-votes.
     private func answerStale(
         _ body: Message.Body, from sender: NodeID, _ effects: inout [Effect]
     ) {

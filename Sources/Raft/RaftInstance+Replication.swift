@@ -128,8 +128,8 @@ extension RaftInstance {
             peer.mode = .streaming
         case .streaming: peer.next = max(peer.next, peer.match + 1)
         case .installing(let transfer):
-            // The transfer ends when the snapshot is installed, or as soon as the log reaches back
-            // to the follower's end.
+            // The transfer ends once the snapshot is installed, or once the log has all that the
+            // follower lacks.
             let isReached = peer.match > 0 && log.term(at: peer.match) != nil
             if isReached || peer.match >= transfer.snapshot.index {
                 peer.beginProbing(from: peer.match + 1)
@@ -166,11 +166,11 @@ extension RaftInstance {
         leadership?.peers[position] = peer
     }
 
-    /// Starts anew with a learner that has lost its log; returns true if it has.
+    /// Restarts replication to a learner that has lost its log, and returns true if it had.
     ///
-    /// A learner without a disk may forget its log: no commit counted on it. A voter may not, so it
-    /// gets no such help (``FollowerStatus/hasForgotten``). That is why the leader has to notice
-    /// the loss before it makes the learner a voter.
+    /// A diskless learner may lose its log, because no commit depends on it. A voter must not, so
+    /// it is only reported (``FollowerStatus/hasForgotten``). The leader must therefore detect the
+    /// loss before promoting the learner.
     private mutating func forgetfulLearner(
         at position: Int, _ lastIndex: LogIndex, _ now: Instant
     ) -> Bool {
@@ -195,7 +195,7 @@ extension RaftInstance {
 }
 
 extension RaftInstance.Progress {
-    /// The same peer with an unknown log, asked first about the entry before `next`.
+    /// Returns this peer's progress reset to an unknown log, probing at the entry before `next`.
     fileprivate func begunAnew(from next: RaftInstance.LogIndex, at now: Instant) -> Self {
         var fresh = Self(id: id, next: next, at: now)
         fresh.round = round

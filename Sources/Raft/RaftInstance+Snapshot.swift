@@ -1,10 +1,10 @@
-// Log compaction and InstallSnapshot (section 7). A snapshot travels in chunks, one at a time, and
-// counts only once it is complete.
+// Log compaction and InstallSnapshot (section 7). A snapshot is sent one chunk at a time, and takes
+// effect only once it is complete.
 
 import Primitives
 
 extension RaftInstance {
-    // MARK: Taking one's own
+    // MARK: Taking a snapshot
 
     /// Asks for a snapshot once the log after the last one has grown long.
     mutating func askForSnapshot(_ effects: inout [Effect]) {
@@ -35,7 +35,7 @@ extension RaftInstance {
         unwritten.snapshot = snapshot
     }
 
-    // MARK: Sending it
+    // MARK: Sending a snapshot
 
     func beginSnapshot(to peer: inout Progress, at now: Instant, _ effects: inout [Effect]) {
         // The transfer keeps its snapshot, even if a newer one is taken meanwhile.
@@ -98,7 +98,7 @@ extension RaftInstance {
         sendChunk(of: current, to: peer.id, &effects)
     }
 
-    // MARK: Receiving it
+    // MARK: Receiving a snapshot
 
     mutating func receiveChunk(
         _ chunk: SnapshotChunk, from leader: NodeID, _ effects: inout [Effect]
@@ -125,8 +125,7 @@ extension RaftInstance {
         install(chunk, from: leader, &effects)
     }
 
-    /// Appends a chunk to the snapshot that it continues, or begins with it if it belongs to
-    /// another snapshot.
+    /// Appends a chunk to the incoming snapshot, starting over if it belongs to a different one.
     ///
     /// - Returns: The number of bytes received of this snapshot.
     private mutating func collect(_ chunk: SnapshotChunk, from leader: NodeID) -> Int {
@@ -137,7 +136,7 @@ extension RaftInstance {
         {
             snapshot = IncomingSnapshot(leader: leader, leaderTerm: term, index: chunk.index)
         }
-        incoming = nil  // Leaves the bytes with one owner, so that they grow in place.
+        incoming = nil  // Keeps the bytes uniquely referenced, so that they grow in place.
         if chunk.offset == snapshot.data.count { snapshot.data += chunk.data }
         let received = snapshot.data.count
         incoming = snapshot

@@ -1,5 +1,5 @@
-// Leadership transfer (dissertation 3.10): the leader takes no more proposals, brings the target's
-// log up to its own, and tells it to stand for election at once.
+// Leadership transfer (dissertation 3.10): the leader stops accepting proposals, brings the
+// target's log up to date, and tells it to start an election immediately.
 
 import Primitives
 
@@ -33,8 +33,7 @@ extension RaftInstance {
         leadership?.transfer = nil
     }
 
-    /// Stands for election without a pre-vote, which the voters would refuse out of loyalty to the
-    /// leader that asks for this.
+    /// Starts an election without a pre-vote, which voters would refuse while the leader is alive.
     mutating func receiveTimeoutNow(
         from sender: NodeID, at now: Instant, _ effects: inout [Effect]
     ) {

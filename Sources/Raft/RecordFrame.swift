@@ -1,22 +1,21 @@
-// The format of a record in a file. A reader can tell a write that a crash cut short from damage to
-// records that were safely on disk.
+// The on-disk record format, which lets a reader distinguish a torn write from later corruption.
 
-/// A record's frame: length, a checksum of the length, a checksum of the content; the content; a
-/// closing byte.
+/// A record's framing: the length, its checksum, the content's checksum, the content, a closing
+/// byte.
 ///
-/// All numbers are 4 bytes, lowest first. A file is written at its end only, one record at a time,
-/// and synced before the next one. So a crash leaves the last record whole, cut, or with sectors of
-/// zeros where blocks never reached the disk; it cannot change a byte or leave a good record behind
-/// a bad one. Any other difference is damage.
+/// All numbers are 4 bytes, little-endian. Records are only appended, and each is synced before the
+/// next. A crash therefore leaves the last record intact, truncated, or with zeroed sectors that
+/// never reached the disk. It cannot alter a byte or leave a good record after a bad one, so any
+/// other difference is damage.
 ///
-/// The closing byte is not zero. So a record whose last, partly filled sector was never written
-/// can't be mistaken for one whose content ends in zeros. (A content that covers a whole sector
-/// with zeros leaves the same doubt in its middle: no entry of the coordinator's does.)
+/// The closing byte is nonzero, so a record whose last sector was never written can't be mistaken
+/// for one whose content ends in zeros. Content that fills a whole sector with zeros would be just
+/// as ambiguous, but no coordinator entry does that.
 public enum RecordFrame {
     /// Bytes before the content.
     public static let headBytes = 12
 
-    /// Bytes behind the content.
+    /// Bytes after the content.
     public static let footBytes = 1
 
     /// The closing byte: any value but zero; half of its bits are set.
@@ -63,7 +62,7 @@ public enum RecordFrame {
         }
         let end = content.upperBound + footBytes
         guard end <= bytes.count else {
-            // A cut record is the last one; if another record follows, the length is wrong.
+            // Only the last record can be truncated; if another follows, the length is wrong.
             return hasRecord(bytes, after: offset) ? .damaged : .torn
         }
         if isSound(bytes, content, at: offset) { return .record(content: content) }

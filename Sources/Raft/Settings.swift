@@ -6,20 +6,20 @@ import Primitives
 extension RaftInstance {
     /// Times and limits of one server; all servers of a cluster should use the same.
     public struct Settings: Equatable, Sendable {
-        /// Milliseconds between a leader's heartbeats: six fit into the shortest election timeout,
-        /// so that a few lost ones depose nobody.
+        /// Milliseconds between heartbeats; six fit in the minimum election timeout, so a few may
+        /// be lost.
         public var heartbeatMilliseconds = 50
 
         /// The range of election timeouts.
         ///
-        /// A follower that has not heard of a leader for so long starts an election. The timeout is
-        /// drawn anew each time, so that two seldom start at once (section 5.2).
+        /// A follower starts an election if it has not heard from a leader for this long. The
+        /// timeout is randomized each time, so that servers rarely start at once (section 5.2).
         ///
-        /// The lower bound also limits how long voters stay loyal to a leader and how long a leader
-        /// stays in office without a majority; the leader's lease is derived from it.
+        /// The lower bound also sets how long voters stay loyal to a leader, how long a leader
+        /// remains without a majority, and the length of the leader's lease.
         public var electionMilliseconds = 300...600
 
-        /// The drift of a clock from true time, at most, in thousandths.
+        /// The maximum clock drift, in thousandths.
         public var clockDriftPerMille = 10
 
         /// True if the leader answers reads by its lease, without asking a majority.
@@ -115,15 +115,15 @@ extension RaftInstance {
 
         var heartbeatInterval: Duration { .milliseconds(heartbeatMilliseconds) }
 
-        /// The time for which a voter is loyal to a leader that it has heard.
+        /// The time after hearing from a leader during which a voter refuses other candidates.
         var loyalty: Duration { .milliseconds(electionMilliseconds.lowerBound) }
 
-        /// The duration of a leader's lease, from the sending of the heartbeats that a majority
+        /// The duration of a leader's lease, from the sending of heartbeats that a majority
         /// answered.
         ///
-        /// Voters stay loyal from their receipt, which is later. In the worst case their clocks run
-        /// fast and the leader's slow by the drift bound; The 5 ms cover the time between reading
-        /// the clock and answering.
+        /// Voters stay loyal from the time of receipt, which is later. The worst case is that their
+        /// clocks run fast and the leader's runs slow, each by the drift bound. The extra 5 ms
+        /// cover the time between reading the clock and answering.
         var lease: Duration {
             let nanoseconds =
                 loyalty.wholeNanoseconds / Int64(1_000 + clockDriftPerMille)

@@ -4,8 +4,8 @@
 public enum WireLimits {
     /// The highest valid term or index.
     ///
-    /// A million a second would take 100,000 years to reach it, so any number above it is an error,
-    /// and counting on from a valid one can't overflow.
+    /// Reaching it would take 100,000 years at a million per second, so a higher number is an
+    /// error. Incrementing a valid one can't overflow.
     public static let number: UInt64 = 1 << 62
     /// Bytes of one command.
     public static let payloadBytes = 16 << 20
