@@ -18,8 +18,8 @@ extension Command {
             writer.message(field: 4) { _ in }
             for address in addresses { writer.part(address, field: 14) }
         case .flushPrefixes(let prefixes, let number):
-            // To former releases, beside which nothing is flushed, it says to unpin a key that
-            // can't be pinned: that changes nothing.
+            // Older releases read this as unpinning an invalid key, which is a no-op. No prefix is
+            // flushed while one of them is a member.
             writer.presentBytes([], field: 51)
             writer.part(Flush(prefixes: prefixes, sweptThrough: number), field: 15)
         case .split(let mark): writer.part(mark, field: 5)
@@ -46,7 +46,7 @@ extension Command {
 
     /// Reads a command that a leader wrote.
     ///
-    /// - Throws: ``ProtobufError`` when the bytes are none, or one of a later release.
+    /// - Throws: ``ProtobufError`` if the bytes are malformed or from a newer release.
     public init(protobuf bytes: [UInt8]) throws(ProtobufError) {
         var reader = ProtobufReader(bytes)
         var command: Command?
@@ -96,7 +96,7 @@ extension Command {
         }
     }
 
-    /// Reads when a command was proposed, in milliseconds since 1970; nil if it has no date.
+    /// Reads a command's proposal time, in milliseconds since 1970; nil if it has none.
     static func date(in bytes: [UInt8]) -> Int64? {
         var reader = ProtobufReader(bytes)
         var date: UInt64?
@@ -112,9 +112,7 @@ extension Command {
         return date.map { Int64(clamping: $0) }
     }
 
-    /// The command as bytes, with the date at which it is proposed.
-    ///
-    /// Members of earlier releases skip what they do not know.
+    /// Encodes the command with its proposal time, a field that older releases skip.
     func protobuf(unixMilliseconds: Int64) -> [UInt8] {
         var writer = ProtobufWriter(capacity: 16)
         writer.presentFixed64(UInt64(clamping: unixMilliseconds), field: Self.dateField)
@@ -173,7 +171,7 @@ private struct Removal: ProtobufMessage {
         try fields.varint(3, &departure)
     }
 
-    /// The command; a departure of a later release is a removal all the same.
+    /// The command; an unknown departure reason from a newer release still removes the member.
     var command: Command {
         let known = UInt8(exactly: departure).flatMap { Departure(rawValue: $0) }
         return .remove(id, life: life, known ?? .died)

@@ -5,50 +5,49 @@ public import Primitives
 
 /// A change of the coordinator's state.
 public enum Command: Equatable, Sendable {
-    /// A member is new, back in another life, or tells other facts of itself; what is its by the
-    /// ring becomes its at once.
+    /// Adds or updates a member, which takes over its arcs immediately, without their items.
     case join(Member)
-    /// The same, but whoever owns something keeps it, until hand-offs move it.
+    /// Adds or updates a member, but arcs keep their owners until hand-offs move them.
     case admit(Member)
-    /// A member is none any more, if it is still in this life.
+    /// Removes a member, if its boot ID still matches.
     case remove(NodeID, life: UInt64, Departure)
-    /// Nothing stored so far counts any more.
+    /// Invalidates all items stored so far.
     case flush
-    /// Nothing stored so far under these prefixes counts any more; all members have removed what
-    /// was flushed up to that entry of the log. It makes no table.
+    /// Invalidates the items under these prefixes, without a new epoch. All members have swept the
+    /// flushes up to log index `sweptThrough`.
     case flushPrefixes([[UInt8]], sweptThrough: UInt64)
-    /// The next epoch, for the sake of somebody's version counter.
+    /// Starts a new epoch, because a node is running out of item versions.
     case renew
-    /// The next epoch, in which clients are told that members are there.
+    /// Starts a new epoch with these member IP addresses, for auto-discovery clients.
     case tell([ToldAddress])
-    /// The arc that a mark lies in is cut there.
+    /// Splits an arc at a mark.
     case split(ArcMark)
-    /// Ranges are cut, and some of them get other owners.
+    /// Splits ranges, and reassigns some of them.
     case arrange(RangeArrangement)
-    /// An arc has these replicas from now on.
+    /// Sets an arc's replicas.
     case replicate(ArcMark, [NodeID])
-    /// Arcs begin to go from the first member to the second, with their items.
+    /// Starts moving arcs and their items from one member to another.
     case beginHandOff([Arc], from: NodeID, to: NodeID, HandOffReason = .balance)
-    /// The second has nearly all: it is the owner from now on.
+    /// Makes the target, which has nearly all items, the owner.
     case switchHandOff(UInt64)
-    /// It has the last changes, too: the hand-off is over.
+    /// Completes a hand-off whose target has the final updates.
     case endHandOff(UInt64)
-    /// The source keeps its arcs.
+    /// Aborts a hand-off; the source keeps its arcs.
     case abortHandOff(UInt64)
-    /// The target, which owns the arcs, will never get the last changes: it begins with nothing.
+    /// Makes the target start empty, because it will never get the final updates.
     case beginCold(UInt64)
-    /// A key is to have copies; makes no table.
+    /// Pins a key, without a new epoch.
     case pin(Pin)
-    /// It is judged by its traffic again; makes no table.
+    /// Unpins a key, without a new epoch.
     case unpin([UInt8])
-    /// Somebody wants the rebalancing otherwise; makes no table.
+    /// Changes an operator override of rebalancing, without a new epoch.
     case steer(OperatorOverrides.Change)
-    /// A lock changes hands, or its queue changes; makes no table.
+    /// Changes a lock's holder or queue, without a new epoch.
     case lock(LockCommand)
 }
 
 extension Command {
-    /// The member that it takes in, or tells other facts of.
+    /// The member that the command adds or updates.
     var newcomer: Member? {
         switch self {
         case .join(let member), .admit(let member): member
@@ -59,24 +58,24 @@ extension Command {
 
 /// The reason why a member was removed.
 public enum Departure: UInt8, CaseIterable, Sendable {
-    /// It said good-bye.
+    /// The member left gracefully.
     case left = 1
-    /// The others hold it for dead.
+    /// The member was declared dead.
     case died
-    /// It answered pings, but had no lease for long.
+    /// The member answered pings, but went too long without a serve lease.
     case leaseless
-    /// Somebody told the cluster to forget it.
+    /// An operator ran `kiln forget`.
     case forgotten
 
-    /// True if the process may still run, and come back with what it has in memory.
+    /// True if the process may still be running, and may return with its items.
     var mayReturn: Bool { self == .died || self == .leaseless }
 }
 
 /// The outcome of a command.
 public enum Outcome: Equatable, Sendable {
-    /// It has made a table of this epoch, or has changed something else while this one held.
+    /// The command took effect; `epoch` is the current epoch afterwards.
     case changed(epoch: UInt64)
-    /// It has changed nothing, for that reason.
+    /// The command changed nothing.
     case unchanged(Reason)
 
     /// The reason why a command changes nothing.
@@ -85,11 +84,11 @@ public enum Outcome: Equatable, Sendable {
         case outdated = 1
         /// There is no cluster yet.
         case noCluster
-        /// No table can be made of it: the last member that owns keys stays, names are unique.
+        /// The routing table would be invalid, for example with no owner or with duplicate names.
         case impossible
-        /// There are as many pins as there may be.
+        /// The pin limit is reached.
         case tooManyPins
-        /// There are as many flushed prefixes as there may be: their items are still being removed.
+        /// The limit on prefix flushes is reached, because their items are still being removed.
         case tooManyFlushes
     }
 }

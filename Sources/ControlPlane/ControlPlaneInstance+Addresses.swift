@@ -1,24 +1,24 @@
-// The addresses of members that clients know by names: each tells the others, and the leader has it
-// agreed on, so that all nodes give clients the same list under the same number.
+// The IP addresses of members that advertise DNS names. Each member gossips its own, and the leader
+// commits them, so that all nodes give clients the same list with the same version.
 
 import Placement
 import Primitives
 import SWIM
 
 extension ControlPlaneInstance {
-    /// Tells the others where clients reach this node.
+    /// Gossips the IP address at which clients reach this node.
     mutating func tell(_ clientIP: String, at now: Instant, _ effects: inout [Effect]) {
         var metadata = swim.myself.metadata
         metadata.clientIP = clientIP
-        // Beside very long names there may be no room for it.
+        // With very long names, the address may not fit in the metadata.
         guard (try? metadata.validate()) != nil else { return }
         stepSWIM(.metadataChanged(metadata), at: now, &effects)
     }
 
-    /// The members' addresses, where they are not what the table says.
+    /// Returns a command to update the members' addresses, if they differ from the table's.
     ///
-    /// They are told anew after each change of members: a node that was of a former release until
-    /// then has forgotten what it was told.
+    /// They are committed again after each membership change, because a node that ran an older
+    /// release until then has not kept them.
     func newAddresses(_ topology: Topology) -> Command? {
         guard
             !topology.toldAddresses.isEmpty || swim.myself.tellsAddress
@@ -29,7 +29,7 @@ extension ControlPlaneInstance {
         let addresses = topology.members.map { member in
             let known = member.id == id ? swim.myself : swim.member(member.id)
             var address = known?.life == member.incarnation ? known?.metadata.clientIP ?? "" : ""
-            // It may have come by way of a former release, which leaves it out.
+            // The metadata may have been relayed by an older release, which drops the address.
             if address.isEmpty, let told = former[member.id], told.life == member.incarnation {
                 address = told.address
             }

@@ -1,30 +1,30 @@
-// Flushes of prefixes: as clients ask this node for them, and as the log orders them. They make no
-// table: epochs, owners and all that goes by them stay as they are, however many there are.
+// Prefix flushes, from client requests to log entries. They create no routing table, so any number
+// of them leaves epochs and ownership unchanged.
 
 import Placement
 import Primitives
 import SWIM
 
-/// Flushes of prefixes that wait for the one under way.
+/// Prefix flushes queued behind the batch in flight.
 struct FlushDesk: Sendable {
     struct Job: Sendable {
         let prefix: [UInt8]
         let ticket: UInt64
     }
 
-    /// Prefixes that go into one entry of the log.
+    /// The maximum number of prefixes per log entry.
     static let batchLimit = 64
-    /// From one proposal to the next, for which further flushes gather: each wakes all loops of the
-    /// cluster, and has each node ask the leader.
+    /// The minimum interval between batches, because each wakes every event loop in the cluster and
+    /// makes every node contact the leader.
     static let pause = Duration.milliseconds(50)
 
     var waiting: [Job] = []
-    /// True while some have been proposed, and their outcome is not known.
+    /// True while a proposed batch has no outcome yet.
     var isUnderWay = false
-    /// The moment from which others may follow.
+    /// The earliest time for the next batch.
     var next = Instant(nanoseconds: .min)
 
-    /// Takes those that have waited longest.
+    /// Removes and returns the oldest queued flushes.
     mutating func takeBatch() -> [Job] {
         let batch = Array(waiting.prefix(Self.batchLimit))
         waiting.removeFirst(batch.count)
@@ -44,10 +44,10 @@ extension ControlPlaneInstance {
         proposeFlushes(at: now, &effects)
     }
 
-    /// The reason why some member may not carry out flushes of prefixes; nil where all do.
+    /// Returns the reason why some member might not apply prefix flushes; nil if all do.
     ///
-    /// One of a former release would go on serving what has ended. The release of one that has just
-    /// restarted is not that of the life in the table.
+    /// An older release would keep serving flushed items. A member that has just restarted may run
+    /// a different release than the process in the table.
     func refusal(ofFlushesBy topology: Topology) -> Answer.Refusal? {
         var refusal: Answer.Refusal?
         for member in topology.members {
@@ -64,7 +64,7 @@ extension ControlPlaneInstance {
         return refusal
     }
 
-    /// Proposes what has gathered, unless it is too soon.
+    /// Proposes the queued flushes, unless it is too soon.
     mutating func proposeFlushes(at now: Instant, _ effects: inout [Effect]) {
         guard !flushes.isUnderWay, !flushes.waiting.isEmpty, now >= flushes.next else { return }
         let batch = flushes.takeBatch()
@@ -75,7 +75,7 @@ extension ControlPlaneInstance {
             for: .flushes(batch.map(\.ticket)), at: now, &effects)
     }
 
-    /// Something has become of the flushes that were proposed last.
+    /// Handles the outcome of the batch in flight.
     mutating func finishFlushes(
         _ tickets: [UInt64], _ answer: Answer, number: UInt64, at now: Instant,
         _ effects: inout [Effect]
@@ -93,7 +93,7 @@ extension ControlPlaneInstance {
 
     // MARK: The log
 
-    /// Carries out an entry of the log.
+    /// Applies a flush entry.
     mutating func flush(
         _ prefixes: [[UInt8]], sweptThrough swept: UInt64, at index: UInt64, _ time: EventTime,
         _ effects: inout [Effect]
@@ -110,31 +110,29 @@ extension ControlPlaneInstance {
         return outcome
     }
 
-    /// The flushes that this node's shards are to know.
+    /// The flushes that this node's shards must know.
     var knownFlushes: ClusterFlushes {
         ClusterFlushes(
             state.flushes.flushes, newest: state.flushes.newest, gaps: flushGaps)
     }
 
-    /// Notes whether this node goes on with a memory that may lack flushes which its shards do not
-    /// know.
+    /// Counts a gap if `next` may lack flushes that this node's shards have not seen.
     ///
-    /// So it may where a former release has led the cluster, which does not remember them, or where
-    /// too many were made while this node was away.
+    /// That can happen if an older release, which does not track flushes, has led the cluster, or
+    /// if too many flushes occurred while this node was down.
     mutating func noteFlushGap(before next: FlushMemory) {
         let hasGap = next.hasGap(
             after: state.flushes, known: knownFlush, applied: appliedIndex)
-        // Before there is a table, nothing is stored but what a former process has left.
+        // Before the first table, the only stored items are those of a previous process.
         if (state.topology != nil || member.heirOf != 0) && hasGap { flushGaps += 1 }
     }
 
-    /// The shards have removed all that was flushed by prefixes up to this number.
+    /// Records that the shards have swept all prefix flushes up to this number.
     mutating func flushesSwept(through number: UInt64) { sweptFlush = max(sweptFlush, number) }
 
-    /// Flushes that nobody needs any more, once no others have come for a while; only for the
-    /// leader.
+    /// Returns a command that forgets swept flushes, once no new flush has come for a while.
     ///
-    /// Others that come all the time take them along.
+    /// Only the leader calls this. While flushes keep coming, their own commands do the forgetting.
     mutating func sweptFlushes(_ topology: Topology, at now: Instant) -> Command? {
         guard !state.flushes.flushes.isEmpty, let leaderState else { return nil }
         guard leaderState.lastFlush?.number == state.flushes.latest else {

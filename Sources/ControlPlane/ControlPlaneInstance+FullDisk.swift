@@ -1,4 +1,4 @@
-// A server whose disk takes nothing more: it says nothing that counts, and goes on to serve.
+// A server whose disk is full stops voting and acknowledging entries, but keeps serving.
 
 import Placement
 import Primitives
@@ -6,10 +6,9 @@ import Raft
 import SWIM
 
 extension ControlPlaneInstance {
-    /// The disk takes nothing more: what this server would acknowledge could be lost.
+    /// Gives up the vote, because anything this server acknowledged could be lost.
     ///
-    /// It says nothing as a voter any more, and becomes a learner as soon as the leader has seen to
-    /// it.
+    /// It stays silent as a voter until the leader demotes it to a learner.
     mutating func giveUpVote(at now: Instant, _ effects: inout [Effect]) {
         guard hasDisk else { return }
         hasDisk = false
@@ -22,14 +21,15 @@ extension ControlPlaneInstance {
         drain(at: now, &effects)
     }
 
-    /// True if this server would decide alone, and has lost its disk: a lock or a table of which
-    /// nothing is left after its restart would come back as another one.
+    /// True if this server is the only voter and has lost its disk, so it must commit nothing.
     ///
-    /// It goes on to give leases by what is decided. Nobody can take its place: its disk says that
-    /// it votes alone, so it would lead again. One that begins with a full disk still takes its own
-    /// place in the table where no other node serves: else nobody would.
+    /// A lock or table that was not on disk could be decided differently after a restart. The
+    /// server still grants leases based on the committed state. No other server can replace it,
+    /// because its disk says that it is the only voter, so it would lead again.
     ///
-    /// One whose vote is void only reads of a time when it decided alone, and must apply all of it.
+    /// There are two exceptions. A server that starts with a full disk still adds itself to the
+    /// table if no other node serves. And a server with a void vote is only replaying a time when
+    /// it was the only voter, and must apply all of it.
     var decidesNothing: Bool {
         guard gaveUpVoteAt != nil, !identity.isVoteVoid, raft.configuration.voters == [id],
             let topology = state.topology
@@ -41,7 +41,7 @@ extension ControlPlaneInstance {
         }
     }
 
-    /// Drops decisions that the disk did not take; nobody has been told of them.
+    /// Drops the entries that did not reach the disk; no one has been told about them.
     private mutating func forgetUnwritten() {
         leaderState?.pendingRemovals = []
         let persistedIndex = persistedIndex
@@ -58,10 +58,11 @@ extension ControlPlaneInstance {
             && raft.configuration != outdatedConfiguration
     }
 
-    /// The leader answers a request of that moment: this server is no voter.
+    /// Records the leader's confirmation, for a request sent at `clock`, that this server is no
+    /// voter.
     ///
-    /// Its own log may not say so yet, and without a word from it a new leader would never send it
-    /// the entry that does.
+    /// Its own log may not show that yet, and while it stays silent a new leader would never send
+    /// it the entry that does.
     mutating func voteIsMissedNoMore(asOf clock: Int64) {
         guard let gaveUpVoteAt, clock >= gaveUpVoteAt.nanoseconds else { return }
         outdatedConfiguration = raft.configuration

@@ -1,8 +1,8 @@
-// Hand-offs: what source and target say goes to the leader, which makes tables of it.
+// Hand-offs: the source and the target report to the leader, which advances the routing table.
 //
-// Between the switch and its end the target owns the arcs and serves them from the moment at which
-// it has the last changes: these prove that the source has stopped. The hand-off ends only when the
-// change of owners is settled as well, so that nothing is withheld again afterwards.
+// Between the switch and the end, the target owns the arcs. It serves them as soon as it has the
+// final updates, which prove that the source has stopped. The hand-off ends only once the ownership
+// change is also settled, so that the arcs never become unavailable again.
 
 import Placement
 public import Primitives
@@ -12,7 +12,7 @@ import SWIM
 extension ControlPlaneInstance {
     // MARK: The node
 
-    /// Takes what this node's data plane says of a hand-off.
+    /// Handles a hand-off report from this node's data plane.
     mutating func report(
         _ report: HandOffReport, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -22,26 +22,26 @@ extension ControlPlaneInstance {
         switch report.news {
         case .delivered:
             guard handOff.target == id else { return }
-            // The last changes may come before the table that says who owns the arcs.
+            // The final updates may arrive before the table that makes this node the owner.
             handOffs.delivered = max(handOffs.delivered, report.id)
             continueDelivery(at: now, &effects)
         case .caughtUp:
-            // A former owner that may still serve the arcs that this node has gained would not be
-            // stopped by it.
+            // Wait until this node's own claim is settled: the hand-off would not stop a previous
+            // owner that may still serve the arcs.
             guard handOff.phase == .copying,
                 topology.ownershipEpoch(of: handOff) <= servableEpoch
             else { return }
             tell(report, at: now, &effects)
         case .undelivered:
-            // Delivered arcs stay delivered.
+            // Ignore it if the final updates have already arrived.
             guard handOffs.delivered != report.id else { return }
             tell(report, at: now, &effects)
         case .failed: tell(report, at: now, &effects)
         }
     }
 
-    /// Serves what has been delivered as soon as all loops know that this node owns it, and says so
-    /// once everybody does.
+    /// Serves delivered arcs once all event loops know the new owner, and reports once that is
+    /// settled.
     mutating func continueDelivery(at now: Instant, _ effects: inout [Effect]) {
         guard handOffs.delivered > 0, let topology = state.topology,
             let handOff = topology.handOffs.first(where: { $0.id == handOffs.delivered }),
@@ -84,12 +84,12 @@ extension ControlPlaneInstance {
             }
         guard isForSenderToSay else { return }
         handOffs.note(report, at: now)
-        // Nobody serves the arcs until this has led to something.
+        // Act immediately, because the arcs may be unavailable until the next step.
         leaderState?.nextLook = now
         govern(at: now, &effects)
     }
 
-    /// Returns the next command for a hand-off, by the latest news of it.
+    /// Returns the command that advances a hand-off, based on its latest report.
     mutating func nextStep(_ topology: Topology, at now: Instant) -> Command? {
         for handOff in topology.handOffs {
             switch (handOff.phase, handOffs.news(of: handOff.id, at: now)) {
@@ -109,7 +109,7 @@ extension ControlPlaneInstance {
         return nil
     }
 
-    /// The next hand-off that brings the cluster nearer to where it should be.
+    /// Returns the next hand-off that brings the cluster closer to balance.
     mutating func nextHandOff(_ topology: Topology, at now: Instant) -> Command? {
         handOffs.measure(topology.handOffs, at: now)
         guard settings.movesItems, !state.operatorOverrides.isPaused else { return nil }
@@ -119,15 +119,15 @@ extension ControlPlaneInstance {
         func isReady(_ member: NodeID) -> Bool {
             alive.contains(member) && !scheduler.isPaused(member, at: now)
         }
-        // Once the keys are where they should be, their load may move some.
+        // Balance by load only once the key shares are balanced.
         let next =
             rebalancing.isDone
             ? heat.next(topology, at: now, isReady)
             : rebalancing.next(
                 part: scheduler.part, drainsOnly: now < scheduler.returnEnd,
                 after: scheduler.lastFailure, isReady)
-        // A hand-off that the table has no room for now, say because a restarted node has yet to
-        // join, would be asked for again and again, and nothing that comes behind it.
+        // Skip a hand-off that the table would reject, for example because a restarted node has not
+        // rejoined. It would be proposed forever and block the rest.
         if case .beginHandOff(let arcs, let source, let target, _) = next,
             (try? topology.beginningHandOff(of: arcs, from: source, to: target)) == nil
         {
@@ -136,7 +136,7 @@ extension ControlPlaneInstance {
         return next
     }
 
-    /// The time for which nothing is rebalanced yet, as a member that was lost may come back.
+    /// Returns how much longer rebalancing waits for a lost member to come back.
     public func returnPatience(at now: Instant) -> Duration {
         max(.zero, now.duration(to: max(now, handOffs.returnEnd)))
     }

@@ -1,19 +1,19 @@
-// Decisions from before this start of the node: they are applied again, and are no news.
+// Entries committed before this process started are replayed, and not reported as new events.
 
 import Placement
 import Primitives
 import Raft
 
-/// The part of the log that is older than a start.
+/// The part of the log that predates this process.
 struct History: Sendable {
-    /// The last entry of it.
+    /// The index of the last such entry.
     var end: RaftInstance.LogIndex
-    /// True once a leader has said how far the others were.
+    /// True once a leader has reported its commit index.
     var isComplete = false
 }
 
 extension ControlPlaneInstance {
-    /// The first entries that a leader sends tell what was decided while this node was away.
+    /// Extends the history to the commit index in the first append received from a leader.
     mutating func extendHistory(by message: RaftInstance.Message) {
         guard var history, !history.isComplete, case .append(let append) = message.body else {
             return
@@ -35,7 +35,7 @@ extension ControlPlaneInstance {
         return time
     }
 
-    /// Says what a command has changed in the table, and about a member.
+    /// Emits the events for a command's changes to the table and to a member.
     func announce(
         _ command: Command, _ before: Topology, _ after: Topology, _ time: EventTime,
         _ effects: inout [Effect]
@@ -49,7 +49,7 @@ extension ControlPlaneInstance {
         effects.append(.happened(event, time))
     }
 
-    /// Says that a table came whole; right after a start that is what was to be expected.
+    /// Reports a table restored from a snapshot, unless the node has just started.
     mutating func announceTable(
         _ topology: Topology, asOf index: RaftInstance.LogIndex, _ effects: inout [Effect]
     ) {
@@ -59,18 +59,18 @@ extension ControlPlaneInstance {
         history?.end = max(end, index)
     }
 
-    /// Says once how far this node has come.
+    /// Ends the history, and reports once that this node has caught up.
     mutating func endHistory(_ effects: inout [Effect]) {
         guard let history else { return }
         self.history = nil
-        // A node that founds a cluster, or begins with it, has missed nothing.
+        // A founding node has missed nothing.
         guard history.end > 0, let topology = state.topology else { return }
         effects.append(.happened(.caughtUp(epoch: topology.epoch)))
     }
 
-    /// A command for the log, with the date where this node knows it.
+    /// Encodes a command for the log, with a timestamp if the wall clock is known.
     ///
-    /// Locks change hands thousands of times a second, and nobody is told of it.
+    /// Most lock commands get none: they are not events, and may occur thousands of times a second.
     func dated(_ command: Command, at now: Instant) -> [UInt8] {
         guard let dateOfZero, command.isEvent else { return command.protobuf }
         return command.protobuf(unixMilliseconds: dateOfZero + now.nanoseconds / 1_000_000)

@@ -1,13 +1,13 @@
-// The leader's part in locks: it renews them, and ends those that nobody renews.
+// The leader renews locks, and expires those that are not renewed.
 
 import Primitives
 import Raft
 
 extension ControlPlaneInstance {
-    /// Marks Raft's tickets for renewals; see ``lockTicket``.
+    /// The bit that marks Raft tickets for renewals; see ``lockTicket``.
     static let renewalTicket: UInt64 = 1 << 62
 
-    /// Notes whose time begins with an entry.
+    /// Updates the lock timers for an applied entry.
     mutating func windClock(
         _ command: LockCommand, _ outcome: LockTable.Outcome, _ grants: [LockTable.Grant],
         at now: Instant
@@ -33,7 +33,7 @@ extension ControlPlaneInstance {
         lockClock?.restart(lock, at: now)
     }
 
-    /// Somebody's time may be over, and that of the next one has begun, if there is one.
+    /// Drops the timer of a released lock, or restarts it for the next holder.
     private mutating func handOnClock(
         of name: [UInt8], _ grants: [LockTable.Grant], at now: Instant
     ) {
@@ -44,10 +44,10 @@ extension ControlPlaneInstance {
         if grants.contains(where: { $0.name == name }) { lockClock?.restart(lock, at: now) }
     }
 
-    /// Proposes the end of locks whose time is over, and has the log say what is left of others.
+    /// Proposes expiring overdue locks, and logging the remaining time of silent ones.
     mutating func endLocks(at now: Instant, _ effects: inout [Effect]) {
-        // A leader that has just been deposed may not have drawn its conclusions yet. Its successor
-        // knows of renewals that it does not, and must not be handed its judgement.
+        // A just-deposed leader may still have its timers. It must not forward expiries to its
+        // successor, which may know of later renewals.
         guard raft.role == .leader, lockClock?.term == raft.term else { return }
         guard let found = lockClock?.look(at: state.locks, now) else { return }
         if !found.ended.isEmpty { propose(.expire(found.ended), at: now, &effects) }
@@ -64,9 +64,9 @@ extension ControlPlaneInstance {
             &effects)
     }
 
-    /// Begins to count, as the leader of a new term.
+    /// Starts the lock timers for a new term as leader.
     mutating func beginLockClock(in term: UInt64, at now: Instant) {
-        // The last leader before this one that has had something decided.
+        // Find the latest earlier term that has an entry in the log.
         var index = raft.lastIndex
         while let late = raft.term(at: index), late >= term { index -= 1 }
         lockClock = LockClock(
@@ -76,12 +76,12 @@ extension ControlPlaneInstance {
 
     // MARK: Renewals
 
-    /// A holder is still there: it is told so when a quorum has confirmed that this server leads.
+    /// Handles a renewal, which is answered once a quorum has confirmed this server's leadership.
     mutating func receive(
         _ renewal: LockRenewal, from sender: NodeID, at now: Instant, _ effects: inout [Effect]
     ) {
         guard lockClock != nil, renewals.count < settings.lockRequestLimit else { return }
-        // A longer time harms nobody, whatever comes of it.
+        // Extending the timer early is safe, whatever the outcome.
         if let lock = state.locks.lock(renewal.name), lock.token == renewal.token,
             lockClock?.hasGivenUp(lock) == false
         {
@@ -93,7 +93,7 @@ extension ControlPlaneInstance {
         stepRaft(.read(ticket: ticket), at: now, &effects)
     }
 
-    /// All that was committed when the renewal came is applied, and this server leads.
+    /// Answers a renewal once leadership is confirmed and all earlier commits are applied.
     mutating func answerRenewal(
         _ ticket: UInt64, isConfirmed: Bool, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -112,7 +112,7 @@ extension ControlPlaneInstance {
         guard lockClock?.hasGivenUp(lock) == false else { return .notFound }
         let hasAged = lockClock?.hasAged(lock) == true
         lockClock?.restart(lock, at: now)
-        // A request for no time asks whether its client has the lock at all.
+        // A renewal for 0 seconds only checks that the client holds the lock.
         guard renewal.seconds != 0 else { return .renewed }
         return renewal.seconds == lock.holder.seconds && !hasAged ? .renewed : .needsEntry
     }

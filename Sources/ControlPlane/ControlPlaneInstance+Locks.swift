@@ -1,14 +1,14 @@
-// Locks. Whoever gets one is decided by the log alone (LockTable); this file is about the time
-// before and after: a client's request goes to the leader until it is decided, by an entry that
-// each node applies and the client's node answers by. Entries name the request, so one that was
-// proposed twice, or after its client had gone, gives nothing away for longer than a round trip.
+// Lock requests. The log alone decides who gets a lock (`LockTable`); this file handles the request
+// before and after that. A request is sent to the leader until an entry decides it, and the
+// client's node replies when it applies that entry. Entries identify their request, so a duplicate,
+// or a request whose client has gone, holds a lock for at most one round trip.
 
 import Placement
 import Primitives
 import Raft
 
 extension ControlPlaneInstance {
-    /// Marks Raft's tickets that belong to requests about locks: they carry the request's number.
+    /// The bit that marks Raft tickets for lock requests; the other bits hold the request number.
     static let lockTicket: UInt64 = 1 << 63
 
     // MARK: Requests
@@ -41,7 +41,7 @@ extension ControlPlaneInstance {
 
     private var lockPatience: Duration { .milliseconds(settings.lockPatienceMilliseconds) }
 
-    /// The client of a request has gone: nobody waits for the answer.
+    /// Cancels the request of a client that has disconnected.
     mutating func abandon(_ ticket: UInt64, at now: Instant, _ effects: inout [Effect]) {
         if let job = pendingLocks.jobs.first(where: { $0.ticket == ticket }) {
             pendingLocks[job.caller.request] = nil
@@ -51,7 +51,7 @@ extension ControlPlaneInstance {
         }
     }
 
-    /// Puts a request to whoever decides.
+    /// Sends a request to the leader.
     private mutating func sendToLeader(
         _ number: UInt64, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -99,7 +99,7 @@ extension ControlPlaneInstance {
             .propose(.command(dated(.lock(command), at: now)), ticket: ticket), at: now, &effects)
     }
 
-    /// One that was not taken is put again soon; of one that was, the entry tells.
+    /// Schedules a quick retry of a rejected proposal; an appended one is answered by its entry.
     mutating func lockProposalAnswered(
         _ ticket: UInt64, _ outcome: RaftInstance.ProposalOutcome, at now: Instant
     ) {
@@ -138,9 +138,9 @@ extension ControlPlaneInstance {
         effects.append(.answered(ticket: job.ticket, answer))
     }
 
-    // MARK: What clients leave behind
+    // MARK: Requests of disconnected clients
 
-    /// Gives back what a client that has gone had, or will be given.
+    /// Withdraws an acquire request, releasing the lock if it was or will be granted.
     private mutating func takeBack(
         _ job: LockJob, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -208,11 +208,11 @@ extension ControlPlaneInstance {
             return deliverGrant(token, of: name, to: caller, at: now, &effects)
         }
         guard let job = pendingLocks[caller.request] else {
-            // Its client has gone, or has its answer: requests may be proposed twice.
+            // The client has gone or was already answered, because a request may be proposed twice.
             guard case .acquire(let name, _, _) = command, outcome == .queued else { return }
             return takeBack(name, caller, at: now, &effects)
         }
-        // A withdrawal was no answer to the request itself.
+        // A withdrawal does not answer the request itself.
         if case .withdraw = command { return }
         switch outcome {
         case .granted: break
@@ -252,7 +252,7 @@ extension ControlPlaneInstance {
             pendingLocks[number]?.needsEntry = true
             sendToLeader(number, at: now, &effects)
         case (.notFound, .acquire), (.otherToken, .acquire):
-            // It was over before this node heard of it: the client goes on waiting.
+            // The lock expired before this node learned of the grant, so the client keeps waiting.
             pendingLocks[number]?.unconfirmed = nil
             pendingLocks[number]?.patienceEnd = max(job.patienceEnd, job.waitEnd)
             sendToLeader(number, at: now, &effects)
@@ -262,7 +262,7 @@ extension ControlPlaneInstance {
         }
     }
 
-    /// A client of this node has a lock; where nobody waits for it any more, it is given back.
+    /// Delivers a granted lock to its client, or releases it if the client has gone.
     private mutating func deliverGrant(
         _ token: UInt64, of name: [UInt8], to caller: LockCaller, at now: Instant,
         _ effects: inout [Effect]
@@ -270,8 +270,8 @@ extension ControlPlaneInstance {
         guard let job = pendingLocks[caller.request] else {
             return takeBack(name, caller, at: now, &effects)
         }
-        // A node that was cut off, or whose disk stood still, may learn of it when it is long over.
-        // Any other one that has its lease has heard of the leader just now.
+        // After a partition or a disk stall, the grant may have expired long ago, so confirm it
+        // with the leader. Otherwise, a node with a lease has heard from the leader recently.
         guard appliesLate || now >= lease.end else {
             return finish(job, .lock(.held(token: token)), &effects)
         }
@@ -281,8 +281,8 @@ extension ControlPlaneInstance {
         sendToLeader(caller.request, at: now, &effects)
     }
 
-    /// The table of locks, or who is a member, has changed other than by a command on locks: those
-    /// who wait may wait no more.
+    /// Rechecks pending requests after a snapshot or membership change, which may have changed the
+    /// queues.
     mutating func reviewLocks(hasSkippedEntries: Bool, at now: Instant, _ effects: inout [Effect]) {
         let patienceEnd = now.advanced(by: lockPatience)
         for job in pendingLocks.jobs {

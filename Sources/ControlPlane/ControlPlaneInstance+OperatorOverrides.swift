@@ -1,5 +1,5 @@
-// The inputs of the rebalancing: the nodes' load, and the weight that the table gives a member.
-// That is its own, or the one that an operator has set, once that costs nothing.
+// The inputs of rebalancing: the nodes' load and their weights. A weight is the member's own or an
+// operator's override, which enters the table once that loses no items.
 
 import Placement
 import Primitives
@@ -7,7 +7,7 @@ import Raft
 import SWIM
 
 extension ControlPlaneInstance {
-    /// Tells the leader how much this node has to do.
+    /// Reports this node's load to the leader.
     mutating func report(
         _ operations: UInt64, _ arcs: [HeatReport.Arc], at now: Instant, _ effects: inout [Effect]
     ) {
@@ -19,12 +19,12 @@ extension ControlPlaneInstance {
         send(.heatReport(report), to: leader, &effects)
     }
 
-    /// The weight of a member that comes, or tells other facts of itself.
+    /// Returns the weight to record for a member that joins or changes.
     ///
-    /// Whoever has weight 0 owns nothing at once, and others would begin with nothing: so one that
-    /// is to own nothing keeps its weight until hand-offs have taken everything from it.
+    /// Weight 0 would reassign its arcs immediately, without their items. So a draining member
+    /// keeps its weight until all its arcs are handed off.
     func weight(of member: Member, _ topology: Topology) -> Int {
-        // Of a cluster whose other owners are gone somebody has to own the keys.
+        // Ignore a drain if no other owner is alive.
         let isDraining =
             state.operatorOverrides.isDraining(member.id, life: member.incarnation)
             && topology.members.contains { other in
@@ -35,7 +35,7 @@ extension ControlPlaneInstance {
         guard wanted == 0, settings.movesItems, let index = topology.memberIndex(of: member.id),
             case let present = topology.members[index], present.weight > 0,
             present.incarnation == member.incarnation,
-            // Arcs on their way to it would go to a member that has none of the items.
+            // Arcs being handed to it would otherwise go to a member that has none of their items.
             topology.owns(present.id)
                 || topology.handOffs.contains(where: { $0.target == present.id })
         else { return wanted }

@@ -1,12 +1,12 @@
-// Ranges that grow: every owner counts what its ranges hold and says where it would have them cut;
-// the leader cuts them. Hand-offs then bring parts to those who have least (Rebalancing).
+// Splitting of growing ranges. Each owner counts its ranges' items and suggests split keys, and the
+// leader splits them. `Rebalancing` then moves ranges to the members with the fewest items.
 
 public import Placement
 public import Primitives
 import Raft
 
 extension ControlPlaneInstance {
-    /// Tells the leader what this node's ranges hold.
+    /// Reports the item counts of this node's ranges to the leader.
     mutating func report(
         _ samples: [RangeSample], _ epoch: UInt64, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -14,7 +14,7 @@ extension ControlPlaneInstance {
             topology.epoch == epoch, let leader = raft.leader
         else { return }
         let owners = topology.members.count { $0.weight > 0 }
-        // Overrides cut ranges, too, but by hand.
+        // Do not count the manual splits made by overrides.
         let count = topology.ring.splits.count + 1
         let report = RangeReport(
             life: identity.life, epoch: epoch,
@@ -26,7 +26,7 @@ extension ControlPlaneInstance {
         send(.rangeReport(report), to: leader, &effects)
     }
 
-    /// Returns the items in each range, as far as this node knows: only a leader does.
+    /// Returns the item count of each range, which only the leader knows.
     public func rangeCounts(at now: Instant) -> [RangeCount] { ranges.latest(at: now) }
 
     /// The next change of ranges, if an owner has one that is too large.

@@ -32,7 +32,7 @@ extension ControlPlaneInstance {
         case .lock: return
         case .forget(let name):
             let node = Member.id(ofName: name)
-            // If most members are gone the rest are not declared dead: they stay suspect.
+            // If most members are down, they stay suspect instead of being declared dead.
             guard node != id, swim.member(node)?.status != .alive else {
                 return refuse(.memberAlive)
             }
@@ -40,7 +40,7 @@ extension ControlPlaneInstance {
                 swim.member(node) != nil || topology.memberIndex(of: node) != nil
                 || raft.configuration.members.contains(node)
             guard isKnown else { return refuse(.noSuchMember) }
-            // The leader knows no lease of a node that it has not heard: it waits by itself.
+            // There is no need to wait for the member's lease here; the leader accounts for it.
             let life = topology.memberIndex(of: node).map { topology.members[$0].incarnation }
             command = .remove(node, life: life ?? 0, .forgotten)
         }
@@ -64,7 +64,7 @@ extension ControlPlaneInstance {
         tickets.firstIndex { $0.number == number }.map { tickets.remove(at: $0).kind }
     }
 
-    // MARK: What becomes of proposals
+    // MARK: Outcomes of proposals
 
     mutating func proposalAnswered(
         _ ticket: UInt64, _ outcome: RaftInstance.ProposalOutcome, at now: Instant,
@@ -77,7 +77,7 @@ extension ControlPlaneInstance {
         switch outcome {
         case .appended(let term, let index):
             guard index > appliedIndex else {
-                // It was applied before the answer came, as always where the leader decides alone.
+                // The entry was applied before this answer, as always happens with a single voter.
                 let entry = recentOutcomes.last { $0.index == index && $0.term == term }
                 let answer = entry.map { Answer($0.outcome) } ?? .unknown
                 return finish(purpose, answer, index: index, at: now, &effects)
@@ -105,7 +105,7 @@ extension ControlPlaneInstance {
         pending.removeAll { $0.index <= entry.index }
         for proposal in done {
             guard proposal.index == entry.index, proposal.term == entry.term else {
-                // Another entry stands where it stood.
+                // A different entry was committed at the proposal's index.
                 finish(proposal.purpose, .refused(.noLeader), at: now, &effects)
                 continue
             }
@@ -113,10 +113,10 @@ extension ControlPlaneInstance {
         }
     }
 
-    /// Entries whose outcomes are remembered: an answer is hardly later than so many.
+    /// The number of outcomes remembered; an answer is rarely more entries late than this.
     private static let recentLimit = 64
 
-    /// A snapshot has come in place of the entries: nobody can tell what they did.
+    /// Fails the proposals whose entries a snapshot replaced, because their outcome is unknown.
     mutating func loseProposals(
         through index: UInt64, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -133,20 +133,20 @@ extension ControlPlaneInstance {
             return finishFlushes(tickets, answer, number: index, at: now, &effects)
         }
         guard case .request(let request, let ticket) = purpose else { return }
-        // A flush is done when nobody serves anything older.
+        // A flush is complete only once no node serves older items.
         guard request == .flush, case .done(let epoch) = answer else {
             return effects.append(.answered(ticket: ticket, answer))
         }
         spread(ticket, epoch, at: now)
     }
 
-    // MARK: What has to reach every owner
+    // MARK: Requests that must reach every owner
 
-    /// Answers a flush once every owner has the table of its epoch, or knows it by its number.
+    /// Defers a flush's answer until every owner has installed its epoch or knows its number.
     mutating func spread(
         _ ticket: UInt64, _ epoch: UInt64, flush: UInt64? = nil, at now: Instant
     ) {
-        // Who does not hear of it has no lease by then.
+        // By this deadline, any node that has not learned of the flush has lost its lease.
         let patience =
             settings.leaseAskMilliseconds + (flush == nil ? 0 : settings.flushPatienceMilliseconds)
         spreading.append(
@@ -157,7 +157,7 @@ extension ControlPlaneInstance {
         askAt = now
     }
 
-    /// The leader says what every node that may serve knows.
+    /// Answers the requests that, according to the leader, have reached every lease holder.
     mutating func finishSpreading(
         _ news: LeaseResponse, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -165,7 +165,7 @@ extension ControlPlaneInstance {
             request.flush.map { $0 <= news.spreadFlush } ?? (request.epoch <= news.spreadEpoch)
         }
         for request in spreading where isSpread(request) {
-            // A member may have come back in a former release since it was asked for.
+            // A member may have restarted with an older release since the request.
             let isDone =
                 request.flush == nil
                 || state.topology.map { refusal(ofFlushesBy: $0) == nil } ?? false
@@ -186,7 +186,7 @@ extension ControlPlaneInstance {
                 .answered(ticket: request.ticket, .incomplete(epoch: request.epoch)))
         }
         spreading.removeAll { $0.deadline <= now }
-        // A node that waits for the others asks how far they are more often than the lease needs.
+        // While requests are waiting, poll the leader more often than the lease requires.
         if !spreading.isEmpty, askAt > now.advanced(by: .milliseconds(20)) {
             askAt = now.advanced(by: .milliseconds(20))
         }

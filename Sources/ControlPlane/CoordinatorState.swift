@@ -1,4 +1,4 @@
-// The state machine under the log: the cluster's table, changed by one command after another.
+// The replicated state machine: the routing table and the other state that commands change.
 
 public import Placement
 import Primitives
@@ -7,25 +7,25 @@ import Primitives
 ///
 /// Equal logs give equal states: what is applied is a pure function of state and command.
 public struct CoordinatorState: Equatable, Sendable {
-    /// The cluster's number; 0 for a node that has not joined one.
+    /// The cluster's ID; 0 for a node that has not joined one.
     public private(set) var cluster: UInt64 = 0
-    /// Members, ring, overrides and the past of all arcs; nil before the cluster is founded.
+    /// Members, ring, overrides and arc history; nil before the cluster is founded.
     public private(set) var topology: Topology?
-    /// Flushes of prefixes that somebody may not have carried out yet.
+    /// Prefix flushes that some member may not have applied yet.
     public private(set) var flushes = FlushMemory()
-    /// Keys that are to have copies.
+    /// The pinned keys.
     public private(set) var pins = PinTable()
-    /// Operators' wishes for the rebalancing.
+    /// The operators' overrides of rebalancing.
     public private(set) var operatorOverrides = OperatorOverrides()
-    /// Locks that are held, and who waits for them.
+    /// The held locks and their waiters.
     public private(set) var locks = LockTable()
 
-    /// The state of a node that knows nothing yet.
+    /// Creates the empty state of a node without a cluster.
     public init() {}
 
-    /// The state in which a cluster begins.
+    /// Creates the initial state of a new cluster.
     ///
-    /// - Throws: ``PlacementError`` where `founder` alone makes no table: it has to own keys.
+    /// - Throws: ``PlacementError`` if `founder` alone cannot form a table, as with weight 0.
     public init(
         founding cluster: UInt64, _ founder: Member, _ ring: RingSettings
     ) throws(PlacementError) {
@@ -46,13 +46,13 @@ public struct CoordinatorState: Equatable, Sendable {
         } catch { return .unchanged(.impossible) }
     }
 
-    /// Applies the flush of some prefixes, which stands at `index` of the log; the table stays.
+    /// Applies a prefix flush, leaving the routing table unchanged.
     ///
     /// - Parameters:
-    ///   - prefixes: The prefixes; none, to forget those that nobody needs any more.
-    ///   - swept: All members have removed what was flushed up to this entry.
-    ///   - index: The flush's number.
-    /// - Returns: The outcome for its caller.
+    /// - prefixes: The prefixes; empty to only forget swept flushes.
+    /// - swept: All members have swept the flushes up to this log index.
+    /// - index: The entry's log index, which is the flush's number.
+    /// - Returns: The outcome.
     public mutating func flush(
         _ prefixes: [[UInt8]], sweptThrough swept: UInt64, at index: UInt64
     ) -> Outcome {
@@ -61,13 +61,13 @@ public struct CoordinatorState: Equatable, Sendable {
         return hasRoom ? .changed(epoch: topology.epoch) : .unchanged(.tooManyFlushes)
     }
 
-    /// Applies a command on locks, which stands at `index` of the log.
+    /// Applies a lock command.
     ///
     /// - Parameters:
-    ///   - command: The command.
-    ///   - index: The token of whoever gets a lock by it.
-    ///   - grants: Receives who, of those that waited, has a lock now.
-    /// - Returns: Its outcome, for its caller.
+    /// - command: The command.
+    /// - index: The entry's log index, which is the token of any lock that it grants.
+    /// - grants: Receives the waiters that now hold a lock.
+    /// - Returns: The outcome.
     public mutating func apply(
         _ command: LockCommand, at index: UInt64, grants: inout [LockTable.Grant]
     ) -> LockTable.Outcome {
@@ -77,7 +77,7 @@ public struct CoordinatorState: Equatable, Sendable {
             grants: &grants)
     }
 
-    /// Applies a command about pins and wishes; nil for one that has nothing to do with them.
+    /// Applies a pin or override command; nil for any other command.
     private mutating func applyBesideTable(_ command: Command, _ epoch: UInt64) -> Outcome? {
         let reason: Outcome.Reason?
         switch command {
@@ -95,7 +95,7 @@ extension Topology {
         memberIndex(of: node).map { members[$0].incarnation == life } ?? false
     }
 
-    /// The topology after `command`; nil where it changes nothing.
+    /// Returns the topology after `command`; nil if it changes nothing.
     fileprivate func after(_ command: Command) throws(PlacementError) -> Topology? {
         switch command {
         case .join(let member):
@@ -126,7 +126,8 @@ extension Topology {
         }
     }
 
-    /// The members with this one as it is now; nil where that is known, or a later life came first.
+    /// Returns the members with this one added or updated; nil if unchanged or its boot ID is
+    /// stale.
     private func with(_ member: Member) -> [Member]? {
         guard !members.contains(where: { $0.isSame(as: member) }) else { return nil }
         if let present = memberIndex(of: member.id) {
@@ -135,8 +136,9 @@ extension Topology {
         return members.filter { $0.id != member.id } + [member]
     }
 
-    /// The overrides by which everybody that stays keeps what it owns, whatever the ring of the new
-    /// members says; those there are where that takes more than a table has.
+    /// Returns overrides that keep every remaining member's arcs in place under the new ring.
+    ///
+    /// If that needs too many overrides, it returns the current ones.
     private func keepingOwners(_ members: [Member]) throws(PlacementError) -> [Override] {
         let kept = try OverridePlan(self, members: members).overrides
         return kept.count <= Topology.overrideLimit ? kept : overrides
@@ -155,18 +157,18 @@ extension CoordinatorState {
             writer.part(WrittenOverride(change), field: 55)
         }
         for lock in locks.locks { writer.part(lock, field: 60) }
-        // Present even where there is nothing to tell: former releases leave it out.
+        // Written even if empty, because its absence identifies an older release.
         writer.part(flushes, field: 65)
         return writer.bytes
     }
 
-    /// Reads a snapshot; no bytes are the state of a node that knows nothing.
+    /// Reads a snapshot; empty bytes give the empty state.
     ///
     /// - Parameters:
-    ///   - bytes: The snapshot.
-    ///   - index: The last entry of the log that it stands for. Where a former release wrote it,
-    ///     nobody knows what was flushed by prefixes up to there.
-    /// - Throws: ``PlacementError`` where the bytes are no state.
+    /// - bytes: The snapshot.
+    /// - index: The snapshot's last log index. If an older release wrote it, the prefix flushes up
+    ///   to that index are unknown.
+    /// - Throws: ``PlacementError`` if the bytes are not a valid state.
     public init(snapshot bytes: [UInt8], at index: UInt64 = 0) throws(PlacementError) {
         var reader = ProtobufReader(bytes)
         var content: [UInt8]?
@@ -176,7 +178,7 @@ extension CoordinatorState {
                 switch field.number {
                 case 1: cluster = try reader.fixed64(field)
                 case 2: content = try reader.bytes(field, limit: bytes.count)
-                // Left out: pins and overrides that no command could have made.
+                // Invalid pins and overrides are dropped.
                 case 50: _ = pins.set(try reader.part(field))
                 case 55:
                     let written: WrittenOverride = try reader.part(field)

@@ -11,51 +11,50 @@ public enum Event: Equatable, Sendable {
     case founded(cluster: UInt64)
     /// The node has learnt which cluster it belongs to.
     case clusterLearnt(UInt64)
-    /// A table followed another, by that command.
+    /// The command produced a new routing table.
     case tableChanged(epoch: UInt64, Command)
-    /// That command has taken a member into the table, or has changed what the table says of it.
+    /// A member was added to the table or updated in it.
     case memberAdmitted(epoch: UInt64, Member, before: Member?, isDrained: Bool)
-    /// All that was decided before this node started is applied here.
+    /// Everything committed before this node started has been applied.
     case caughtUp(epoch: UInt64)
-    /// A table came whole, as this node was far behind.
+    /// The table was restored from a snapshot, because this node was far behind.
     case tableRestored(epoch: UInt64)
-    /// Another server leads, or none is known.
+    /// The leader has changed; nil if none is known.
     case leaderChanged(NodeID?, term: UInt64)
     /// The members that vote have changed.
     case votersChanged([NodeID])
-    /// The table has no room for a member of that weight: the member stays as it was, or outside.
+    /// The table has no room for a member of that weight, so it was not added or updated.
     case memberRefused(Member)
-    /// Membership thinks otherwise of a member.
+    /// A member's SWIM status has changed.
     case memberChanged(name: String, SWIMInstance.Status)
-    /// A member answers over streams and not by datagram, or does so again.
+    /// A member answers over TCP but not UDP (true), or UDP works again (false).
     case datagramsBlocked(name: String, SWIMInstance.Address, Bool)
-    /// Nobody answers this node, or somebody does again.
+    /// No member answers this node (true), or some do again (false).
     case deaf(Bool)
-    /// More than half of the members are doubted, or no longer.
+    /// Removals are suspended because most members are unresponsive (true), or resumed (false).
     case removalsFrozen(Bool)
-    /// This node may serve what it owns, or no longer.
+    /// This node gained (true) or lost (false) its serve lease.
     case leaseHeld(Bool)
-    /// The disk takes nothing more: the node goes on without a vote.
+    /// The disk is full, so the node continues without a vote.
     case voteGivenUp
-    /// A key is to have copies, or is no longer.
+    /// A key was pinned or unpinned.
     case pinChanged(Command)
-    /// Somebody wants the rebalancing otherwise.
+    /// An operator changed an override of rebalancing.
     case steered(OperatorOverrides.Change)
-    /// Nothing stored so far under these prefixes counts any more.
+    /// The items under these prefixes were invalidated.
     case flushed([[UInt8]])
-    /// Somebody took the lock of that name away from its holder.
+    /// An operator broke the lock with this name.
     case lockSeized([UInt8])
 }
 
-/// The time at which something happened, as far as the log tells.
+/// The time of an event, as recorded in the log.
 public struct EventTime: Equatable, Sendable {
-    /// The date in milliseconds since 1970, by the clock of the node that asked for it; nil for
-    /// what happens now, and for entries that have no date.
+    /// Milliseconds since 1970 by the proposer's clock; nil for local events and undated entries.
     public var unixMilliseconds: Int64?
-    /// True if it was decided before this node started, and is no news.
+    /// True if the entry was committed before this process started.
     public var isHistory = false
 
-    /// Now, or at that date.
+    /// Creates an event time; without arguments, the present.
     public init(unixMilliseconds: Int64? = nil, isHistory: Bool = false) {
         (self.unixMilliseconds, self.isHistory) = (unixMilliseconds, isHistory)
     }
@@ -63,21 +62,21 @@ public struct EventTime: Equatable, Sendable {
 
 /// The reason why a node must stop.
 public enum StopReason: Equatable, Sendable {
-    /// Another process had its name first, at that address.
+    /// Another process, at this address, already uses the node's name.
     case nameTaken(by: SWIMInstance.Address)
-    /// An entry that its own cluster had committed cannot be read.
+    /// A committed entry cannot be read.
     case unreadableEntry(index: UInt64)
 }
 
 /// The reason why a control plane could not start.
 public enum ControlPlaneError: Error, Equatable, Sendable {
-    /// The snapshot on disk holds no state.
+    /// The snapshot on disk is invalid.
     case unreadableSnapshot(PlacementError)
-    /// Membership refuses its settings or facts.
+    /// SWIM rejects its settings or the node's metadata.
     case membership(SWIMError)
-    /// Consensus refuses its settings or what the disk gave back.
+    /// Raft rejects its settings or the state on disk.
     case consensus(RaftError)
-    /// The node alone makes no table.
+    /// The node cannot form a routing table by itself.
     case cannotFound(PlacementError)
 }
 
@@ -85,7 +84,8 @@ extension ControlPlaneError: CustomStringConvertible {
     /// The cause, for the log.
     public var description: String {
         switch self {
-        case .unreadableSnapshot(let error): "the snapshot on disk is no cluster state: \(error)"
+        case .unreadableSnapshot(let error):
+            "the snapshot on disk is not a valid cluster state: \(error)"
         case .membership(let error): "membership: \(error)"
         case .consensus(let error): "consensus: \(error)"
         case .cannotFound(let error):

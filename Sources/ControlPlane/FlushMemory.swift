@@ -1,8 +1,8 @@
-// The flushes of prefixes that a cluster remembers: beside its table, so that as many may come as
-// like, and in its log, so that every node learns of them before it may serve, however long it was
-// away.
+// The prefix flushes that a cluster remembers. They are kept outside the routing table, so they can
+// be frequent, and in the log, so every node learns them before serving, however long it was down.
 //
-// A flush is remembered as long as anybody may still have, or be sent, what it has ended.
+// A flush is remembered as long as any node may still hold, or be sent, an item that it
+// invalidated.
 
 import Algorithms
 import Placement
@@ -10,35 +10,35 @@ public import Primitives
 
 /// The part of the coordinator's state that remembers flushes of prefixes.
 public struct FlushMemory: Equatable, Sendable {
-    /// Flushes that some member may not have carried out yet, in the order of their numbers.
+    /// Flushes that some member may not have applied yet, sorted by number.
     public private(set) var flushes: [PrefixFlush] = []
-    /// Of flushes up to this number some may be forgotten.
+    /// Flushes up to this number may have been forgotten.
     public private(set) var forgotten: UInt64 = 0
 
-    /// No flush.
+    /// Creates an empty list.
     public init() {}
 
-    /// The number of the last one that is remembered; 0 where there is none.
+    /// The number of the latest remembered flush; 0 if there is none.
     var latest: UInt64 { flushes.last?.number ?? 0 }
 
-    /// The number of the newest there may have been.
+    /// The highest number that any flush may have had.
     var newest: UInt64 { max(latest, forgotten) }
 
-    /// Adds the flush of some prefixes, and forgets what nobody needs any more.
+    /// Adds a flush of some prefixes, and forgets flushes that are no longer needed.
     ///
     /// - Parameters:
-    ///   - prefixes: The prefixes; none, to forget only.
-    ///   - number: The flush's place in the log.
-    ///   - swept: All members have removed what was flushed up to this number.
-    ///   - topology: The table that holds.
-    /// - Returns: True if there was room for all the prefixes; else none of them was added.
+    /// - prefixes: The prefixes; empty to only forget.
+    /// - number: The flush's log index.
+    /// - swept: All members have swept the flushes up to this number.
+    /// - topology: The current table.
+    /// - Returns: True if all the prefixes fit; otherwise none was added.
     mutating func add(
         _ prefixes: [[UInt8]], number: UInt64, sweptThrough swept: UInt64, _ topology: Topology
     ) -> Bool {
         forget(sweptThrough: swept, topology)
         guard prefixes.count <= PrefixFlush.limit else { return false }
-        // A flush ends all that an older one has ended under a longer prefix. In order, a prefix
-        // comes before all that begin with it: none of those between them begins otherwise.
+        // A flush supersedes older flushes of longer prefixes. In sorted order, a prefix is
+        // directly followed by all strings that start with it, so a binary search finds it.
         var fresh: [[UInt8]] = []
         func isCovered(_ prefix: [UInt8]) -> Bool {
             let next = fresh.partitioningIndex { prefix.lexicographicallyPrecedes($0) }
@@ -56,7 +56,7 @@ public struct FlushMemory: Equatable, Sendable {
         return true
     }
 
-    /// Tells whether some would be forgotten that all members have swept.
+    /// Returns true if any flush could be forgotten, given what all members have swept.
     func hasSwept(through swept: UInt64, _ topology: Topology) -> Bool {
         var next = self
         next.forget(sweptThrough: swept, topology)
@@ -64,8 +64,8 @@ public struct FlushMemory: Equatable, Sendable {
     }
 
     private mutating func forget(sweptThrough swept: UInt64, _ topology: Topology) {
-        // A member that was taken out may come back with what it has in memory. Where the memory
-        // fills up on its account, that is void then (``hasGap(after:known:applied:)``).
+        // A removed member may return with its items, so keep flushes for it. If the list fills up,
+        // its items are discarded instead (``hasGap(after:known:applied:)``).
         guard topology.formerOwners.isEmpty || flushes.count > PrefixFlush.limit / 2 else {
             return
         }
@@ -77,13 +77,13 @@ public struct FlushMemory: Equatable, Sendable {
         flushes = Array(rest)
     }
 
-    /// Tells whether a node that goes on with this memory may miss a flush.
+    /// Checks whether a node that adopts this list may miss a flush.
     ///
     /// - Parameters:
-    ///   - former: The node's memory so far.
-    ///   - known: Its shards know all flushes up to this number.
-    ///   - applied: It has applied the log up to here.
-    /// - Returns: True if there may be one that nobody tells it of.
+    /// - former: The node's previous list.
+    /// - known: Its shards know all flushes up to this number.
+    /// - applied: It has applied the log up to this index.
+    /// - Returns: True if a flush that the node does not know may have been forgotten.
     func hasGap(after former: FlushMemory, known: UInt64, applied: UInt64) -> Bool {
         forgotten > max(known, applied)
             || former.flushes.contains {
@@ -96,8 +96,7 @@ public struct FlushMemory: Equatable, Sendable {
 extension FlushMemory: ProtobufMessage {
     package static var blank: Self { Self() }
 
-    /// The memory of a state that a former release has written: it tells nothing of flushes up to
-    /// there.
+    /// Creates the list for an older release's snapshot, which records no flushes up to `number`.
     init(forgottenThrough number: UInt64) { forgotten = number }
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {

@@ -1,42 +1,42 @@
-// Estimates how long hand-offs take, learnt from those that a node has seen in its table.
+// Estimates the duration of hand-offs from those that this node has observed.
 public import Primitives
 
-/// An estimate of the time that hand-offs take.
+/// An estimate of hand-off duration.
 ///
-/// Each has a part that its size does not matter to: four tables that all nodes have to learn. The
-/// rest goes by its bytes. Before much was seen that is a guess, which every hand-off corrects.
+/// A hand-off has a fixed cost, for distributing four tables, plus a cost per byte. The latter
+/// starts as a guess, which every observed hand-off refines.
 public struct HandOffPace: Sendable {
     /// Seconds that a hand-off without items takes.
     private static let emptySeconds = 0.3
-    /// The guess: so many bytes are counted as if they had moved in so many seconds.
+    /// The initial guess, counted like an observed hand-off.
     private static let guess = (bytes: 64e6, seconds: 0.5)
-    /// Seconds from the switch to the hand-off's end, before any was seen.
+    /// The initial guess for the seconds from the switch to the end.
     private static let gapSeconds = 0.1
-    /// The part of the ring that one hand-off moves, about: the leader makes each take a second.
+    /// The typical share of the ring per hand-off; the leader sizes them to take about a second.
     private static let part = 0.2
-    /// Hand-offs that count: later ones tell more of the load as it is.
+    /// The number of recent hand-offs used for the estimate.
     private static let memory = 16
 
     private var running: [(id: UInt64, since: Instant, bytes: Double, switched: Instant?)] = []
     private var seen: [(bytes: Double, seconds: Double, gap: Double)] = []
 
-    /// Nothing has been seen.
+    /// Creates an estimate without observations.
     public init() {}
 
-    /// A hand-off of about so many bytes begins.
+    /// Records the start of a hand-off of about `bytes`.
     public mutating func begin(_ id: UInt64, bytes: Double, at now: Instant) {
-        // One that this node has not seen end was followed by a table that came whole.
+        // A snapshot can hide a hand-off's end, so limit the list.
         if running.count >= Self.memory { running.removeFirst() }
         running.append((id, now, bytes, nil))
     }
 
-    /// Its arcs have their new owner, who does not serve them yet.
+    /// Records a hand-off's switch of ownership.
     public mutating func change(_ id: UInt64, at now: Instant) {
         guard let place = running.firstIndex(where: { $0.id == id }) else { return }
         running[place].switched = now
     }
 
-    /// A hand-off is over; only one that has moved everything tells how long that takes.
+    /// Records the end of a hand-off; only a completed one updates the estimate.
     public mutating func end(_ id: UInt64, isComplete: Bool, at now: Instant) {
         guard let place = running.firstIndex(where: { $0.id == id }) else { return }
         let ended = running.remove(at: place)
@@ -51,8 +51,7 @@ public struct HandOffPace: Sendable {
         Double(end.nanoseconds - start.nanoseconds) / 1e9
     }
 
-    /// Seconds that it takes to move so many bytes and so much of the ring from one member to
-    /// another.
+    /// Returns the estimated seconds to move these bytes and this share of the ring.
     public func seconds(moving bytes: UInt64, share: Double) -> Double {
         let moved = seen.reduce(Self.guess.bytes) { $0 + $1.bytes }
         let took = seen.reduce(Self.guess.seconds) { $0 + $1.seconds }
@@ -60,11 +59,9 @@ public struct HandOffPace: Sendable {
         return count * Self.emptySeconds + Double(bytes) * took / moved
     }
 
-    /// The amount by which the hit ratio of a second falls, at most, when so much of the ring has
-    /// to move.
+    /// Returns the worst one-second drop in hit ratio when this share of the ring moves.
     ///
-    /// From the switch until the new owner has the last changes, reads of what moves are misses.
-    /// That is over before the hand-off ends.
+    /// Reads of the moving keys miss from the switch until the new owner has the final updates.
     public func dip(moving share: Double) -> Double {
         let gaps = seen.reduce(Self.gapSeconds) { $0 + $1.gap } / Double(seen.count + 1)
         return min(share, Self.part) * min(1, gaps)

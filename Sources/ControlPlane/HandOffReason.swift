@@ -4,15 +4,14 @@
 public enum HandOffReason: Hashable, Sendable {
     /// The target owns less than its part of the keys, or the source more.
     case balance
-    /// The source is to own nothing.
+    /// The source is being drained.
     case drain
-    /// The source has so much to do, in percent of its fair share of all load.
+    /// The source is overloaded, at this percentage of its fair share of the load.
     case load(percent: Int)
-    /// The target is about to give away busy arcs, and would own too few keys, or the source too
-    /// many: these are hardly asked for.
+    /// Cold arcs move in exchange for busy ones, to keep the key shares even.
     case exchange
 
-    /// True if the nodes' load asks for it, not what they own.
+    /// True if the hand-off balances load rather than key shares.
     public var isForLoad: Bool {
         switch self {
         case .balance, .drain: false
@@ -38,7 +37,7 @@ extension HandOffReason {
         if case .load(let percent) = self { UInt64(clamping: percent) } else { 0 }
     }
 
-    /// A reason by its numbers; one of a later release is `balance`: nothing depends on it.
+    /// Decodes a reason; an unknown code becomes `balance`, since the reason is only informational.
     init(code: UInt64, percent: UInt64) {
         switch code {
         case 1: self = .drain

@@ -1,11 +1,11 @@
-// A node's record of hand-offs beside the table: the latest reports, and members that have to wait.
+// A node's hand-off state outside the routing table: the latest reports and retry backoffs.
 
 import Placement
 import Primitives
 
-/// News of the hand-offs that the table tells of.
+/// Tracks reports on running hand-offs, and sizes and schedules the next ones.
 struct HandOffScheduler: Sendable {
-    /// Members that could not take part in a hand-off, and for how long they are left alone.
+    /// The backoff of a member after a failed hand-off.
     private struct Pause: Sendable {
         let id: NodeID
         var until: Instant
@@ -25,36 +25,36 @@ struct HandOffScheduler: Sendable {
         let counts: [RangeCount]
     }
 
-    /// News that is older says nothing any more: whoever has some repeats it.
+    /// Reports expire after this time; senders repeat them while they apply.
     private static let newsLife: Duration = .milliseconds(500)
-    /// The first pause after a failure; each is twice as long as the one before.
+    /// The first backoff in milliseconds, which doubles after each failure.
     private static let firstPause = 1_000
 
-    /// The newest hand-off to this node whose last changes are here.
+    /// The latest hand-off to this node whose final updates have arrived.
     var delivered: UInt64 = 0
-    /// The last plan and its inputs: planning takes a while.
+    /// The last plan and its inputs, cached because planning is slow.
     private var plan: (for: Basis, needed: Rebalancing)?
-    /// The part of the ring that the next hand-off moves, at most.
+    /// The maximum share of the ring that the next hand-off moves.
     private(set) var part = Self.parts.first
-    /// Until then nothing is evened out: a member that was lost may come back.
+    /// Rebalancing waits until this time, because a lost member may come back.
     private(set) var returnEnd = Instant(nanoseconds: .min)
     private var running: [(id: UInt64, since: Instant)] = []
     private var news: [(report: HandOffReport, at: Instant)] = []
     private var paused: [Pause] = []
-    /// Pairs whose last hand-off failed, the latest last.
+    /// Pairs whose last hand-off failed, most recent last.
     private var failures: [Pair] = []
     private static let failureLimit = 256
 
-    /// A hand-off should take a second or some more.
+    /// The initial, minimum and maximum share of the ring per hand-off, aiming at a second or more.
     ///
-    /// It is then small enough to be over soon and to cost little when it fails, and so large that
-    /// not all time goes into beginning and ending. Each looks through all items of its source:
-    /// where there are many, smaller ones take hardly less.
+    /// That is small enough to make a failure cheap, and large enough to amortize the fixed cost.
+    /// Each hand-off scans all items of its source, so on a full node smaller ones are hardly
+    /// faster.
     private static let parts = (first: 0.1, least: 0.05, most: 0.25)
     private static let quick: Duration = .seconds(1)
     private static let slow: Duration = .seconds(10)
 
-    /// A member was lost, has come or will not come any more.
+    /// Starts or ends the wait for a lost member when membership changes.
     mutating func note(_ command: Command, patience: Duration, at now: Instant) {
         switch command {
         case .remove(_, _, let departure):
@@ -77,7 +77,7 @@ struct HandOffScheduler: Sendable {
         return needed
     }
 
-    /// Sizes the next hand-offs by how long those took that are over.
+    /// Adjusts the size of future hand-offs to the duration of finished ones.
     mutating func measure(_ present: [HandOff], at now: Instant) {
         for item in running where !present.contains(where: { $0.id == item.id }) {
             let took = item.since.duration(to: now)
@@ -100,12 +100,12 @@ struct HandOffScheduler: Sendable {
         news.first { $0.report.id == id && now < $0.at.advanced(by: Self.newsLife) }?.report.news
     }
 
-    /// Forgets what was said of hand-offs that are over.
+    /// Drops the reports on finished hand-offs.
     mutating func forget(allBut present: [HandOff]) {
         news.removeAll { item in !present.contains { $0.id == item.report.id } }
     }
 
-    /// A hand-off has failed: its target is left alone for a while, `limit` milliseconds at most.
+    /// Records a failed hand-off, and backs off its target for at most `limit` milliseconds.
     mutating func noteFailure(of handOff: HandOff, at now: Instant, limit: Int) {
         let pair = Pair(source: handOff.source, target: handOff.target)
         failures.removeAll { $0 == pair }
@@ -119,17 +119,17 @@ struct HandOffScheduler: Sendable {
             Pause(id: id, until: now.advanced(by: .milliseconds(next)), milliseconds: next))
     }
 
-    /// One has succeeded.
+    /// Records a successful hand-off, clearing its backoff.
     mutating func noteSuccess(of handOff: HandOff) {
         paused.removeAll { $0.id == handOff.target }
         failures.removeAll { $0 == Pair(source: handOff.source, target: handOff.target) }
     }
 
-    /// Ranks the last failure between these two, unless a hand-off has succeeded since: 0 for none,
-    /// and the higher the later it was.
+    /// Ranks a pair's last failure: higher if more recent, and 0 if it has none or has succeeded
+    /// since.
     ///
-    /// Two members that can't reach each other while all others hear both would otherwise be tried
-    /// again for ever, and nobody else.
+    /// Without this, two members that cannot reach each other would be retried forever, starving
+    /// others.
     func lastFailure(from source: NodeID, to target: NodeID) -> Int {
         failures.firstIndex(of: Pair(source: source, target: target)).map { $0 + 1 } ?? 0
     }

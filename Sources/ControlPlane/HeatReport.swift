@@ -1,36 +1,36 @@
-// A node's load as it tells the leader, so that arcs can follow it.
+// The load that a node reports to the leader, for load-based rebalancing.
 
 public import Placement
 package import Primitives
 
-/// The load of a node, and the arcs that make the most of it.
+/// The load of a node, and its busiest arcs.
 public struct HeatReport: Equatable, Sendable {
     /// One arc that the node owns.
     public struct Arc: Equatable, Sendable {
-        /// Names it, also after the next change of tables.
+        /// The arc's identifier, which stays valid across table changes.
         public var mark: ArcMark
-        /// Operations a second that the owner has done for it.
+        /// Operations per second on the arc.
         public var operations: UInt64
-        /// Operations a second on the one key with the most.
+        /// Operations per second on the arc's hottest key.
         public var largestKey: UInt64
 
-        /// Notes the counts of an arc.
+        /// Creates an arc's entry.
         public init(_ mark: ArcMark, operations: UInt64, largestKey: UInt64) {
             (self.mark, self.operations, self.largestKey) = (mark, operations, largestKey)
         }
     }
 
-    /// Most arcs of a report.
+    /// The maximum number of arcs per report.
     public static let arcLimit = 64
 
-    /// The life of the node's name that reports.
+    /// The reporting node's boot ID.
     public var life: UInt64
-    /// Operations a second that it has done, for whatever keys.
+    /// The node's total operations per second.
     public var operations: UInt64
-    /// Its heaviest arcs, the first the heaviest.
+    /// The node's busiest arcs, busiest first.
     public var arcs: [Arc]
 
-    /// Puts a report together.
+    /// Creates a report.
     public init(life: UInt64, operations: UInt64, arcs: [Arc]) {
         (self.life, self.operations, self.arcs) = (life, operations, arcs)
     }
@@ -40,7 +40,7 @@ public struct HeatReport: Equatable, Sendable {
 extension HeatReport: ProtobufMessage {
     package static var blank: Self { Self(life: 0, operations: 0, arcs: []) }
 
-    /// More operations a second are counted as these: sums of all nodes' fit into 64 bits.
+    /// Rates are clamped to this, so that their sum over all nodes fits in 64 bits.
     fileprivate static let operationLimit: UInt64 = 1 << 44
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {

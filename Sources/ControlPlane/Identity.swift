@@ -1,28 +1,28 @@
-// A node's identity: what it must find again after a restart.
+// A node's identity, which is stored across restarts.
 
 import Placement
 public import Primitives
 import Raft
 
-/// A node's name, its cluster, and which of its lives this is.
+/// A node's name, cluster and boot ID.
 public struct Identity: Equatable, Sendable {
-    /// The unique name; the node's number follows from it.
+    /// The unique name, from which the node's ID is derived.
     public var name: String
-    /// The cluster it belongs to; 0 while it belongs to none.
+    /// The cluster's ID; 0 until the node has joined one.
     public var cluster: UInt64
-    /// This process: higher than those of earlier ones of the name.
+    /// The boot ID, which is higher than that of every earlier process with this name.
     public var life: UInt64
     /// The incarnation that the node last claimed in SWIM, or a higher one.
     public var incarnation: UInt64
-    /// True if an earlier life of the name may have promised what this disk does not know of.
+    /// True if a previous process may have voted or acknowledged entries that this disk lacks.
     ///
-    /// Then it has no say in consensus until it has caught up with a log by which it has no vote.
+    /// The node then cannot vote until it has caught up with a log in which it is not a voter.
     public var isVoteVoid = false
 
-    /// The node's number.
+    /// The node's ID.
     public var id: NodeID { Member.id(ofName: name) }
 
-    /// Names a life of a node.
+    /// Creates an identity.
     public init(name: String, cluster: UInt64 = 0, life: UInt64, incarnation: UInt64 = 1) {
         self.name = name
         self.cluster = cluster
@@ -45,7 +45,7 @@ extension Identity: ProtobufMessage {
     /// The identity as the bytes of a file, framed like a record of the log.
     public var framed: [UInt8] { RecordFrame.encode(protobuf) }
 
-    /// Reads what ``framed`` wrote; nil where the bytes are anything else.
+    /// Reads what ``framed`` wrote; nil if the bytes are invalid.
     public init?(framed bytes: [UInt8]) {
         guard case .record(let content) = RecordFrame.read(bytes, at: 0) else { return nil }
         do throws(ProtobufError) {

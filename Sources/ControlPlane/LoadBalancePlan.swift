@@ -1,10 +1,9 @@
-// Plans the moves of arcs that even out the load: worked out in one go from what all nodes have
-// counted, so that one with three times its share gives to several others without a new count in
-// between.
+// Plans the arc moves that even out the load. One plan covers all nodes' reports, so a node with
+// three times its share can unload to several others without waiting for new reports.
 //
-// Busy arcs go to who has least to do; one that is too much for anybody is cut. The keys
-// themselves stay even, or the ring's own balance would undo it: where a node would own too few or
-// too many, arcs that are hardly asked for go the other way first.
+// Busy arcs go to the least loaded nodes, and an arc too busy for any node is split. Key shares
+// must stay even, or ordinary rebalancing would undo the moves. So if a node would own too few or
+// too many keys, cold arcs first move the other way.
 
 import Placement
 import Primitives
@@ -19,46 +18,46 @@ struct LoadBalancePlan {
         var reason: HandOffReason
     }
 
-    /// A stretch of the ring with what it is asked for, in operations a second.
+    /// A section of the ring and its load, in operations per second.
     struct Piece {
         var arc: Arc
         var load: Double
-        /// Those on the one key with the most.
+        /// The load on the piece's hottest key.
         var largestKey: Double
 
-        /// For its length.
+        /// The load per unit of ring length.
         var density: Double { load / max(arc.share, .leastNormalMagnitude) }
     }
 
-    /// A member that can give and take.
+    /// A member that can take part in hand-offs.
     struct Node {
         let id: NodeID
         var load: Double
         let fair: Double
-        /// Its part of the ring, and between what it has to stay.
+        /// The node's share of the ring, and the bounds that it must stay within.
         var share: Double
         let bounds: ClosedRange<Double>
-        /// Its arcs, the busiest for their length first.
+        /// The node's arcs, densest first.
         var pieces: [Piece]
 
         var ratio: Double { load / fair }
     }
 
-    /// Nobody has more than this multiple of its fair share when all is done.
+    /// The target: no node has more than this multiple of its fair share.
     static let goal = 1.15
-    /// The multiple of their fair share that others get up to once nobody is left below theirs: in
-    /// a large cluster one member's surplus is little for each of the others.
+    /// The multiple of their fair share to which receivers are filled in a second pass, because in
+    /// a large cluster one member's surplus leaves each of the others little room.
     private static let brim = 1.1
-    /// Less than this part of the receiver's share would be lost in the noise of the next count.
+    /// The smallest useful move, as a fraction of the receiver's fair load; less is just noise.
     private static let least = 0.05
-    /// An arc is busy with this multiple of what its length alone would bring.
+    /// An arc is busy if its density is at least this multiple of the average.
     private static let busy = 2.0
-    /// Hand-offs of one plan: behind them nodes count anew.
+    /// The maximum number of hand-offs per plan, after which the load is measured again.
     private static let limit = 24
 
     /// The hand-offs, to be made in this order.
     private(set) var moves: [Move] = []
-    /// The part of the budget that they take.
+    /// The part of the budget that the moves use.
     private(set) var cost = 0.0
 
     private var nodes: [Node]
@@ -66,13 +65,13 @@ struct LoadBalancePlan {
     private let total: Double
     private let memory: RecentMoves
 
-    /// Plans.
+    /// Computes a plan.
     ///
     /// - Parameters:
-    ///   - nodes: Members that can take part.
-    ///   - total: The load of all nodes, in operations a second.
-    ///   - budget: See ``LoadBalancer/budget``.
-    ///   - memory: Recent moves.
+    /// - nodes: The members that can take part.
+    /// - total: The load of all nodes, in operations per second.
+    /// - budget: See ``LoadBalancer/budget``.
+    /// - memory: Recent moves.
     init(_ nodes: [Node], total: Double, budget: Double, _ memory: RecentMoves) {
         (self.nodes, self.total, self.budget, self.memory) = (nodes, total, budget, memory)
         for level in [1, Self.brim] {
@@ -82,25 +81,25 @@ struct LoadBalancePlan {
         }
     }
 
-    /// Those with the least to do for their weight first.
+    /// The nodes' indices, sorted by load relative to weight, lowest first.
     private var order: [Int] {
         nodes.indices.sorted { (nodes[$0].ratio, nodes[$0].id) < (nodes[$1].ratio, nodes[$1].id) }
     }
 
-    /// Lets one node give to another until one of them has `level` times its fair share.
+    /// Moves load from one node to another until either has `level` times its fair share.
     private mutating func exchange(_ giver: Int, _ receiver: Int, _ level: Double) {
         let (from, to) = (nodes[giver], nodes[receiver])
         let gap = min(from.load - level * from.fair, level * to.fair - to.load)
         let least = Self.least * to.fair
         guard gap >= least, moves.count + 2 <= Self.limit else { return }
-        // Below 0 where one of them is outside its bounds: then it is brought back.
+        // Negative if either node is outside its bounds; the exchange then corrects that.
         let room = min(from.share - from.bounds.lowerBound, to.bounds.upperBound - to.share)
         let swap = max(
             0, min(from.bounds.upperBound - from.share, to.share - to.bounds.lowerBound))
         let busy = busiest(gap, room + swap, of: from, for: to)
         let idle = idlest(busy.share - room, of: to, for: from)
         guard let idle, busy.load - idle.load >= least else { return }
-        // A move that evens out ten times as much load as it moves keys costs nothing.
+        // A move is free if its share of the load is at least ten times its share of the keys.
         let price = max(0, busy.share + idle.share - 0.1 * (busy.load - idle.load) / total)
         guard cost + price <= budget else { return }
         cost += price
@@ -114,7 +113,7 @@ struct LoadBalancePlan {
         nodes[receiver].take(busy, instead: idle)
     }
 
-    /// The busiest pieces with `load` in all, in no more than `room` of the ring.
+    /// Returns the busiest pieces that add up to `load`, within `room` of the ring.
     private func busiest(_ load: Double, _ room: Double, of node: Node, for other: Node) -> Part {
         var part = Part()
         for piece in node.pieces {
@@ -127,14 +126,14 @@ struct LoadBalancePlan {
                 part.left.append(piece)
                 continue
             }
-            // Of few keys nobody knows how many lie in a part.
+            // If a few keys dominate, the load of a part of the piece is unpredictable.
             let isDivisible = piece.largestKey <= 0.5 * fraction * piece.load
             part.add(piece, fraction < 1 && !isDivisible ? 0 : fraction)
         }
         return part
     }
 
-    /// The least busy pieces with that part of the ring in all; nil where there are too few.
+    /// Returns the coldest pieces that add up to `share` of the ring; nil if there are too few.
     private func idlest(_ share: Double, of node: Node, for other: Node) -> Part? {
         var part = Part()
         for piece in node.pieces.reversed() {
@@ -148,7 +147,7 @@ struct LoadBalancePlan {
 }
 
 extension LoadBalancePlan {
-    /// Pieces that go, and those that stay.
+    /// The pieces that move, and those that stay.
     fileprivate struct Part {
         var taken: [Piece] = []
         var left: [Piece] = []
@@ -175,7 +174,7 @@ extension LoadBalancePlan {
 }
 
 extension LoadBalancePlan.Node {
-    /// Gives one part away and gets another, which it keeps for now.
+    /// Exchanges `other` for `part`; the received pieces do not move again in this plan.
     fileprivate mutating func take(
         _ part: LoadBalancePlan.Part, instead other: LoadBalancePlan.Part
     ) {

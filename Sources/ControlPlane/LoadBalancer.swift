@@ -1,34 +1,36 @@
-// Arcs that follow the load. Where many keys are asked for on one node, and copies do not help
-// since they are written, too, some of its arcs go to nodes that have less to do.
+// Load-based rebalancing. If many keys on one node are busy, and copies do not help because they
+// are also written, some of its arcs move to less loaded nodes.
 //
-// What keeps it calm: it begins only when somebody has had too much for half a minute; it ends
-// below the bound at which it began; what was moved is judged by what was counted afterwards; an
-// arc never comes back to where it was lately, nor moves often; and few keys move in a minute that
-// do not take much load with them.
+// Several rules prevent oscillation. It starts only after 30 seconds of overload, and stops below
+// the threshold at which it started. The load is measured again after each plan. An arc neither
+// returns to a recent owner nor moves often. And only a few keys move per minute, unless they carry
+// much load.
 
 import Placement
 import Primitives
 
 /// A leader's record of all nodes' load, which plans the hand-offs that even it out.
 struct LoadBalancer: Sendable {
-    /// Somebody has more than this multiple of its fair share: c of consistent hashing with bounded
-    /// loads (Mirrokni, Thorup and Zadimoghaddam, SODA 2018).
+    /// A node is overloaded above this multiple of its fair share.
+    ///
+    /// It is the c of consistent hashing with bounded loads (Mirrokni, Thorup and Zadimoghaddam,
+    /// SODA 2018).
     static let trigger = 1.25
-    /// The time for which it has to last.
+    /// The time for which an overload must last.
     static let patience: Duration = .seconds(30)
-    /// The part of the ring, and so of all bytes, that moves for it in a minute, at most; beside
-    /// what takes ten times as large a part of all load with it.
+    /// The maximum share of the ring moved per minute; arcs with ten times the average load are
+    /// exempt.
     static let budget = 0.02
-    /// After a hand-off, until nodes have counted anew.
+    /// The pause after a hand-off, until nodes have measured their load again.
     static let pause: Duration = .seconds(4)
-    /// Operations a second of all nodes below which nobody has too much.
+    /// Below this many operations per second in the cluster, no node counts as overloaded.
     static let leastOperations = 1_000.0
-    /// A report that is older says nothing any more; nodes report every two seconds.
+    /// Reports expire after this time; nodes report every two seconds.
     private static let reportLife: Duration = .seconds(7)
-    /// The time after which a plan is dropped: it goes by old counts.
+    /// The time after which a plan is dropped as outdated.
     private static let planLife: Duration = .seconds(60)
-    /// The distance that a node's part of the ring keeps from the bounds of
-    /// ``Rebalancing/trigger``, in percent of its fair share: rounding must not carry it over.
+    /// The margin that ring shares keep from the bounds of ``Rebalancing/trigger``, in percent of
+    /// the fair share, so that rounding cannot cross them.
     private static let margin = 0.5
     private static let entryLimit = 1_024
 
@@ -45,7 +47,7 @@ struct LoadBalancer: Sendable {
     /// The time at which the nodes' loads were last compared.
     private var judgedAt = Instant(nanoseconds: 0)
     private var calmAt = Instant(nanoseconds: .min)
-    /// Hand-offs that have yet to begin, and for which members they were planned.
+    /// The planned hand-offs that have not started, and the members that the plan assumed.
     private var planned: [LoadBalancePlan.Move] = []
     private var plannedFor: (members: [Member], until: Instant) = ([], Instant(nanoseconds: .min))
     /// The parts of the budget that plans have used.
@@ -57,12 +59,12 @@ struct LoadBalancer: Sendable {
         entries.append(Entry(id: id, report: report, at: now))
     }
 
-    /// Remembers what the table of that epoch moves; every node does, should it come to lead.
+    /// Records a command's moves; every node does, in case it becomes the leader.
     mutating func note(_ command: Command, epoch: UInt64, at now: Instant) {
         memory.note(command, epoch: epoch, at: now)
     }
 
-    /// The next hand-off that evens the load out; nil where it is even, or nobody can tell yet.
+    /// Returns the next hand-off that evens out the load; nil if it is even or not known yet.
     mutating func next(
         _ topology: Topology, at now: Instant, _ isReady: (NodeID) -> Bool = { _ in true }
     ) -> Command? {
@@ -88,7 +90,7 @@ struct LoadBalancer: Sendable {
         return nextPlanned(topology, at: now, isReady)
     }
 
-    /// The next hand-off of the plan, if it still fits.
+    /// Returns the plan's next hand-off, if it is still valid.
     private mutating func nextPlanned(
         _ topology: Topology, at now: Instant, _ isReady: (NodeID) -> Bool
     ) -> Command? {
@@ -103,9 +105,9 @@ struct LoadBalancer: Sendable {
         return .beginHandOff(move.arcs, from: move.from, to: move.to, move.reason)
     }
 
-    /// Returns true once a member has had too much for long enough.
+    /// Returns true once a member has been overloaded for long enough.
     private mutating func isDue(_ ratio: Double, at now: Instant) -> Bool {
-        // Counts from before a long time without figures say nothing.
+        // Start over after a long gap in the measurements.
         if now >= judgedAt.advanced(by: Self.patience) { (unevenSince, isMoving) = (nil, false) }
         judgedAt = now
         if ratio <= (isMoving ? LoadBalancePlan.goal : Self.trigger) {
@@ -121,8 +123,8 @@ struct LoadBalancer: Sendable {
 
 // The nodes' counts, matched with the arcs that they own.
 extension LoadBalancer {
-    /// Returns the load of the busiest member as a multiple of its fair share; 0 if all have little
-    /// to do.
+    /// Returns the busiest member's load as a multiple of its fair share; 0 if the total load is
+    /// low.
     private static func worstRatio(
         _ topology: Topology, _ reports: [HeatReport], _ total: Double
     ) -> Double {
@@ -133,8 +135,8 @@ extension LoadBalancer {
         }.max() ?? 0
     }
 
-    /// Returns the last report of every member, in their order, with an empty one for those that
-    /// own nothing; nil unless all others have reported lately.
+    /// Returns each member's latest report, empty for weight 0; nil unless all owners reported
+    /// recently.
     private func reports(_ topology: Topology, at now: Instant) -> [HeatReport]? {
         var reports: [HeatReport] = []
         for member in topology.members {
@@ -151,7 +153,7 @@ extension LoadBalancer {
         return reports
     }
 
-    /// All that own keys and can take part in a hand-off.
+    /// Returns the members that own keys and are ready for a hand-off.
     private func nodes(
         _ topology: Topology, _ reports: [HeatReport], _ total: Double,
         _ isReady: (NodeID) -> Bool
@@ -171,8 +173,8 @@ extension LoadBalancer {
         }
     }
 
-    /// For each member the arcs that it owns, with what it has counted of them; what it has not
-    /// listed shares the rest of its load.
+    /// Returns each member's arcs with their load; unreported arcs share the rest in proportion to
+    /// size.
     private func pieces(_ table: RoutingTable, _ reports: [HeatReport]) -> [[LoadBalancePlan.Piece]]
     {
         let counts = reports.map { report in
@@ -202,8 +204,7 @@ extension LoadBalancer {
         return pieces
     }
 
-    /// Between what a member's part of the ring has to stay, so that the ring's own balance does
-    /// not undo what was moved.
+    /// Returns the bounds on a member's ring share within which rebalancing will not undo a move.
     private static func bounds(_ part: Double, margin: Double = 0) -> ClosedRange<Double> {
         let least = (Double(Rebalancing.trigger.floorPercent) + margin) / 100
         let most = (Double(Rebalancing.trigger.capPercent) - margin) / 100

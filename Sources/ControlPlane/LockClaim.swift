@@ -2,42 +2,41 @@
 
 public import Primitives
 
-/// One request for a lock: of one client's connection, at one node.
+/// Identifies one lock request by node, process, connection and request number.
 public struct LockCaller: Equatable, Hashable, Sendable {
-    /// In place of a request's number where a client has asked several times; no request has it.
+    /// A request number that matches no request, used after a client has retried.
     static let anyRequest: UInt64 = 0
 
     /// The node that the client is connected to.
     public var node: NodeID
-    /// The life of that name: connections end with it.
+    /// The node's boot ID.
     public var life: UInt64
-    /// The connection, by a number that the node gives to no other one in this life.
+    /// The connection's number, unique within the process.
     public var session: UInt64
-    /// The request, by a number of the same kind.
+    /// The request's number, unique within the process.
     public var request: UInt64
 }
 
-/// A claim to a lock: it is held, or waited for, with this.
+/// The claim of a lock's holder or of a waiter.
 public struct LockClaim: Equatable, Sendable {
-    /// The time for which a lock may be asked for without being renewed, in seconds.
+    /// The allowed range of a lock's TTL, in seconds.
     public static let secondsRange = 1...86_400
-    /// Bytes of a client's own name for its request, at most: what the meta protocol allows.
+    /// The maximum length of a client's opaque token, as in the meta protocol.
     public static let opaqueBytes = 31
-    /// From so many bytes on a client's name for a request is nobody else's.
+    /// The length from which an opaque token is assumed to be globally unique.
     ///
-    /// A retry over another connection is told by it. A shorter one, such as a counter, may be
-    /// another client's, too, and counts for its connection only.
+    /// Such a token identifies a retry over another connection. A shorter one, such as a counter,
+    /// is only matched within its connection.
     public static let uniqueOpaqueBytes = 16
 
     /// The client that claims it.
     public var caller: LockCaller
-    /// The client's own name for its request; empty for none.
+    /// The client's opaque token for the request; empty for none.
     public var opaque: [UInt8] = []
-    /// The time that the lock lasts from its last renewal, in seconds.
+    /// The lock's TTL from its last renewal, in seconds.
     public var seconds: Int
 
-    /// Returns true if this is the same request as `other`: doubled on its way, or repeated by its
-    /// client.
+    /// Returns true if this claim is a duplicate or a retry of `other`.
     func repeats(_ other: LockClaim) -> Bool {
         if caller == other.caller { return true }
         guard !opaque.isEmpty, opaque == other.opaque else { return false }

@@ -1,55 +1,54 @@
-// The ends of locks, as the leader counts them. A renewal costs a message and no entry.
+// The leader's timers for lock expiry. A renewal costs a message, but no log entry.
 //
-// A holder counts its time from the moment it asked, by its own clock; the leader from the moment
-// it hears of it, and 1 % longer. A new leader knows nothing of renewals, but it was elected after
-// the rounds that confirmed them: it gives every lock its whole time from its election.
+// A holder counts the TTL from its request, on its own clock. The leader counts from receiving the
+// request, plus 1 %. A new leader does not know of renewals, but was elected after the rounds that
+// confirmed them, so it gives every lock its full TTL from the election.
 //
-// So that a lock whose holder has gone ends though leaders change, a leader that has heard nothing
-// of a holder has the log say what is left of its time. From then on a renewal is an entry, behind
-// that one. The next leader takes the word of the one just before it, and gives no more than that:
-// any other may be of a release that renews such a lock without an entry.
+// Repeated leader changes must not keep an abandoned lock alive. So a leader that has not heard
+// from a holder logs the lock's remaining time ("ages" it), after which a renewal needs an entry.
+// The next leader grants only that remainder. It trusts only its direct predecessor, because a
+// leader in between may have run a release that renews such a lock without an entry.
 
 import Primitives
 
-/// A leader's record of when locks end; begins anew with each leadership.
+/// A leader's lock timers, reset with each new leadership.
 struct LockClock: Sendable {
     private struct End: Sendable {
         var stamp: UInt64
         var at: Instant
-        /// True if its holder was heard of in this leadership.
+        /// True if this leader has heard from the holder.
         var isHeard: Bool
-        /// The time at which this leader proposed the end, if it has: the holder can renew no more.
+        /// The time at which this leader proposed the expiry, after which renewals fail.
         var proposedAt: Instant?
-        /// The milliseconds left that this leader has put into the log.
+        /// The remaining milliseconds that this leader last logged.
         var told: Int?
     }
 
-    /// Locks whose time is over, and those of whose time the log should know what is left.
+    /// The locks that have expired, and those whose remaining time should be logged.
     struct Findings: Sendable {
         var ended: [EndedLock] = []
         var aged: [AgedLock] = []
     }
 
-    /// An end that was proposed and has not come is proposed again after this.
+    /// The time after which an uncommitted expiry is proposed again.
     private static let patience: Duration = .seconds(1)
-    /// Between two looks at all locks.
+    /// The minimum interval between scans of all locks.
     private static let pause: Duration = .milliseconds(20)
-    /// Between two entries that say what is left of locks; and what a leader waits for a word of
-    /// holders, most of which renew several times within their time.
+    /// The interval between aging entries, and the time that a new leader first waits for renewals.
     private static let agingPause: Duration = .seconds(1)
-    /// Milliseconds by which less must be left before it is said again: a sixteenth of the holder's
-    /// time, within these bounds.
+    /// The bounds, in milliseconds, on the step between two agings of a lock (a sixteenth of its
+    /// TTL).
     private static let agingSteps = 1_000...60_000
 
-    /// The term of that leadership.
+    /// This leader's term.
     let term: UInt64
-    /// The term of the one before.
+    /// The previous leader's term.
     private let formerTerm: UInt64
     private let beganAt: Instant
     private let driftPerMille: Int
     private var ends: [[UInt8]: End] = [:]
     private var nextAging: Instant
-    /// Nothing ends before this moment.
+    /// The time of the next scan; no lock expires earlier.
     private(set) var nextLook: Instant
 
     init(term: UInt64, after formerTerm: UInt64, at now: Instant, driftPerMille: Int) {
@@ -61,7 +60,7 @@ struct LockClock: Sendable {
         self.driftPerMille = driftPerMille
     }
 
-    /// A holder has been heard of: its time begins.
+    /// Restarts a lock's timer after hearing from its holder.
     mutating func restart(_ lock: Lock, at now: Instant) {
         let end = now.advanced(by: length(of: lock.holder.seconds * 1_000))
         let told = ends[lock.name].flatMap { $0.stamp == lock.stamp ? $0.told : nil }
@@ -73,7 +72,7 @@ struct LockClock: Sendable {
         ends[name] = nil
     }
 
-    /// The last word of the leader before has come late: less is left than this one thought.
+    /// Shortens a timer when the previous leader's aging entry is applied late.
     mutating func shorten(_ lock: Lock) {
         guard let end = ends[lock.name], end.stamp == lock.stamp, !end.isHeard,
             end.proposedAt == nil, end.told == nil
@@ -83,20 +82,20 @@ struct LockClock: Sendable {
         nextLook = min(nextLook, shorter.at)
     }
 
-    /// Returns true if this leader has given a holder up.
+    /// Returns true if this leader has proposed the lock's expiry.
     func hasGivenUp(_ lock: Lock) -> Bool {
         guard let end = ends[lock.name], end.stamp == lock.stamp else { return false }
         return end.proposedAt != nil
     }
 
-    /// Returns true if the log says, or may be about to say, how much of a holder's time is left: a
-    /// renewal has to be an entry behind that.
+    /// Returns true if this leader has proposed aging the lock, so that a renewal needs a log
+    /// entry.
     func hasAged(_ lock: Lock) -> Bool {
         guard let end = ends[lock.name], end.stamp == lock.stamp else { return false }
         return end.told != nil
     }
 
-    /// Looks at all locks, in the order of their names.
+    /// Scans all locks, in name order.
     mutating func look(at table: LockTable, _ now: Instant) -> Findings {
         guard now >= nextLook else { return Findings() }
         var findings = Findings()
@@ -126,12 +125,12 @@ struct LockClock: Sendable {
         return findings
     }
 
-    /// The time left of a lock, where the log should have it.
+    /// Returns a lock's remaining time if it should be logged now.
     private func newAge(of lock: Lock, _ end: End, at now: Instant) -> Int? {
         guard !end.isHeard, end.proposedAt == nil else { return nil }
         let left = Int(now.duration(to: end.at).wholeNanoseconds / 1_000_000) + 1
         guard let told = end.told else {
-            // A former leader's word counts only as long as this one repeats it.
+            // Repeat the previous leader's aging at once, or the next leader would not trust it.
             let isKnown = lock.left?.term == formerTerm
             return isKnown || now >= beganAt.advanced(by: Self.agingPause) ? left : nil
         }
@@ -140,7 +139,7 @@ struct LockClock: Sendable {
             ? left : nil
     }
 
-    /// Computes the end of a lock that this leader has heard nothing of.
+    /// Computes the expiry of a lock whose holder this leader has not heard from.
     private func inherited(_ lock: Lock) -> End {
         var milliseconds = lock.holder.seconds * 1_000
         if let left = lock.left, left.term == formerTerm {

@@ -2,26 +2,25 @@
 
 /// A change of the cluster's locks.
 public enum LockCommand: Equatable, Sendable {
-    /// Give a lock to somebody, or a place in its queue where it is held and `waits` says so.
+    /// Grants a lock, or queues the claim if the lock is held and `waits` is true.
     case acquire([UInt8], LockClaim, waits: Bool)
-    /// Somebody has gone: its place in the queue is free, or the lock, if it is still its own.
+    /// Cancels a departed caller's request, freeing its queue position or its lock.
     case withdraw([UInt8], LockCaller)
-    /// The holder's time is another one from now on.
+    /// Renews a lock with a new TTL.
     case renew([UInt8], token: UInt64, seconds: Int, LockCaller)
-    /// The holder is done.
+    /// Releases a lock.
     case release([UInt8], token: UInt64, LockCaller)
-    /// Their time is over: the leader has watched it.
+    /// Expires the locks whose timers ran out on the leader.
     case expire([EndedLock])
-    /// The leader of `term` has heard nothing of their holders for long: no more of their time is
-    /// left than that.
+    /// Records the remaining time of locks whose holders the leader of `term` has not heard from.
     case age([AgedLock], term: UInt64)
-    /// Somebody takes a lock away from whoever holds it.
+    /// Breaks a lock, whoever holds it.
     case seize([UInt8], LockCaller)
 
-    /// Most locks that one command ends, or of which it says what is left.
+    /// The maximum number of locks that one command expires or ages.
     static let endedLimit = 256
 
-    /// The client whose request it is; nil for a command of the leader's own.
+    /// The requesting client; nil for the leader's own commands.
     var caller: LockCaller? {
         switch self {
         case .acquire(_, let claim, _): claim.caller
@@ -33,19 +32,19 @@ public enum LockCommand: Equatable, Sendable {
     }
 }
 
-/// A lock whose holder has not been heard of for its time.
+/// A lock that was not renewed within its TTL.
 public struct EndedLock: Equatable, Sendable {
     /// The lock's name.
     public var name: [UInt8]
-    /// The last entry by which its holder was heard of; one that came later is not meant.
+    /// The lock's ``Lock/stamp``; the command has no effect if that has changed.
     public var stamp: UInt64
 }
 
-/// A lock of whose holder nothing has been heard.
+/// A lock whose holder the leader has not heard from.
 public struct AgedLock: Equatable, Sendable {
     /// The name of the lock.
     public var name: [UInt8]
-    /// The last entry by which its holder was heard of; one that came later is not meant.
+    /// The lock's ``Lock/stamp``; the command has no effect if that has changed.
     public var stamp: UInt64
     /// The time left, as the leader counts it.
     public var milliseconds: Int

@@ -1,27 +1,28 @@
 // Clients' requests about the cluster's locks, and the answers.
 
-/// A client's request about one lock; any node takes it.
+/// A client's request about one lock, which any node accepts.
 public struct LockRequest: Equatable, Sendable {
     /// The action that a client asks for.
     public enum Action: Equatable, Sendable {
-        /// Have it for `seconds` from each renewal on; wait for it so long where it is held.
+        /// Acquire the lock with a TTL of `seconds`, waiting up to `waitMilliseconds` if it is
+        /// held.
         case acquire(opaque: [UInt8], seconds: Int, waitMilliseconds: Int)
-        /// Have it for another `seconds`.
+        /// Renew the lock for `seconds`.
         case renew(token: UInt64, seconds: Int)
-        /// Give it back.
+        /// Release the lock.
         case release(token: UInt64)
-        /// Take it away from whoever holds it.
+        /// Break the lock, whoever holds it.
         case seize
     }
 
     /// The lock's name.
     public var name: [UInt8]
-    /// The client's connection, by a number no other one has in this life of the node.
+    /// The number of the client's connection, unique within the node's process.
     public var session: UInt64
     /// The action.
     public var action: Action
 
-    /// Puts a request together.
+    /// Creates a request.
     public init(name: [UInt8], session: UInt64, action: Action) {
         self.name = name
         self.session = session
@@ -31,31 +32,31 @@ public struct LockRequest: Equatable, Sendable {
 
 /// The answer to a request about a lock.
 public enum LockAnswer: Equatable, Sendable {
-    /// The client holds it, by this fencing token.
+    /// The client holds the lock, with this fencing token.
     case held(token: UInt64)
-    /// Somebody else has it, and the client's wait is over.
+    /// Another client holds the lock, and the wait has timed out.
     case taken
-    /// It is released, or taken away.
+    /// The lock was released or broken.
     case done
-    /// Nobody holds such a lock, or no longer.
+    /// The lock is not held.
     case notFound
-    /// It is held with another token.
+    /// The lock is held with a different token.
     case otherToken
-    /// There are as many locks, or waiters, as there may be.
+    /// The limit on locks or waiters is reached.
     case tooMany
 }
 
-/// To the leader: a holder is still there.
+/// A lock renewal, sent to the leader.
 public struct LockRenewal: Equatable, Sendable {
-    /// The life of the sender's name.
+    /// The sender's boot ID.
     public var life: UInt64
-    /// The request that the answer is for.
+    /// The request number, which the answer repeats.
     public var request: UInt64
     /// The lock's name.
     public var name: [UInt8]
     /// The holder's token.
     public var token: UInt64
-    /// The time for which it is to last from now on; 0 for as long as before.
+    /// The new TTL; 0 keeps the current one.
     public var seconds: Int
 }
 
@@ -63,17 +64,17 @@ public struct LockRenewal: Equatable, Sendable {
 public struct LockVerdict: Equatable, Sendable {
     /// The leader's finding about a renewal.
     public enum Finding: UInt8, Equatable, Sendable {
-        /// The holder's time begins anew.
+        /// The lock's timer was restarted.
         case renewed = 1
-        /// Nobody holds that lock any more.
+        /// The lock is no longer held.
         case notFound
-        /// Somebody else does.
+        /// The lock is held with a different token.
         case otherToken
-        /// The holder's time is another one than before: that has to be agreed on.
+        /// The renewal must go through the log, because the TTL changes or the lock was aged.
         case needsEntry
     }
 
-    /// The life of the asker's name that it is for.
+    /// The boot ID of the node that asked.
     public var life: UInt64
     /// The request that it answers.
     public var request: UInt64

@@ -1,10 +1,9 @@
-// The locks of a cluster: who holds them and who waits, agreed on by all like the table. Each
-// change is an entry of the log, so all nodes see the same holder and the same queue, and the
-// entry's index is the holder's fencing token: it rises with each holder, whoever leads or
-// restarts.
+// The cluster's locks, with their holders and waiters. Each change is a log entry, so all nodes see
+// the same holder and queue. The entry's index is the holder's fencing token, which therefore
+// increases with each holder, across leader changes and restarts.
 //
-// Time is hardly a part of this. The leader watches when a lock ends (LockClock) and says so in an
-// entry that names lock and token; one that comes late finds another token and does nothing.
+// The table has no clock. The leader times locks (`LockClock`) and expires them with an entry that
+// names the lock and its stamp. A late entry finds a different stamp and does nothing.
 
 import Algorithms
 import Primitives
@@ -15,68 +14,66 @@ public struct Lock: Equatable, Sendable {
     public var name: [UInt8]
     /// The holder's fencing token: the index of the entry that made it the holder.
     public var token: UInt64
-    /// The last entry by which the holder said that it is there: an end that was decided before
-    /// that is none.
+    /// The index of the last entry that granted or renewed the lock, which voids earlier expiries.
     public var stamp: UInt64
-    /// The time left of its holder when a leader last said so; nil where none has since the holder
-    /// was heard of.
+    /// The remaining time last logged by a leader; nil if none was logged since ``stamp``.
     public var left: Remainder?
     /// The holder.
     public var holder: LockClaim
-    /// Clients that wait for it, first come first.
+    /// The waiting clients, in arrival order.
     public var waiters: [LockClaim] = []
 
-    /// The time left of a holder, as a leader says.
+    /// A lock's remaining time, as logged by a leader.
     public struct Remainder: Equatable, Sendable {
-        /// In the leader's milliseconds.
+        /// The remaining milliseconds, on the leader's clock.
         public var milliseconds: Int
         /// The leader's term.
         public var term: UInt64
     }
 
-    /// The holder was heard of by an entry.
+    /// Records a grant or renewal at a log index.
     fileprivate mutating func hear(at index: UInt64) {
         stamp = index
         left = nil
     }
 }
 
-/// The locks that are held, and who waits for them.
+/// The held locks and their waiters.
 public struct LockTable: Equatable, Sendable {
-    /// Most locks that are held at a time: with names of 50 bytes a snapshot takes 1 MB for them.
+    /// The maximum number of held locks; with 50-byte names they take 1 MB in a snapshot.
     public static let lockLimit = 10_000
-    /// Most that wait for one lock.
+    /// The maximum number of waiters for one lock.
     public static let queueLimit = 1_000
-    /// Most that wait for any.
+    /// The maximum number of waiters in total.
     public static let waiterLimit = 20_000
-    /// Bytes of a name, at most: as of a key.
+    /// The maximum length of a name, the same as for a key.
     public static let nameBytes = 250
 
     /// The outcome of a command.
     public enum Outcome: Equatable, Sendable {
         /// The caller holds the lock, with this token.
         case granted(token: UInt64)
-        /// The caller has held it before: its request came twice.
+        /// The caller already holds the lock; the request was a duplicate.
         case repeated(token: UInt64)
-        /// The caller stands in the queue.
+        /// The caller is queued.
         case queued
-        /// Somebody else has it, and the caller would not wait.
+        /// Another client holds the lock, and the caller does not want to wait.
         case held
-        /// It is done: released, renewed, taken away.
+        /// The lock was released, renewed or broken.
         case done
-        /// Nobody holds such a lock.
+        /// The lock is not held.
         case notFound
-        /// It is held with another token.
+        /// The lock is held with a different token.
         case otherToken
-        /// The caller's node is no member, or not any more in that life.
+        /// The caller's node is not a member with that boot ID.
         case stranger
-        /// There are as many locks, or waiters, as there may be.
+        /// The limit on locks or waiters is reached.
         case tooMany
-        /// The command makes no sense.
+        /// The command is invalid.
         case impossible
     }
 
-    /// Somebody who waited has the lock now.
+    /// A lock granted to a waiter.
     public struct Grant: Equatable, Sendable {
         /// The lock's name.
         public var name: [UInt8]
@@ -86,15 +83,15 @@ public struct LockTable: Equatable, Sendable {
         public var claim: LockClaim
     }
 
-    /// In the order of their names' bytes.
+    /// The held locks, sorted by name.
     public private(set) var locks: [Lock] = []
-    /// Clients that wait, for any lock.
+    /// The total number of waiters.
     public private(set) var waiterCount = 0
 
-    /// No locks.
+    /// Creates an empty table.
     public init() {}
 
-    /// The lock of that name; nil where nobody holds it.
+    /// Returns the lock with this name; nil if it is not held.
     public func lock(_ name: [UInt8]) -> Lock? {
         let place = place(of: name)
         return isLock(name, at: place) ? locks[place] : nil
@@ -102,14 +99,14 @@ public struct LockTable: Equatable, Sendable {
 
     // MARK: Commands
 
-    /// Applies a command that stands at `index` of the log.
+    /// Applies a command.
     ///
     /// - Parameters:
-    ///   - command: The command.
-    ///   - index: Its entry's index, which is the token of whoever gets a lock by it.
-    ///   - isPresent: True if a caller's node is a member in that life.
-    ///   - grants: Receives who, of those that waited, has a lock now.
-    /// - Returns: Its outcome, for its caller.
+    /// - command: The command.
+    /// - index: The entry's log index, which is the token of any lock that it grants.
+    /// - isPresent: Returns true if a caller's node is a member with that boot ID.
+    /// - grants: Receives the waiters that now hold a lock.
+    /// - Returns: The outcome.
     mutating func apply(
         _ command: LockCommand, at index: UInt64, isPresent: (LockCaller) -> Bool,
         grants: inout [Grant]
@@ -123,7 +120,8 @@ public struct LockTable: Equatable, Sendable {
             guard isPresent(claim.caller) else { return .stranger }
             return acquire(name, claim, waits: waits, at: index)
         case .withdraw(let name, let caller):
-            // Not by its token: a client that asks again by another node keeps that.
+            // Match the caller, not the token, which stays the same if a client retries via another
+            // node.
             if let lock = lock(name), lock.holder.caller == caller {
                 return end(name, lock.token, at: index, isPresent, &grants)
             }
@@ -170,15 +168,15 @@ public struct LockTable: Equatable, Sendable {
             return .repeated(token: locks[place].token)
         }
         if claim.repeats(locks[place].holder) {
-            // Its client may have heard of either answer, and the nodes that it has left take back
-            // what they asked for, also late: none of them may, and the lock ends in its time.
+            // The client may have received either answer, and nodes that it left may withdraw their
+            // requests late. Make sure that no withdrawal matches; the lock can still expire.
             locks[place].holder = claim
             locks[place].holder.caller.request = LockCaller.anyRequest
             locks[place].hear(at: index)
             return .granted(token: locks[place].token)
         }
         if let position = locks[place].waiters.firstIndex(where: { claim.repeats($0) }) {
-            // It keeps its place in the queue, and is answered where it asks now.
+            // A retry keeps its queue position, and is answered on its new connection.
             locks[place].waiters[position] = claim
             return .queued
         }
@@ -212,7 +210,7 @@ public struct LockTable: Equatable, Sendable {
         return .done
     }
 
-    /// Ends a holder's time; the next one whose node is still a member has the lock.
+    /// Releases a lock, and grants it to the next waiter whose node is still a member.
     private mutating func end(
         _ name: [UInt8], _ token: UInt64, at index: UInt64, _ isPresent: (LockCaller) -> Bool,
         _ grants: inout [Grant]
@@ -236,9 +234,9 @@ public struct LockTable: Equatable, Sendable {
         return .done
     }
 
-    /// Nobody waits any more at nodes that are no members, or not in that life.
+    /// Drops the waiters of processes that are no longer members.
     ///
-    /// What they hold ends in its time: its holder may come back by another node.
+    /// Their locks stay until they expire, because a holder may renew through another node.
     mutating func dropWaiters(unless isPresent: (LockCaller) -> Bool) {
         guard waiterCount > 0 else { return }
         for place in locks.indices where !locks[place].waiters.isEmpty {
@@ -248,9 +246,9 @@ public struct LockTable: Equatable, Sendable {
         }
     }
 
-    // MARK: Finding
+    // MARK: Lookup
 
-    /// Finds the place of the lock of that name, or the one where it would be.
+    /// Returns the index of the lock with this name, or its insertion point.
     private func place(of name: [UInt8]) -> Int {
         locks.partitioningIndex { !$0.name.lexicographicallyPrecedes(name) }
     }
@@ -259,7 +257,7 @@ public struct LockTable: Equatable, Sendable {
         place < locks.count && locks[place].name == name
     }
 
-    /// Takes over a lock of a snapshot; one that no command could have made is left out.
+    /// Restores a lock from a snapshot, dropping it if it is invalid.
     mutating func restore(_ lock: Lock) {
         let place = place(of: lock.name)
         guard !isLock(lock.name, at: place), locks.count < Self.lockLimit,

@@ -43,7 +43,7 @@ extension Lock: ProtobufMessage {
 
 /// A command about a lock on the wire.
 struct WrittenLockCommand: ProtobufMessage {
-    /// The kinds of a command; their numbers are never used again for something else.
+    /// The command kinds; never reuse a number.
     private enum Kind: UInt64 {
         case acquire = 1
         case withdraw, renew, release, expire, seize
@@ -84,7 +84,7 @@ struct WrittenLockCommand: ProtobufMessage {
             self.init(as: .expire)
             self.ended = ended
         case .age(let aged, let term):
-            // Nodes that know of no ages read that no lock has ended.
+            // Releases without aging read this as an expiry of no locks.
             self.init(as: .expire)
             (self.aged, self.term) = (aged, term)
         case .seize(let name, let caller): self.init(as: .seize, name, caller)
@@ -104,7 +104,7 @@ struct WrittenLockCommand: ProtobufMessage {
         try fields.varint(10, &term)
     }
 
-    /// The command; nil for one of a later release.
+    /// The command; nil if it is from a newer release.
     var command: LockCommand? {
         let (claim, caller) = (claim ?? .blank, caller ?? .blank)
         switch Kind(rawValue: kind) {

@@ -1,28 +1,28 @@
-// Operators' wishes for the rebalancing. They are agreed on like the table, and are no part of it:
-// they lead to hand-offs, one after the other, which make the tables.
+// Operators' overrides of rebalancing. They are replicated like the routing table but are not part
+// of it; they change it only through the hand-offs that they cause.
 
 public import Primitives
 
-/// Operators' wishes: to pause all moves, to empty members, to give some another share.
+/// The operators' overrides: a pause of all moves, drained members, and changed weights.
 public struct OperatorOverrides: Equatable, Sendable {
-    /// A member that is to own nothing.
+    /// A member that is being drained.
     public struct Drain: Equatable, Sendable {
         /// The member.
         public var member: NodeID
-        /// The process: a later one of that name takes its part again.
+        /// The drained process's boot ID; a restart ends the drain.
         public var life: UInt64
 
-        /// Lets this process own nothing.
+        /// Creates a drain of one process.
         public init(_ member: NodeID, life: UInt64) {
             (self.member, self.life) = (member, life)
         }
     }
 
-    /// A weight that somebody has set, whatever the member says of itself.
+    /// A weight set by an operator, which overrides the member's own.
     public struct Weight: Equatable, Sendable {
         /// The member.
         public var member: NodeID
-        /// Its share in relation to the others'.
+        /// The member's relative share.
         public var weight: Int
 
         /// Sets a weight.
@@ -31,53 +31,53 @@ public struct OperatorOverrides: Equatable, Sendable {
         }
     }
 
-    /// One wish.
+    /// One change to the overrides.
     public enum Change: Equatable, Sendable {
-        /// No hand-off begins until it is resumed; one that runs ends.
+        /// Start no new hand-offs; running ones finish.
         case pause
-        /// Hand-offs go on.
+        /// Allow hand-offs again.
         case resume
-        /// Everything that a member owns goes to others.
+        /// Move all of a member's arcs to others.
         case drain(Drain)
-        /// It takes its part again.
+        /// Cancel a member's drain.
         case keep(NodeID)
-        /// A member has this weight from now on.
+        /// Override a member's weight.
         case weigh(Weight)
-        /// It has the weight that it was started with.
+        /// Restore a member's configured weight.
         case unweigh(NodeID)
     }
 
-    /// Most drains and most weights: as many as a table has members.
+    /// The maximum number of drains and of weights, equal to the maximum cluster size.
     public static let limit = 1_024
 
-    /// True while no hand-off begins.
+    /// True while rebalancing is paused.
     public private(set) var isPaused = false
-    /// In order of their members.
+    /// The drains, sorted by member.
     public private(set) var drains: [Drain] = []
-    /// In order of their members.
+    /// The weight overrides, sorted by member.
     public private(set) var weights: [Weight] = []
 
-    /// Nobody wants anything.
+    /// Creates an empty set of overrides.
     public init() {}
 
-    /// Returns true if a process is to own nothing.
+    /// Returns true if a process is being drained.
     public func isDraining(_ member: NodeID, life: UInt64) -> Bool {
         drains.contains(Drain(member, life: life))
     }
 
-    /// The weight that somebody has set for a member.
+    /// Returns a member's weight override, if any.
     public func weight(of member: NodeID) -> Int? {
         weights.first { $0.member == member }?.weight
     }
 
-    /// Returns the wishes after one more change.
+    /// Returns the overrides after one more change.
     public func after(_ change: Change) -> OperatorOverrides {
         var next = self
         _ = next.apply(change)
         return next
     }
 
-    /// Notes a wish; nil where it is done, else why not.
+    /// Applies a change; returns nil on success, or the reason why nothing changed.
     mutating func apply(_ change: Change) -> Outcome.Reason? {
         let before = self
         switch change {
@@ -100,24 +100,24 @@ public struct OperatorOverrides: Equatable, Sendable {
         return self == before ? .outdated : nil
     }
 
-    /// Forgets drains of processes that are no members any more.
+    /// Drops the drains of processes that are no longer members.
     mutating func forget(allBut isMember: (Drain) -> Bool) {
         drains.removeAll { !isMember($0) }
     }
 
-    /// The highest weight, as of a member.
+    /// The maximum weight, the same as for a member.
     private static let weightLimit = 100
 }
 
 // In Protobuf's wire format; the schema is OperatorOverrides in proto/control.proto.
 extension OperatorOverrides {
-    /// The wishes that make these of none.
+    /// The changes that rebuild these overrides from an empty set.
     var changes: [Change] {
         (isPaused ? [.pause] : []) + drains.map { .drain($0) } + weights.map { .weigh($0) }
     }
 }
 
-/// A wish on the wire.
+/// The wire form of a change.
 struct WrittenOverride: ProtobufMessage {
     private enum Kind: UInt64 {
         case pause = 1
@@ -153,7 +153,7 @@ struct WrittenOverride: ProtobufMessage {
         try fields.varint(3, &number)
     }
 
-    /// The wish; nil for one that a later version knows.
+    /// The change; nil if it is from a newer release.
     var change: OperatorOverrides.Change? {
         switch Kind(rawValue: kind) {
         case .pause: .pause

@@ -1,4 +1,4 @@
-// A node's own clients and their requests about locks, until each is answered.
+// The unanswered lock requests of a node's own clients.
 
 import Algorithms
 import Primitives
@@ -6,9 +6,9 @@ import Primitives
 /// A request of a client of this node that is not answered yet.
 struct LockJob: Sendable {
     enum Phase: Equatable, Sendable {
-        /// It has to be decided, and is asked for again at that time.
+        /// The request is undecided, and is resent at this time.
         case asking(again: Instant)
-        /// It stands in the lock's queue.
+        /// The request is in the lock's queue.
         case queued
     }
 
@@ -18,18 +18,18 @@ struct LockJob: Sendable {
     /// The time until which the client waits for the lock.
     let waitEnd: Instant
     var phase: Phase
-    /// The time until which it waits for somebody who decides.
+    /// The deadline for a decision from the leader.
     var patienceEnd: Instant
-    /// The token it was given while this node was not sure to be up to date: the leader is asked.
+    /// A token granted while this node may have been out of date, which the leader must confirm.
     var unconfirmed: UInt64?
-    /// The holder's time changes: a renewal is an entry.
+    /// True if the renewal must go through the log.
     var needsEntry = false
-    /// Entries were skipped: what one of them may have done cannot be told.
+    /// True if a snapshot skipped entries, one of which may have decided this request.
     var isUncertain = false
-    /// The reason why it was not decided so far.
+    /// The error to report if the request times out undecided.
     var refusal = Answer.Refusal.noLeader
 
-    /// The time of its next retry or time-out.
+    /// The time of the next retry or timeout.
     var deadline: Instant {
         switch phase {
         case .asking(let again): min(again, patienceEnd)
@@ -38,25 +38,25 @@ struct LockJob: Sendable {
     }
 }
 
-/// The requests of a node's clients, and what is left of those that have gone.
+/// The pending requests of a node's clients, and the cleanup for disconnected ones.
 struct PendingLockRequests: Sendable {
-    /// Something to take back: a place in a queue, or a lock, of a client that has gone.
+    /// A queue position or lock of a disconnected client, which must be withdrawn.
     struct OrphanedLock: Sendable {
         let name: [UInt8]
         let caller: LockCaller
         var tryAt: Instant
     }
 
-    /// A lock that a client was told to have, which may have been too late.
+    /// A grant that was sent to a client, which may already have disconnected.
     struct Grant: Sendable {
         let ticket: UInt64
         let name: [UInt8]
         let caller: LockCaller
     }
 
-    /// Remnants remembered, at most; one that is forgotten ends with its time.
+    /// The maximum number of orphans tracked; a dropped one expires with its TTL.
     private static let orphanLimit = 4_096
-    /// Grants remembered: a client that has gone is noticed within a moment, or by its silence.
+    /// The number of grants remembered; a disconnect is noticed quickly, or else the lock expires.
     private static let grantLimit = 256
 
     /// In ascending order of their callers' request numbers.
@@ -95,7 +95,7 @@ struct PendingLockRequests: Sendable {
         orphanedLocks.append(OrphanedLock(name: name, caller: caller, tryAt: now))
     }
 
-    /// Notes that a client has been told to have a lock.
+    /// Records that a grant was sent to a client.
     mutating func note(_ job: LockJob) {
         if grants.count >= Self.grantLimit { grants.removeFirst() }
         grants.append(Grant(ticket: job.ticket, name: job.request.name, caller: job.caller))
@@ -105,7 +105,7 @@ struct PendingLockRequests: Sendable {
         grants.firstIndex { $0.ticket == ticket }.map { grants.remove(at: $0) }
     }
 
-    /// The earliest retry or time-out of all.
+    /// The time of the earliest retry or timeout.
     var nextDeadline: Instant {
         var next = Instant(nanoseconds: .max)
         for job in jobs { next = min(next, job.deadline) }

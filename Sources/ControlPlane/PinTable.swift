@@ -1,18 +1,18 @@
-// Keys that somebody wants to have copies, whatever their traffic is. They are agreed on like the
-// table, and are no part of it: nobody's ownership hangs on them, so they make no epoch.
+// Pinned keys, which have copies regardless of their traffic. Pins are replicated like the routing
+// table, but do not affect ownership, so they start no new epoch.
 
 package import Primitives
 
-/// A key that is to have copies.
+/// A pinned key.
 public struct Pin: Equatable, Sendable {
-    /// Copies of one key, at most: as many as people are told of.
+    /// The allowed number of copies, limited to what status reports can list.
     public static let copiesRange = 1...64
     /// Bytes of a key, at most: memcached's limit.
     static let keyBytes = 250
 
     /// The key.
     public var key: [UInt8]
-    /// Copies that it is to have, beside its owner's item.
+    /// The number of copies, in addition to the owner's item.
     public var copies: Int
 
     /// Pins a key.
@@ -24,16 +24,16 @@ public struct Pin: Equatable, Sendable {
 
 /// The pins of a cluster.
 public struct PinTable: Equatable, Sendable {
-    /// Most pins: each costs its owner some work four times a second, and a snapshot 250 bytes.
+    /// The pin limit; each costs its owner some work four times a second, and 250 snapshot bytes.
     public static let limit = 256
 
-    /// In the order of their keys' bytes.
+    /// The pins, sorted by key.
     public private(set) var pins: [Pin] = []
 
-    /// No pins.
+    /// Creates an empty table.
     public init() {}
 
-    /// Pins a key, or changes how many copies it is to have; nil where it is done, else why not.
+    /// Adds or updates a pin; returns nil on success, or the reason why nothing changed.
     mutating func set(_ pin: Pin) -> Outcome.Reason? {
         guard Pin.copiesRange.contains(pin.copies), (1...Pin.keyBytes).contains(pin.key.count)
         else { return .impossible }
@@ -48,7 +48,7 @@ public struct PinTable: Equatable, Sendable {
         return nil
     }
 
-    /// Takes a pin away; nil where it is done.
+    /// Removes a pin; returns nil on success, or the reason why nothing changed.
     mutating func remove(_ key: [UInt8]) -> Outcome.Reason? {
         let place = place(of: key)
         guard place < pins.count, pins[place].key == key else { return .outdated }

@@ -3,7 +3,7 @@
 import Placement
 import Primitives
 
-/// The last report of every owner, and what will be in ranges that were moved.
+/// Each owner's latest report, and the expected item counts of moved ranges.
 struct RangeReports: Sendable {
     private struct Entry: Sendable {
         let id: NodeID
@@ -11,16 +11,17 @@ struct RangeReports: Sendable {
         let at: Instant
     }
 
-    /// Owners that are remembered: as many as a table has members.
+    /// The maximum number of owners tracked, equal to the maximum cluster size.
     private static let entryLimit = 1_024
-    /// A report that is older says nothing any more; owners report every second or so.
+    /// Reports expire after this time; owners report about every second.
     private static let reportLife: Duration = .seconds(5)
-    /// The time for which a range that was moved counts as holding what it held: its new owner
-    /// begins with nothing, and would be given more and more ranges until they have been filled
-    /// again.
+    /// The time for which a moved range is assumed to keep its item count.
+    ///
+    /// Its new owner starts empty, and would otherwise be given more and more ranges until they
+    /// refill.
     private static let expectationLife: Duration = .seconds(30)
-    /// The time for which a count tells where items are, though the table has changed: a range
-    /// keeps its items when it moves.
+    /// The time for which counts stay usable across table changes, since ranges move with their
+    /// items.
     private static let countLife: Duration = .seconds(10)
 
     private var entries: [Entry] = []
@@ -37,8 +38,7 @@ struct RangeReports: Sendable {
         hasNews = true
     }
 
-    /// Returns the items in each range of `topology`; nil until all owners have reported, or if
-    /// there is nothing new.
+    /// Returns each range's item count; nil until all owners have reported, or if nothing is new.
     mutating func counts(_ topology: Topology, at now: Instant) -> [RangeCount]? {
         guard hasNews else { return nil }
         hasNews = false
@@ -60,13 +60,12 @@ struct RangeReports: Sendable {
         return counts
     }
 
-    /// Returns the last known items in each range; none if that was long ago, or before they were
-    /// cut.
+    /// Returns the last known item counts; empty if they are old or predate a split.
     func latest(at now: Instant) -> [RangeCount] {
         last.flatMap { now < $0.at.advanced(by: Self.countLife) ? $0.counts : nil } ?? []
     }
 
-    /// A change is being made after which ranges will hold that.
+    /// Records the item counts expected after a pending change.
     mutating func expect(_ counts: [RangeCount], at now: Instant) {
         expected = [:]
         for count in counts { expected[count.mark] = count.items }

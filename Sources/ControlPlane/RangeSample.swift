@@ -2,16 +2,16 @@
 
 public import Placement
 
-/// Items of a range that a node owns, as it counted them.
+/// A node's estimate of the items in one of its ranges.
 public struct RangeSample: Equatable, Sendable {
     /// The range.
     public var mark: ArcMark
-    /// Items in it, estimated.
+    /// The estimated number of items.
     public var items: UInt64
-    /// Some of their keys, each as likely as any other, in order.
+    /// A uniform sample of the keys, sorted.
     public var keys: [[UInt8]]
 
-    /// Puts a sample together.
+    /// Creates a sample.
     public init(_ mark: ArcMark, items: UInt64, keys: [[UInt8]]) {
         self.mark = mark
         self.items = items

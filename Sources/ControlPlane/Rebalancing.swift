@@ -1,17 +1,17 @@
 // Plans the hand-offs that a cluster needs, and chooses the next.
 //
-// The plan is worked out anew after each hand-off, from the table and what persons want; nothing is
-// remembered. It begins with every arc where its items are. What draining members own goes to who
-// follows on the ring; then as little moves as brings everybody near its fair share. So a newcomer
-// gets its part, and nothing moves between the others. Ranges are weighed by the items in them, and
-// move whole.
+// The plan is recomputed after each hand-off, from only the table and the operators' overrides. It
+// starts with every arc at its current owner. Arcs of draining members go to their successors on
+// the ring; then it moves as little as possible to bring every member near its fair share. So a new
+// member gets its share, and nothing moves between the others. Ranges are weighted by their item
+// counts, and move whole.
 
 public import Placement
 public import Primitives
 
 /// The transfers that bring every member its fair share, and their reasons.
 public struct Rebalancing: Equatable, Sendable {
-    /// All that one member should give to another.
+    /// All the arcs that one member should give to another.
     public struct Transfer: Equatable, Sendable {
         /// The member that has the items.
         public var from: NodeID
@@ -19,34 +19,34 @@ public struct Rebalancing: Equatable, Sendable {
         public var to: NodeID
         /// The arcs, in order.
         public var arcs: [Arc]
-        /// The part of the ring that each of them is.
+        /// Each arc's share of the ring.
         fileprivate var shares: [Double]
-        /// Their part of the ring, 0 through 1; under `range`, of all items.
+        /// The arcs' total share of the ring, 0 through 1; under `range` placement, of all items.
         public var share: Double
-        /// True if it empties a member that is to own nothing.
+        /// True if the source is being drained.
         public var isDrain: Bool
     }
 
-    /// Nothing moves while everybody is this near to its fair share.
+    /// Nothing moves while every member is within these bounds of its fair share.
     static let trigger = LoadBounds.even
-    /// The bounds that a rebalancing goes on to once it has begun: rounding, or the next cut, must
-    /// not begin it again.
+    /// The tighter bounds that a rebalancing aims for, so that rounding or a split does not restart
+    /// it.
     static let goal = LoadBounds(capPercent: 103, floorPercent: 97)
-    /// With more overrides arcs go home first, where the ring has them: every node keeps the table.
+    /// Above this many overrides, arcs first return to their ring owners, to keep the table small.
     static let overrideLimit = Topology.overrideLimit / 2
-    /// A transfer below this part of what another one would move at once is a sliver beside it.
+    /// A transfer is a sliver if it is below this fraction of another transfer's next hand-off.
     private static let sliver = 0.05
 
-    /// The transfers, the most urgent first; none if all is as it should be.
+    /// The transfers, most urgent first; empty if the cluster is balanced.
     public let transfers: [Transfer]
     private let handOffs: [HandOff]
 
-    /// Works out what `topology` lacks, by what persons want.
+    /// Computes the transfers that `topology` needs.
     ///
     /// - Parameters:
-    ///   - topology: The cluster as it is.
-    ///   - operatorOverrides: Operators' wishes.
-    ///   - counts: The items in each range; without them only arcs of draining members move.
+    /// - topology: The current table.
+    /// - operatorOverrides: The operators' overrides.
+    /// - counts: The items in each range; without them, only ranges of draining members move.
     public init(
         _ topology: Topology, _ operatorOverrides: OperatorOverrides = OperatorOverrides(),
         counts: [RangeCount] = []
@@ -88,23 +88,22 @@ public struct Rebalancing: Equatable, Sendable {
         }
     }
 
-    /// True if everything is at its place.
+    /// True if nothing needs to move.
     public var isDone: Bool { transfers.isEmpty }
 
     /// The part of the ring that has yet to move.
     public var share: Double { transfers.reduce(0) { $0 + $1.share } }
 
-    /// The next hand-off, which can begin at once.
+    /// Returns the next hand-off that can start now.
     ///
-    /// Each member gives in one hand-off at a time and takes in one.
+    /// Each member is the source of at most one hand-off at a time, and the target of at most one.
     ///
     /// - Parameters:
-    ///   - part: The part of the ring that it moves, at most.
-    ///   - drainsOnly: True if only members that are to own nothing give something away.
-    ///   - lastFailure: Ranks the last failure between the first and the second; 0 for none. The
-    ///     lower it is, the sooner comes the next.
-    ///   - isReady: True if a member can take part in one.
-    /// - Returns: The command that begins it; nil where none can begin now.
+    /// - part: The maximum share of the ring to move.
+    /// - drainsOnly: True if only draining members may be sources.
+    /// - lastFailure: Ranks the last failure of a source and target; lower ranks go first.
+    /// - isReady: Returns true if a member can take part in a hand-off.
+    /// - Returns: The command that starts the hand-off; nil if none can start now.
     func next(
         part: Double, drainsOnly: Bool = false,
         after lastFailure: (NodeID, NodeID) -> Int = { _, _ in 0 }, _ isReady: (NodeID) -> Bool
@@ -115,7 +114,7 @@ public struct Rebalancing: Equatable, Sendable {
         let free = Self.withoutSlivers(ready, part: part).filter { transfer in
             !handOffs.contains { $0.source == transfer.from || $0.target == transfer.to }
         }
-        // Of those that failed equally late the first: it is the most urgent.
+        // On a tie, `min` returns the first transfer, which is the most urgent.
         let next = free.min {
             lastFailure($0.from, $0.to) < lastFailure($1.from, $1.to)
         }
@@ -126,11 +125,11 @@ public struct Rebalancing: Equatable, Sendable {
         }
     }
 
-    /// Leaves out each transfer that is a sliver beside a more urgent one of the same source.
+    /// Drops each transfer that is a sliver compared with a more urgent one from the same source.
     ///
-    /// Every plan may have new slivers, by rounding. A large transfer that has failed once would
-    /// stand behind them for thousands of hand-offs. If it keeps failing they still get their turn:
-    /// its target is paused after each failure.
+    /// Rounding can add slivers to every plan, and a large transfer that failed once would wait
+    /// behind them for thousands of hand-offs. If it keeps failing, slivers still run during its
+    /// backoff.
     private static func withoutSlivers(_ transfers: [Transfer], part: Double) -> [Transfer] {
         var largest: [NodeID: Double] = [:]
         return transfers.filter { transfer in
@@ -148,7 +147,7 @@ public struct Rebalancing: Equatable, Sendable {
         for index in members.indices where draining.contains(members[index].id) {
             members[index].weight = 0
         }
-        // If nobody would be left to own anything, everybody keeps what it has.
+        // If no owner would remain, every member keeps its arcs.
         let loads = topology.loads(of: counts)
         guard var plan = try? OverridePlan(topology, members: members, loads: loads) else {
             return ([], 1)
@@ -165,11 +164,10 @@ public struct Rebalancing: Equatable, Sendable {
         return (plan.moves, OverridePlan.wholeRing)
     }
 
-    /// Keys that bound the ranges of one hand-off may take so much: it is one entry of Raft's log,
-    /// which has room for twice that.
+    /// The limit on boundary key bytes per hand-off, half of the maximum size of a log entry.
     private static let handOffBytes = 512 << 10
 
-    /// The first of the arcs, up to that part of the ring.
+    /// Returns a transfer's first arcs, up to `share` of the ring.
     private static func first(_ share: Double, of transfer: Transfer) -> [Arc] {
         var (rest, part, bytes) = (share, [Arc](), 0)
         for (arc, own) in zip(transfer.arcs, transfer.shares)
@@ -180,8 +178,8 @@ public struct Rebalancing: Equatable, Sendable {
                 rest -= own
                 continue
             }
-            // One that does not fit is cut, unless most of what may move does without: with slivers
-            // alone it would take hundreds of hand-offs. A range goes whole, by itself.
+            // Split an arc that does not fit, unless half of the share is already used; slivers
+            // alone would take hundreds of hand-offs. An oversized range moves whole, by itself.
             if case .keys = arc, !part.isEmpty { return part }
             return part.isEmpty || rest > share / 2 ? part + [arc.first(rest / own)] : part
         }
@@ -190,10 +188,10 @@ public struct Rebalancing: Equatable, Sendable {
 }
 
 extension Topology {
-    /// The topology as it would be with the weights that persons want, owners as they are; itself
-    /// where that makes no table.
+    /// Returns the topology with the operators' weights but unchanged owners; `self` if that is
+    /// invalid.
     ///
-    /// Members that are to own nothing keep theirs.
+    /// Members whose target weight is 0 keep their current weight.
     public func weighed(_ operatorOverrides: OperatorOverrides) -> Topology {
         var members = members
         for index in members.indices {

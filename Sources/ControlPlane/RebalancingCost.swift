@@ -1,25 +1,24 @@
-// Estimates what a rebalancing costs, in bytes and time, from what members say they store.
+// Estimates the bytes and time that a rebalancing costs, from the members' reported sizes.
 import Placement
 public import Primitives
 import SWIM
 
-/// About how much a plan moves, and how long that takes.
+/// The estimated bytes that a plan moves, and its duration.
 ///
-/// Keys lie evenly on the ring: an arc has the part of its owner's bytes that it has of the owner's
-/// arcs.
+/// Keys are spread evenly over the ring, so an arc's bytes are proportional to its length.
 public struct RebalancingCost: Equatable, Sendable {
     /// One member with its share and its bytes.
     public struct Holding: Equatable, Sendable {
         /// The member.
         public var id: NodeID
-        /// Its part of the ring.
+        /// The member's current share of the ring.
         public var share: Double
-        /// The part it is to have.
+        /// The member's target share.
         public var fairShare: Double
         /// The bytes that it stores.
         public var bytes: UInt64
 
-        /// Says what is known of a member.
+        /// Creates a member's entry.
         public init(_ id: NodeID, share: Double, fairShare: Double, bytes: UInt64) {
             (self.id, self.share, self.fairShare, self.bytes) = (id, share, fairShare, bytes)
         }
@@ -36,24 +35,23 @@ public struct RebalancingCost: Equatable, Sendable {
         public var seconds = 0.0
     }
 
-    /// For each of the plan's transfers.
+    /// The cost of each of the plan's transfers.
     public let transfers: [Part]
-    /// Of all of them.
+    /// The cost of the whole plan.
     public let total: Part
-    /// The bytes that any plan would have to move to bring all members as near to their fair
-    /// shares.
+    /// A lower bound on the bytes that any plan must move to reach the same balance.
     public let leastBytes: UInt64
-    /// The amount by which the hit ratio falls, at most, in the second in which the largest part
-    /// moves.
+    /// The worst one-second drop in hit ratio, during the largest transfer.
     public let dip: Double
 
-    /// Reckons what `plan` costs.
+    /// Estimates the cost of `plan`.
     public init(_ plan: Rebalancing, _ holdings: [Holding], _ pace: HandOffPace) {
         let transfers = plan.transfers.map { transfer in
             Self.cost(of: transfer.share, from: transfer.from, holdings, pace)
         }
         self.transfers = transfers
-        // Each member gives in one hand-off at a time, and takes in one: the busiest ends last.
+        // Each member sends one hand-off and receives one at a time, so the busiest sets the
+        // duration.
         func seconds(_ isMeant: (Rebalancing.Transfer) -> Bool) -> Double {
             zip(plan.transfers, transfers).reduce(0) { $0 + (isMeant($1.0) ? $1.1.seconds : 0) }
         }
@@ -62,7 +60,7 @@ public struct RebalancingCost: Equatable, Sendable {
         }
         let bytes = transfers.reduce(0) { $0 + $1.bytes }
         total = Part(bytes: bytes, seconds: busiest.max() ?? 0)
-        // This plan is one of those; each of its parts was rounded down.
+        // The bound cannot exceed this plan's own bytes, which were rounded down.
         leastBytes = plan.isDone ? 0 : min(bytes, Self.least(holdings))
         dip = pace.dip(moving: plan.transfers.map(\.share).max() ?? 0)
     }
@@ -76,8 +74,8 @@ public struct RebalancingCost: Equatable, Sendable {
         return Part(bytes: bytes, seconds: pace.seconds(moving: bytes, share: share))
     }
 
-    /// Computes the least that has to move: members above their share give the rest away, and those
-    /// below are given what they lack, if only by the emptiest of the others.
+    /// Computes the lower bound: members above their share must shed the excess, and those below
+    /// must receive their deficit, at best from the emptiest member.
     private static func least(_ holdings: [Holding]) -> UInt64 {
         let bounds = Rebalancing.trigger
         let (cap, floor) = (Double(bounds.capPercent) / 100, Double(bounds.floorPercent) / 100)
@@ -91,7 +89,7 @@ public struct RebalancingCost: Equatable, Sendable {
 }
 
 extension RebalancingCost {
-    /// Members say what they store in units of 64 KiB, with every message of membership.
+    /// The unit, 64 KiB, in which members report their stored bytes in every SWIM message.
     private static let unitBytes = 64 << 10
 
     static func units(of bytes: Int) -> UInt32 {
@@ -102,7 +100,7 @@ extension RebalancingCost {
 }
 
 extension ControlPlaneInstance {
-    /// About how many bytes a member stores, as it said last; 0 where it has said nothing.
+    /// Returns the approximate bytes that a member last reported storing; 0 if unknown.
     public func storedBytes(of id: NodeID) -> UInt64 {
         let units = id == self.id ? swim.myself.stored : swim.member(id)?.stored ?? 0
         return RebalancingCost.bytes(ofUnits: units)

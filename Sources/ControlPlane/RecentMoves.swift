@@ -1,21 +1,21 @@
-// Recent moves of arcs for the load's sake, so that nothing moves to and fro.
+// Recent load-driven moves, remembered so that arcs do not bounce between nodes.
 //
-// It comes from the log, so every node has it, and a new leader goes on from there.
+// They are derived from the log, so a new leader knows them too.
 
 import Placement
 import Primitives
 
-/// Arcs that followed the load, and who had them before.
+/// Arcs that were moved to balance load, and their previous owners.
 struct RecentMoves: Sendable {
-    /// The time for which an arc does not come back to where it was.
+    /// The time for which an arc may not return to a previous owner.
     static let length: Duration = .seconds(600)
-    /// Moves of an arc in that time, at most: one, and another if the first was too much.
+    /// The maximum moves per arc in that time: one move and one correction.
     static let moveLimit = 2
-    /// More are not remembered: the oldest go.
+    /// The maximum number of entries; the oldest are dropped.
     private static let entryLimit = 4_096
 
     private struct Entry: Sendable {
-        /// The epoch in which the hand-off began, which is its number.
+        /// The hand-off's ID, which is the epoch that started it.
         let id: UInt64
         let arc: Arc
         let giver: NodeID
@@ -24,8 +24,7 @@ struct RecentMoves: Sendable {
 
     private var entries: [Entry] = []
 
-    /// Remembers a hand-off that began in that epoch, if it was for the load's sake; one that was
-    /// called off has moved nothing.
+    /// Records a load-driven hand-off that starts in `epoch`, or forgets an aborted one.
     mutating func note(_ command: Command, epoch: UInt64, at now: Instant) {
         switch command {
         case .beginHandOff(let arcs, let giver, _, let reason) where reason.isForLoad:
@@ -37,7 +36,7 @@ struct RecentMoves: Sendable {
         }
     }
 
-    /// Drops what is long ago.
+    /// Drops expired entries.
     mutating func forget(at now: Instant) {
         entries.removeAll { now >= $0.at.advanced(by: Self.length) }
     }

@@ -1,44 +1,44 @@
-// Operators' requests to a cluster, and what else waits for an answer.
+// Requests to the control plane, their answers, and the state of those in flight.
 
 public import Placement
 public import Primitives
 import Raft
 
-/// Something a person asks for; any node takes it.
+/// A client's or operator's request, which any node accepts.
 public enum Request: Equatable, Sendable {
-    /// Nothing stored so far counts any more: answered when no node serves it any longer.
+    /// Invalidate all items; answered once no node serves them any more.
     case flush
-    /// The same for all keys that begin so.
+    /// Invalidate all items whose keys have this prefix.
     case flushPrefix([UInt8])
-    /// The member of this name is dead and will not come back.
+    /// Permanently remove the dead member with this name.
     case forget(name: String)
-    /// Cut the arc that this mark lies in.
+    /// Split an arc at this mark.
     case split(ArcMark)
-    /// The next epoch, for this node's version counter.
+    /// Start a new epoch, because this node is running out of item versions.
     case renew
-    /// The owner of this arc would have it replicated on these nodes, or on none any more.
+    /// Set the replicas of one of this node's arcs; an empty list removes them.
     case replicate(ArcMark, [NodeID])
-    /// Let a key have copies, whatever its traffic is.
+    /// Pin a key, so that it has copies regardless of its traffic.
     case pin(Pin)
-    /// Judge it by its traffic again.
+    /// Unpin a key.
     case unpin(key: [UInt8])
-    /// Let arcs move otherwise, or not at all.
+    /// Change an override of rebalancing.
     case steer(OperatorOverrides.Change)
-    /// A client wants something of a lock.
+    /// Acquire, renew, release or break a lock.
     case lock(LockRequest)
 }
 
 /// The answer to a request.
 public enum Answer: Equatable, Sendable {
-    /// It is done, as of the table of this epoch.
+    /// The request took effect, as of this epoch.
     case done(epoch: UInt64)
-    /// It changes nothing, or nothing can be made of it.
+    /// The request changed nothing.
     case unchanged(Outcome.Reason)
-    /// It cannot be done, for this reason.
+    /// The request was refused.
     case refused(Refusal)
-    /// It is committed, but not every node is known to have heard of it.
+    /// The request is committed, but not every node has confirmed it.
     case incomplete(epoch: UInt64)
-    /// Nobody can tell whether it was, or will be, done.
+    /// The request may or may not take effect.
     case unknown
     /// The answer to a request about a lock.
     case lock(LockAnswer)
@@ -47,7 +47,7 @@ public enum Answer: Equatable, Sendable {
     public enum Refusal: UInt8, Sendable {
         /// No leader is known; try again after an election.
         case noLeader = 1
-        /// Too many requests are under way.
+        /// Too many requests are in flight.
         case busy
         /// There is no member of that name.
         case noSuchMember
@@ -55,7 +55,7 @@ public enum Answer: Equatable, Sendable {
         case memberAlive
         /// The node belongs to no cluster yet.
         case noCluster
-        /// A member runs a release that does not know what is asked for.
+        /// A member runs an older release that does not support the request.
         case formerRelease
         /// A member has restarted, or this node has, and its release is not known yet.
         case memberReturning
@@ -64,17 +64,17 @@ public enum Answer: Equatable, Sendable {
 
 /// The purpose of a proposal of this node.
 enum Purpose: Equatable, Sendable {
-    /// A request of a person.
+    /// A client's or operator's request.
     case request(Request, ticket: UInt64)
-    /// Flushes of prefixes that persons have asked for, by their tickets.
+    /// A batch of prefix flushes, with their tickets.
     case flushes([UInt64])
-    /// The leader's own doing.
+    /// A change initiated by the leader.
     case governing
-    /// This node's good-bye.
+    /// This node's graceful departure.
     case leaving
 }
 
-/// Something asked of Raft that it has not answered yet.
+/// A proposal or read that Raft has not answered yet.
 struct Ticket: Sendable {
     enum Kind: Sendable {
         case proposal(Purpose)
@@ -84,11 +84,11 @@ struct Ticket: Sendable {
     let number: UInt64
     let kind: Kind
 
-    /// True if it is more than a question, which Raft's own deadlines bring to an end.
+    /// True for a proposal; a read needs no extra ticks, because Raft's own deadlines end it.
     var isProposal: Bool { if case .proposal = kind { true } else { false } }
 }
 
-/// A proposal that stands in the leader's log and is not applied yet.
+/// A proposal that is in the leader's log but not applied yet.
 struct PendingProposal: Sendable {
     let term: UInt64
     let index: UInt64
@@ -101,26 +101,26 @@ struct SpreadingRequest: Sendable {
     let ticket: UInt64
     let epoch: UInt64
     let deadline: Instant
-    /// The number of a flush of prefixes, which makes no table; nil for other requests.
+    /// The number of a prefix flush, which has no epoch of its own; nil for other requests.
     let flush: UInt64?
 }
 
-/// A good-bye under way.
+/// A graceful departure in progress.
 struct Leaving: Sendable {
     enum Step: Equatable, Sendable {
-        /// Others are being given what this node owns.
+        /// The node is handing off its arcs.
         case items
-        /// The table still names this node.
+        /// The node is leaving the routing table.
         case table
-        /// Consensus still does.
+        /// The node is leaving the Raft configuration.
         case consensus
-        /// Membership is being told.
+        /// The node is announcing its departure through SWIM.
         case membership
     }
 
     var step = Step.items
-    /// The time at which this step is given up.
+    /// The deadline for this step.
     var deadline: Instant
-    /// The time at which it is tried again.
+    /// The time of the next retry.
     var tryAt: Instant
 }

@@ -1,38 +1,38 @@
-// From which epoch on new owners may serve: the other half of what makes ownership exclusive.
+// Tracks when new owners may start serving. Together with leases, this keeps ownership exclusive.
 
 import Placement
 import Primitives
 
-/// The changes of owners that somebody may not know yet.
+/// The ownership changes that a previous owner may not know about yet.
 ///
-/// A change is settled when everybody who lost an arc by it has installed its table, or has no
-/// lease any more. That is a fact about the past and never untrue again, so servers tell each
-/// other how far it goes, and a new leader need not find out anew.
+/// A change is settled once every member that lost an arc has installed the new table or lost its
+/// lease. A settled change stays settled, so servers share the settled epoch, and a new leader need
+/// not work it out again.
 struct SettledEpochs: Equatable, Sendable {
-    /// A table by which members lost arcs.
+    /// A table change in which members lost arcs.
     struct Change: Equatable, Sendable {
         var epoch: UInt64
-        /// In ascending order; nil where it is not known who they are.
+        /// The members that lost arcs, sorted; nil if they are unknown.
         var losers: [NodeID]?
     }
 
-    /// Changes remembered; beyond it the oldest two become one, which only settles later.
+    /// The maximum number of changes; beyond it the oldest two merge, which only delays settling.
     static let limit = 1_024
 
     /// All changes up to this epoch are settled.
     private(set) var epoch: UInt64 = 0
-    /// The newest table.
+    /// The latest epoch.
     private(set) var newest: UInt64 = 0
     private(set) var changes: [Change] = []
 
-    /// Begins with a table whose past is not known.
+    /// Starts from a table whose history is unknown.
     mutating func begin(at topology: Topology) {
         newest = topology.epoch
         changes = [Change(epoch: newest, losers: nil)]
         learn(epoch)
     }
 
-    /// A table has been followed by another.
+    /// Records a table change.
     mutating func add(_ before: Topology, _ after: Topology) {
         newest = max(newest, after.epoch)
         guard after.epoch > epoch else { return }
@@ -44,17 +44,17 @@ struct SettledEpochs: Equatable, Sendable {
         changes[0].losers = nil
     }
 
-    /// Somebody knows that all changes up to `settled` are settled.
+    /// Records that all changes up to `settled` are settled.
     mutating func learn(_ settled: UInt64) {
         epoch = max(epoch, settled)
         changes.removeAll { $0.epoch <= epoch }
         advanceIfIdle()
     }
 
-    /// Finds out what is settled, as the leader sees it.
+    /// Advances the settled epoch, on the leader.
     ///
-    /// - Parameter mayServePast: Whether a node, or with nil anybody at all, may still serve under
-    ///   a table older than an epoch.
+    /// - Parameter mayServePast: Returns true if a node (any node, for nil) may still serve under a
+    ///   table older than an epoch.
     mutating func settle(_ mayServePast: (NodeID?, UInt64) -> Bool) {
         while let next = changes.first {
             let isOpen =

@@ -1,47 +1,47 @@
-// The way of tables into use on a node, one after the other:
+// A node installs routing tables one at a time, in these steps:
 //
-//     add ─▶ all loops take it ─▶ copies of lost keys end ─▶ shards mint in its epoch ─▶ done
+// add ─▶ all loops use it ─▶ stale copies are recalled ─▶ shards adopt its epoch ─▶ done
 //
-// Before the last loop has taken it, a version of the new epoch could be minted by a loop that
-// still serves under the old table; and before the shards follow, a change that is acknowledged
-// under the new table could be below its bound. So the control plane is told of a table when all is
-// done. Later flushes of prefixes go the same way, under the same table.
+// Shards adopt the epoch last, or a loop still on the old table could issue a version of the new
+// epoch. The control plane is told only after that, or a write acknowledged under the new table
+// could have a version below its bound. Later prefix flushes take the same steps with the same
+// table.
 public import Placement
 public import Primitives
 
-/// The tables that a node's loops are given: one at a time, and never an older one after a newer.
+/// Installs tables on a node's event loops, one at a time and never out of order.
 ///
-/// Of those that come meanwhile only the newest counts. Its turn begins as the one before it ends:
-/// telling the control plane of that end can bring yet another, at once, where the leader is the
-/// only voter and agrees with itself.
+/// Of the tables that arrive meanwhile, only the latest is kept. It starts as soon as the previous
+/// one finishes, because reporting that can synchronously produce yet another if the leader is the
+/// only voter.
 public struct TableInstaller: Sendable {
-    /// The step that is under way.
+    /// An installation step.
     public enum State: Sendable {
-        /// No table is on its way.
+        /// No table is being installed.
         case idle
-        /// The loops have been told of it.
+        /// The table was sent to the event loops.
         case telling(TableNews)
-        /// All loops use it, and copies of this node's keys may have to end.
+        /// All event loops use the table, and copies of this node's keys may need to be recalled.
         case recalling(TableNews)
-        /// The shards are told to mint versions in its epoch.
+        /// The shards were told to issue versions in the table's epoch.
         case adopting(TableNews)
     }
 
-    /// The step that is under way, with its table.
+    /// The current step, with its table.
     public private(set) var state = State.idle
     private var next: TableNews?
     /// The newest table that all loops use; nil if they have none.
     public private(set) var topology: Topology?
-    /// The epoch in which all shards mint versions.
+    /// The epoch in which all shards issue versions.
     public private(set) var adoptedEpoch: UInt64 = 0
 
     /// Creates the installer of a node whose loops have no table.
     public init() {}
 
-    /// True while a table is on its way.
+    /// True while a table is being installed.
     public var isBusy: Bool { if case .idle = state { false } else { true } }
 
-    /// Takes a newer table; returns it if the loops are to be told now.
+    /// Queues a newer table, and returns it if it should be sent to the event loops now.
     public mutating func add(_ news: TableNews) -> TableNews? {
         guard !isBusy else {
             next = news
@@ -51,13 +51,13 @@ public struct TableInstaller: Sendable {
         return news
     }
 
-    /// Notes that all loops use the table.
+    /// Records that all event loops use the table.
     ///
     /// - Parameters:
-    ///   - node: This node.
-    ///   - hasFlushedCopies: True if others may have copies of items that new flushes have ended.
-    /// - Returns: True if all copies of this node's keys have to end: an arc has gone to another
-    ///   node, or something stored in it counts no longer.
+    /// - node: This node.
+    /// - hasFlushedCopies: True if other nodes may hold copies of newly flushed items.
+    /// - Returns: True if all copies of this node's keys must be recalled, because an arc has moved
+    ///   away or items were invalidated.
     public mutating func loopsFollow(of node: NodeID, hasFlushedCopies: Bool) -> Bool {
         guard case .telling(let news) = state else { return false }
         state = .recalling(news)
@@ -67,19 +67,19 @@ public struct TableInstaller: Sendable {
             && !topology.keepsAll(of: node, in: news.topology)
     }
 
-    /// Notes that no copy is served that had to end.
+    /// Records that the recall of copies is complete.
     ///
-    /// - Returns: The epoch that the shards have to adopt; nil if they have, so that all is done.
+    /// - Returns: The epoch that the shards must adopt; nil if they already have.
     public mutating func copiesHaveEnded() -> UInt64? {
         guard case .recalling(let news) = state else { return nil }
         state = .adopting(news)
         return news.topology.epoch == adoptedEpoch ? nil : news.topology.epoch
     }
 
-    /// Ends the way of a table, as the shards follow it.
+    /// Finishes an installation once the shards have adopted the epoch.
     ///
-    /// - Returns: The table, of which the control plane is told; and the next one, of which the
-    ///   loops are told before that. Nil if the shards were told of none.
+    /// - Returns: The installed table, to report to the control plane, and the next table, to send
+    ///   to the event loops first. Nil if no table was in this step.
     public mutating func shardsFollow() -> (installed: TableNews, next: TableNews?)? {
         guard case .adopting(let news) = state else { return nil }
         adoptedEpoch = news.topology.epoch

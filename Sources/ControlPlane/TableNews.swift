@@ -1,16 +1,16 @@
-// What a node's loops are given.
+// The update that the control plane sends to a node's event loops.
 
 public import Placement
 public import Primitives
 
-/// A table for all loops of a node, with the flushes of prefixes that they have to know.
+/// A routing table for all event loops, with the prefix flushes that they must know.
 public struct TableNews: Equatable, Sendable {
     /// The table's topology.
     public let topology: Topology
-    /// The flushes of prefixes up to then.
+    /// The prefix flushes so far.
     public let flushes: ClusterFlushes
 
-    /// Puts a table and flushes together.
+    /// Creates an update.
     public init(_ topology: Topology, flushes: ClusterFlushes = ClusterFlushes()) {
         self.topology = topology
         self.flushes = flushes
