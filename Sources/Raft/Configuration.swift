@@ -1,5 +1,6 @@
 // The members of a cluster. They change one at a time: any majority before and any after then share
-// a server, so no two leaders can be elected apart (dissertation section 4.1).
+// a server, so no two leaders can be elected apart (dissertation section 4.1). The only voter may
+// also promote two learners at once; RaftInstance+Membership.swift explains why that is safe.
 
 public import Primitives
 

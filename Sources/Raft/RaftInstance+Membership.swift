@@ -22,6 +22,27 @@ extension RaftInstance {
         return .success(members)
     }
 
+    /// Goes from one voter to three in one entry, so that the cluster never depends on two.
+    ///
+    /// This is the one exception to changing one server at a time. The two new voters are a
+    /// majority without the old one, and yet the old and the new configuration cannot decide apart:
+    /// 1. Only this server can decide anything under the old configuration.
+    /// 2. It uses the new one from now on, and its disk has the entry before any other server does.
+    /// 3. No later leader removes the entry: a server needs it in its log to be elected.
+    mutating func promoteTwo(
+        _ first: NodeID, _ second: NodeID, at now: Instant, _ effects: inout [Effect]
+    ) -> ProposalOutcome {
+        for learner in [first, second] {
+            if case .failure(let reason) = judge(.promote(learner)) { return .rejected(reason) }
+        }
+        guard configuration.voters == [id],
+            let members = configuration.applying(.promote(first))?.applying(.promote(second))
+        else { return .rejected(.changeInvalid) }
+        let ownTerm = term
+        let index = appendToLog(.configuration(members), at: now, &effects)
+        return .appended(term: ownTerm, index: index)
+    }
+
     /// Starts replication to new members.
     ///
     /// Members that leave stay among the peers until the change is committed, so that they are sent

@@ -24,6 +24,9 @@ public struct RaftInstance: Sendable {
         case received(Message, from: NodeID)
         /// Asks to append this to the log; answered by ``Effect/proposalAnswered(ticket:_:)``.
         case propose(Proposal, ticket: UInt64)
+        /// Asks a leader that is the only voter to promote two learners in one entry; answered by
+        /// ``Effect/proposalAnswered(ticket:_:)``. Other servers do not forward it.
+        case promoteTwo(NodeID, NodeID, ticket: UInt64)
         /// Asks for a linearizable read; answered by ``Effect/readReady(ticket:index:)`` or
         /// ``Effect/readFailed(ticket:_:)``.
         ///
@@ -212,6 +215,9 @@ public struct RaftInstance: Sendable {
         case .received(let message, let sender):
             receive(message, from: sender, at: now, &effects)
         case .propose(let proposal, let ticket): propose(proposal, ticket, at: now, &effects)
+        case .promoteTwo(let first, let second, let ticket):
+            let outcome = promoteTwo(first, second, at: now, &effects)
+            effects.append(.proposalAnswered(ticket: ticket, outcome))
         case .read(let ticket, let isPatient):
             read(ticket, isPatient: isPatient, at: now, &effects)
         case .transferLeadership(let target): transfer(to: target, at: now, &effects)

@@ -37,6 +37,67 @@ import Testing
         #expect(cluster.ids.allSatisfy { cluster[$0].configuration.voters.count == 4 })
     }
 
+    /// Returns a cluster whose only voter has two learners that have caught up.
+    private func oneVoterAndTwoLearners() throws -> (TestCluster, NodeID, [NodeID]) {
+        var (cluster, leader) = try cluster(1)
+        let learners = [NodeID(8), NodeID(9)]
+        for learner in learners {
+            cluster.change(.addLearner(learner), at: leader)
+            try cluster.add(learner)
+            cluster.run(milliseconds: 300)
+        }
+        return (cluster, leader, learners)
+    }
+
+    @Test func theOnlyVoterPromotesTwoAndNeedsOneOfThem() throws {
+        var (cluster, leader, learners) = try oneVoterAndTwoLearners()
+        cluster.crash(learners[0])
+        cluster.step(leader, .promoteTwo(learners[0], learners[1], ticket: 1))
+        cluster.propose([1], at: leader)
+        cluster.run(milliseconds: 1_000)
+        #expect(cluster[learners[1]].configuration.voters == [leader] + learners)
+        #expect(cluster.commands(learners[1]).count == 1)
+    }
+
+    /// The two new voters are a majority without the old one, which must not decide alone again,
+    /// although it never learns that the change is committed.
+    @Test func afterPromotingTwoTheOldVoterDecidesNothingAlone() throws {
+        var (cluster, old, learners) = try oneVoterAndTwoLearners()
+        cluster.cut = learners.map { [$0, old] }
+        cluster.step(old, .promoteTwo(learners[0], learners[1], ticket: 1))
+        cluster.run(milliseconds: 10)
+        cluster.isolate(old)
+        cluster.propose([1], at: old)
+        cluster.crash(old)
+        try cluster.restart(old)
+        cluster.run(milliseconds: 2_000)
+        let heir = try #require(cluster.leader)
+        #expect(heir != old && cluster[old].role != .leader)
+        cluster.propose([2], at: heir)
+        cluster.heal()
+        cluster.run(milliseconds: 2_000)
+        #expect(cluster.ids.allSatisfy { cluster.commands($0) == [[2]] })
+    }
+
+    @Test func twoArePromotedOnlyByTheOnlyVoterAndOnlyIfBothHaveCaughtUp() throws {
+        var (cluster, leader, learners) = try oneVoterAndTwoLearners()
+        let (first, second, absent) = (learners[0], learners[1], NodeID(7))
+        func outcome(_ one: NodeID, _ other: NodeID, at id: NodeID) -> RaftInstance.ProposalOutcome?
+        {
+            cluster.step(id, .promoteTwo(one, other, ticket: 1))
+            defer { cluster.servers[id]?.outcomes[1] = nil }
+            return cluster.server(id).outcomes[1]
+        }
+        cluster.change(.addLearner(absent), at: leader)
+        #expect(outcome(first, second, at: first) == .rejected(.notLeader))
+        #expect(outcome(first, first, at: leader) == .rejected(.changeInvalid))
+        #expect(outcome(first, absent, at: leader) == .rejected(.learnerBehind))
+        try cluster.add(absent)
+        cluster.change(.promote(first), at: leader)
+        cluster.run(milliseconds: 300)
+        #expect(outcome(second, absent, at: leader) == .rejected(.changeInvalid))
+    }
+
     /// Once a learner without a disk has restarted, its earlier acknowledgements count neither for
     /// its promotion nor for commits.
     @Test func aRestartedLearnerIsAskedAnew() throws {
