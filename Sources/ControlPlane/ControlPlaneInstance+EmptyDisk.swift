@@ -41,10 +41,13 @@ extension ControlPlaneInstance {
     }
 
     /// Counts a write that the disk has, and ends the void if that was the last one it waited for.
-    mutating func noteWriteForTrust() {
+    mutating func noteWriteForTrust(at now: Instant) {
         guard let writes = writesUntilTrust else { return }
         writesUntilTrust = writes > 1 ? writes - 1 : nil
-        if writes == 1 { identity.isVoteVoid = false }
+        guard writes == 1 else { return }
+        identity.isVoteVoid = false
+        // The leader may be waiting to hear that this node can vote.
+        askAt = now
     }
 
     /// The identity as the disk is to have it.

@@ -23,6 +23,8 @@ extension ControlPlaneInstance {
         leaderState?.governedIndex = appliedIndex
         noteAbsentVoters(at: now)
         guard !isGoverning else { return }
+        changeVotersIfUrgent(topology, at: now, &effects)
+        guard !isGoverning else { return }
         if let command = removal(topology, at: now) ?? arrival(topology, at: now)
             ?? newAddresses(topology) ?? nextStep(topology, at: now)
             ?? arrangement(topology, at: now)
@@ -38,6 +40,24 @@ extension ControlPlaneInstance {
         self.leaderState?.nextChange = now.advanced(by: .milliseconds(20))
         let ticket = addTicket(.proposal(.governing))
         stepRaft(.propose(.change(change), ticket: ticket), at: now, &effects)
+    }
+
+    /// Proposes the changes of voters that go before any change of the table.
+    ///
+    /// One is the step from one voter to three. The other is the step away from two voters: if the
+    /// second voter dies, that step is still possible, but no change of the table would commit.
+    private mutating func changeVotersIfUrgent(
+        _ topology: Topology, at now: Instant, _ effects: inout [Effect]
+    ) {
+        if let (first, second) = firstVoters(topology, at: now) {
+            let ticket = addTicket(.proposal(.governing))
+            stepRaft(.promoteTwo(first, second, ticket: ticket), at: now, &effects)
+        } else if raft.configuration.voters.count == 2, topology.memberIndex(of: id) != nil,
+            let change = change(topology, at: now)
+        {
+            let ticket = addTicket(.proposal(.governing))
+            stepRaft(.propose(.change(change), ticket: ticket), at: now, &effects)
+        }
     }
 
     /// True while a proposal of this leader is in flight.
@@ -120,7 +140,9 @@ extension ControlPlaneInstance {
             return nil
         }
         for known in [swim.myself] + swim.members where known.status == .alive {
-            guard var member = Member(known), mayArrive(known, at: now) else { continue }
+            guard var member = Member(known), mayArrive(known, at: now),
+                !waitsForVote(known, topology, at: now)
+            else { continue }
             member.weight = weight(of: member, topology)
             member.heirOf = heritage(of: member, topology)
             if let index = topology.memberIndex(of: member.id) {
@@ -137,8 +159,8 @@ extension ControlPlaneInstance {
             }
             // Asked for again and again, it would keep all else from being governed.
             guard leaderState?.refused.contains(member) != true else { continue }
-            let keepsOwners = settings.movesItems && !isFounding(topology, at: now)
-            return keepsOwners ? .admit(member) : .join(member)
+            let isFounder = founding?.givesShareAtOnce(to: member.id, at: now) ?? false
+            return settings.movesItems && !isFounder ? .admit(member) : .join(member)
         }
         return nil
     }
@@ -163,7 +185,8 @@ extension ControlPlaneInstance {
         return isUnderstood ? member.heirOf : 0
     }
 
-    private func mayArrive(_ known: SWIMInstance.Member, at now: Instant) -> Bool {
+    /// Returns true if a node is ready to enter the table.
+    func mayArrive(_ known: SWIMInstance.Member, at now: Instant) -> Bool {
         if known.id == id { return leaving == nil }
         if hasDeparted(known.id) { return false }
         if let trial = known.trialUntil, now < trial, !isFreshStart(known), !isLastOwner(known.id) {

@@ -31,7 +31,8 @@ extension ControlPlaneInstance {
         let request = LeaseRequest(
             clock: now.nanoseconds, life: identity.life, installedEpoch: installedEpoch,
             settledEpoch: settled.epoch, mayVote: hasDisk && !identity.isVoteVoid,
-            knownFlush: knownFlush, sweptFlush: min(sweptFlush, knownFlush))
+            knownFlush: knownFlush, sweptFlush: min(sweptFlush, knownFlush),
+            willVote: hasDisk && identity.isVoteVoid)
         guard leader != id else { return receive(request, from: id, at: now, &effects) }
         send(.leaseRequest(request), to: leader, &effects)
     }

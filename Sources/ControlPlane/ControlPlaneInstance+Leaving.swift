@@ -63,8 +63,7 @@ extension ControlPlaneInstance {
         guard let leaving, let topology = state.topology else {
             return leaveMembership(at: now, &effects)
         }
-        let isAlone = topology.members.allSatisfy { $0.id == id }
-        guard !isAlone, now < leaving.deadline else {
+        guard isAnotherOwnerLive, now < leaving.deadline else {
             return leaveMembership(at: now, &effects)
         }
         guard let index = topology.memberIndex(of: id) else {
@@ -91,7 +90,7 @@ extension ControlPlaneInstance {
         // somebody else.
         let isSettled = installedEpoch >= (state.topology?.epoch ?? 0)
         let isFree = !voters.contains(id) && raft.role != .leader
-        guard !(isSettled && isFree), now < leaving.deadline else {
+        guard !(isSettled && isFree), isAnotherOwnerLive, now < leaving.deadline else {
             return leaveMembership(at: now, &effects)
         }
         guard now >= leaving.tryAt else { return }
@@ -99,6 +98,16 @@ extension ControlPlaneInstance {
         // A leader that is no voter any more steps down by itself; one of several hands over.
         if raft.role == .leader, voters.count > 1 {
             stepRaft(.transferLeadership(to: nil), at: now, &effects)
+        }
+    }
+
+    /// True if another node that owns keys may be running.
+    ///
+    /// Without one there is nothing to wait for: the last owner cannot leave the table, and nodes
+    /// that own nothing, such as near nodes, do not keep a cluster going.
+    private var isAnotherOwnerLive: Bool {
+        (state.topology?.members ?? []).contains {
+            $0.id != id && $0.weight > 0 && swim.member($0.id)?.status.isLive != false
         }
     }
 

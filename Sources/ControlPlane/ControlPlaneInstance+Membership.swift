@@ -112,10 +112,7 @@ extension ControlPlaneInstance {
         guard case .expect(let count, _, let ring) = start, identity.cluster == 0,
             swim.cluster == 0
         else { return }
-        // One that is suspected may be founding it: its disk may be slow.
-        let others = swim.members.filter(\.status.isLive)
-        let present = others.count { $0.status == .alive }
-        guard present + 1 >= count, others.allSatisfy({ $0.id > id }) else {
+        guard Founding.isDue(at: id, expecting: count, members: swim.members) else {
             completeSince = nil
             return
         }
@@ -124,16 +121,10 @@ extension ControlPlaneInstance {
         let news: Duration = .milliseconds(settings.newsMilliseconds)
         guard now >= since.advanced(by: news) else { return }
         found(ring, at: now, &effects)
-        foundingEnd = now.advanced(by: .milliseconds(settings.foundingMilliseconds))
-    }
-
-    /// Returns true while the nodes that found this cluster together are still joining.
-    ///
-    /// They get their shares at once: there is nothing yet that is worth a hand-off each, of which
-    /// a single first owner would give one after the other.
-    func isFounding(_ topology: Topology, at now: Instant) -> Bool {
-        guard case .expect(let count, _, _) = start, let foundingEnd else { return false }
-        return now < foundingEnd && topology.members.count < count
+        guard let topology = state.topology else { return }
+        founding = Founding(
+            expecting: count, until: now.advanced(by: .milliseconds(settings.foundingMilliseconds)))
+        founding?.record(topology)
     }
 
     // MARK: SWIM

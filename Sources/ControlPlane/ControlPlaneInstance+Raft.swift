@@ -113,7 +113,7 @@ extension ControlPlaneInstance {
         guard writesUnderWay > 0 else { return }
         writesUnderWay -= 1
         persistedIndex = writtenIndex
-        noteWriteForTrust()
+        noteWriteForTrust(at: now)
         let lateness: Duration = .milliseconds(settings.leaseMilliseconds / 4)
         if now >= writeBegan.advanced(by: lateness) { appliesLate = true }
         announceFounding(at: now, &effects)
@@ -281,6 +281,7 @@ extension ControlPlaneInstance {
         handOffs.note(command, patience: .milliseconds(settings.returnMilliseconds), at: now)
         if let before, let after = state.topology, before.epoch != after.epoch {
             settled.add(before, after)
+            founding?.record(after)
             effects.append(.install(TableNews(after, flushes: knownFlushes)))
             announce(command, before, after, time, &effects)
             heat.note(command, epoch: after.epoch, at: now)
@@ -326,6 +327,7 @@ extension ControlPlaneInstance {
             // Their return may be among the entries that the snapshot stands for.
             forgotten.removeAll { node in topology.members.contains { $0.id == node } }
             settled.begin(at: topology)
+            founding?.record(topology)
             effects.append(.install(TableNews(topology, flushes: knownFlushes)))
             announceTable(topology, asOf: snapshot.index, &effects)
         }

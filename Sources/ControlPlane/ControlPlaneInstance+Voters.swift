@@ -13,11 +13,19 @@ extension ControlPlaneInstance {
         guard let leaderState else { return nil }
         let present = raft.configuration
         if let learner = newLearner(present) { return .addLearner(learner) }
-        if let stranger = stranger(present, topology, at: now) {
-            return farewell(to: stranger, .remove(stranger), present, at: now)
-        }
         let wanted = settings.voters(size: present.members.count)
         let fit = candidates(topology, present, at: now)
+        if let stranger = stranger(present, topology, at: now) {
+            // One of three voters that leaves while all answer is replaced first: four voters
+            // survive a failure, two do not.
+            if wanted > 2, present.voters.count == 3, present.voters.contains(stranger),
+                !present.voters.contains(where: { isSilent($0, at: now) })
+            {
+                if let candidate = fit.first { return .promote(candidate) }
+                if isMeetingLearners(present, at: now) { return nil }
+            }
+            return farewell(to: stranger, .remove(stranger), present, at: now)
+        }
         let unfit = unfitVoter(present, topology, at: now)
         // It works, and may be gone the next moment: others take its place if there are any.
         let draining = present.voters.first { $0 != id && isDraining($0) }
@@ -28,9 +36,11 @@ extension ControlPlaneInstance {
         }
         if present.voters.count < wanted || (unfit != nil && present.voters.count <= wanted) {
             // An even number bears no more failures than the odd one below it, and one more of them
-            // can fail: it is but a step.
+            // can fail: it is but a step. The only voter skips it (``firstVoters(_:at:)``), unless it
+            // has to hand over its vote.
+            let hasNext = fit.count > 1 && !needsTwoMoreVoters
             let isStep =
-                unfit != nil || fit.count > 1 || present.voters.count % 2 == 0
+                unfit != nil || hasNext || present.voters.count % 2 == 0
                 || present.voters.count + 1 == wanted
             if isStep, let candidate = fit.first { return .promote(candidate) }
         }
@@ -63,6 +73,16 @@ extension ControlPlaneInstance {
             hasDeparted(unfit) || hasForgotten(unfit) || leaderState.entry(unfit)?.mayVote == false
         guard isUseless else { return nil }
         return farewell(to: unfit, .demote(unfit), present, at: now)
+    }
+
+    /// Returns true while this leader is too new to know which of its learners can vote.
+    private func isMeetingLearners(_ present: RaftInstance.Configuration, at now: Instant) -> Bool {
+        guard let leaderState, now < leaderState.beganAt.advanced(by: settings.leaseAsk) else {
+            return false
+        }
+        return present.learners.contains {
+            leaderState.entry($0)?.mayVote != false && swim.member($0)?.status == .alive
+        }
     }
 
     /// Lets a member go, by that change.
@@ -141,16 +161,16 @@ extension ControlPlaneInstance {
     }
 
     /// Learners that could vote, best first: those of zones with the fewest voters, in order.
-    private func candidates(
+    func candidates(
         _ topology: Topology, _ present: RaftInstance.Configuration, at now: Instant
     ) -> [NodeID] {
         guard let leaderState else { return [] }
         let fit = present.learners.filter { learner in
-            guard let entry = leaderState.entry(learner), now < entry.end,
-                topology.memberIndex(of: learner) != nil, !isSilent(learner, at: now),
-                leaderState.isFitToVote(learner, at: now)
+            guard let entry = leaderState.entry(learner), !isSilent(learner, at: now),
+                leaderState.isFitToVote(learner, at: now), mayBecomeVoter(learner)
             else { return false }
-            return mayBecomeVoter(learner)
+            let isServing = now < entry.end && topology.memberIndex(of: learner) != nil
+            return isServing || isWaitingOutside(learner, topology, at: now)
         }
         let crowds = fit.map { voterCount(besides: $0, present, topology) }
         return Set(crowds).sorted().flatMap { crowd in
@@ -165,7 +185,7 @@ extension ControlPlaneInstance {
 
     /// Returns true if an operator has asked for a node to be emptied: it may be gone the next
     /// moment.
-    private func isDraining(_ node: NodeID) -> Bool {
+    func isDraining(_ node: NodeID) -> Bool {
         let member = state.topology?.members.first { $0.id == node }
         return member.map { state.operatorOverrides.isDraining(node, life: $0.incarnation) }
             ?? false
@@ -176,7 +196,8 @@ extension ControlPlaneInstance {
         besides node: NodeID, _ present: RaftInstance.Configuration, _ topology: Topology
     ) -> Int {
         func zone(_ node: NodeID) -> String {
-            topology.memberIndex(of: node).map { topology.members[$0].zone } ?? ""
+            topology.memberIndex(of: node).map { topology.members[$0].zone }
+                ?? swim.member(node)?.metadata.zone ?? ""
         }
         let own = zone(node)
         return present.voters.count { $0 != node && zone($0) == own }

@@ -189,8 +189,8 @@ public struct ControlPlaneInstance: Sendable {
     var unannounced: UInt64?
     /// The time since which this node has seen all that are to found a cluster, and would do it.
     var completeSince: Instant?
-    /// The time until which those that founded the cluster with this node come in as founders do.
-    var foundingEnd: Instant?
+    /// The nodes that this node expects; nil unless it has founded the cluster together with them.
+    var founding: Founding?
 
     /// Starts a node.
     ///
@@ -231,7 +231,7 @@ public struct ControlPlaneInstance: Sendable {
         do throws(SWIMError) {
             swim = try SWIMInstance(
                 id: identity.id, life: identity.life, incarnation: identity.incarnation,
-                metadata: SWIMInstance.Metadata(member, settings), settings: settings.swim,
+                metadata: SWIMInstance.Metadata(member, settings, start), settings: settings.swim,
                 cluster: identity.cluster, seed: random.next(), at: now)
         } catch { throw .membership(error) }
         var raftSettings = settings.raft

@@ -28,6 +28,8 @@ struct LeaderState: Sendable {
         var sweptFlush: UInt64
         /// The time at which it last had a lease, became a member, or this leadership began.
         var lastGranted: Instant
+        /// True if it may vote, or will once it has caught up.
+        var hasDisk: Bool
     }
 
     /// A node that was taken out though it answered pings.
@@ -173,6 +175,7 @@ struct LeaderState: Sendable {
                     entries[position].knownFlush, request.knownFlush)
             }
             entries[position].mayVote = request.mayVote
+            entries[position].hasDisk = request.mayVote || request.willVote
             entries[position].sweptFlush = max(entries[position].sweptFlush, request.sweptFlush)
             return
         }
@@ -183,7 +186,8 @@ struct LeaderState: Sendable {
             id: id, life: request.life, lifeSince: now, end: knowsAll,
             installedEpoch: counts ? request.installedEpoch : 0, mayVote: request.mayVote,
             mayVoteSince: now, lastHeard: now, knownFlush: counts ? request.knownFlush : 0,
-            sweptFlush: request.sweptFlush, lastGranted: beganAt)
+            sweptFlush: request.sweptFlush, lastGranted: beganAt,
+            hasDisk: request.mayVote || request.willVote)
         entries.insert(entry, at: next)
     }
 

@@ -82,6 +82,7 @@ extension LeaseRequest: ProtobufMessage {
         try fields.varint(6, &known)
         try fields.varint(7, &swept)
         (knownFlush, sweptFlush) = (known ?? .max, swept ?? .max)
+        try fields.bool(8, &willVote)
     }
 }
 

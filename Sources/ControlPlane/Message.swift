@@ -88,6 +88,9 @@ public struct LeaseRequest: Equatable, Sendable {
     public var knownFlush: UInt64 = 0
     /// They have removed what those up to this one ended.
     public var sweptFlush: UInt64 = 0
+    /// True if the asker has a disk and may vote once it has caught up with the log; previous
+    /// releases do not say.
+    public var willVote = false
 }
 
 /// The leader's answer to a request for a lease.

@@ -33,6 +33,9 @@ extension ControlPlaneInstance {
         public var comebackLimitMilliseconds = 300_000
         /// Milliseconds that a voter must be dead before another one takes its place.
         public var voterPatienceMilliseconds = 30_000
+        /// Milliseconds that the third node with a disk stays out of the table, at most, until it
+        /// can become a voter, which takes about 0.2 s unless a disk is slow.
+        public var thirdVoterMilliseconds = 2_000
         /// Milliseconds that a leader's disk may stand still before another server should lead.
         public var diskPatienceMilliseconds = 1_000
         /// Milliseconds for which a new leader stays one, however slow its disk: elections need

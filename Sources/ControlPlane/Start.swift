@@ -15,7 +15,7 @@ public enum Start: Equatable, Sendable {
 
 extension SWIMInstance.Metadata {
     /// Describes a node to membership.
-    init(_ member: Member, _ settings: ControlPlaneInstance.Settings) {
+    init(_ member: Member, _ settings: ControlPlaneInstance.Settings, _ start: Start) {
         self.init(
             name: member.name, peer: SWIMInstance.Address(member.peer.text),
             client: SWIMInstance.Address(member.client.text),
@@ -24,6 +24,7 @@ extension SWIMInstance.Metadata {
         protocolVersion = settings.protocolVersion
         isNear = member.isNear
         heirOf = member.heirOf
+        if case .join = start { onlyJoins = true }
     }
 }
 

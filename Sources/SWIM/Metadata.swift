@@ -40,6 +40,10 @@ extension SWIMInstance {
         ///
         /// Older releases neither send nor forward this field.
         public var heirOf: UInt64 = 0
+        /// True if the member never founds a cluster, so that no other member waits for it to.
+        ///
+        /// Members of previous releases neither send nor forward it.
+        public var onlyJoins = false
 
         /// Creates a member's metadata.
         public init(

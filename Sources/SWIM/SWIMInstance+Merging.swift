@@ -57,6 +57,7 @@ extension SWIMInstance {
             if known.clientIP.isEmpty { facts.clientIP = metadata.clientIP }
             facts.protocolVersion = max(known.protocolVersion, metadata.protocolVersion)
             facts.isNear = known.isNear || metadata.isNear
+            facts.onlyJoins = known.onlyJoins || metadata.onlyJoins
             facts.heirOf = max(known.heirOf, metadata.heirOf)
         }
         members[index].metadataClaim = claim

@@ -13,8 +13,8 @@ extension SWIMInstance.Update {
         var bound = Self.wireBytesMinimum + 8 * accusers.count
         if let metadata {
             // Metadata, in bytes: tag and length 3, tag and length of six strings 3 each, weight 6,
-            // version 4, flag 2, previous boot ID 11.
-            bound += 44 + metadata.textBytes
+            // version 4, two flags 2 each, previous boot ID 11.
+            bound += 46 + metadata.textBytes
         }
         return bound
     }
@@ -50,6 +50,7 @@ extension SWIMInstance.Metadata: ProtobufMessage {
         try fields.int(8, &protocolVersion, limit: Int(UInt16.max))
         try fields.bool(9, &isNear)
         try fields.varint(10, &heirOf)
+        try fields.bool(11, &onlyJoins)
         guard fields.isComplete, textBytes > Self.limitBytes else { return }
         throw .beyondLimit(
             field: 1, count: UInt64(textBytes), limit: Self.limitBytes, offset: fields.offset)

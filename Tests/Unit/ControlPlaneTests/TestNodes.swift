@@ -69,7 +69,7 @@ struct TestNodes: CustomTestStringConvertible {
 
     mutating func start(
         _ name: String, _ start: Start, weight: Int = 1, life: UInt64 = 1, hasDisk: Bool = true,
-        cluster: UInt64 = 0, heirOf: UInt64 = 0
+        cluster: UInt64 = 0, heirOf: UInt64 = 0, isNear: Bool = false
     ) throws {
         seed += 1
         let disk = hasDisk ? disks[name] ?? RaftInstance.PersistedState() : nil
@@ -79,6 +79,7 @@ struct TestNodes: CustomTestStringConvertible {
         var effects: [ControlPlaneInstance.Effect] = []
         var member = member(name, weight: weight, life: life, zone: zone(name))
         member.heirOf = heirOf
+        member.isNear = isNear
         let instance = try ControlPlaneInstance(
             identity: identity, member: member, start: start, disk: disk, settings: settings,
             seed: seed, at: now, effects: &effects)

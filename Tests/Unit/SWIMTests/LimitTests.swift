@@ -105,6 +105,7 @@ import Testing
         facts.clientIP = String(repeating: "i", count: 45)
         facts.protocolVersion = .max
         facts.heirOf = .max
+        facts.onlyJoins = true
         try facts.validate()
         let greatest = SWIMInstance.Update(
             id: NodeID(.max), incarnation: SWIMInstance.Update.incarnationLimit, life: .max,

@@ -32,7 +32,7 @@ import Testing
               id: 7 incarnation: 8 life: 9 status: STATUS_SUSPECT accusers: 10 accusers: 11
               metadata {
                 name: "n" peer: "p:1" client: "c:1" http: "h:1" zone: "z" weight: 12
-                client_ip: "i" protocol_version: 14 near: true heir_of: 15
+                client_ip: "i" protocol_version: 14 near: true heir_of: 15 only_joins: true
               }
             }
             updates { id: 13 status: STATUS_LEFT }
@@ -44,6 +44,7 @@ import Testing
         facts.protocolVersion = 14
         facts.isNear = true
         facts.heirOf = 15
+        facts.onlyJoins = true
         let expected = SWIMInstance.Message(
             sender: NodeID(1), life: 2, cluster: 3, stored: 4,
             body: .pingRequest(sequence: 5, target: NodeID(6), address: "six:1"),
