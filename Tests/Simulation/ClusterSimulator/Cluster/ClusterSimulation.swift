@@ -25,6 +25,7 @@ enum ClusterSimulation {
         var violation: Violation?
         do throws(Finding) {
             try cluster.found()
+            try cluster.killWhileForming()
             try cluster.settle(within: founding, "a new cluster becomes whole")
             try cluster.outliveLease()
             if options.seconds > 0 {
@@ -43,6 +44,7 @@ enum ClusterSimulation {
             try cluster.rejoin()
             try cluster.returnWarm()
             try cluster.interruptDrain()
+            try cluster.shutDown()
         } catch {
             violation = Violation(
                 property: error.property, detail: error.detail, tick: cluster.world.tick,

@@ -27,16 +27,18 @@ extension WholeCluster {
 
     func member(_ node: ClusterNode) -> Member {
         let host = "machine-\(node.index)"
-        return Member(
+        var member = Member(
             name: node.name, weight: node.weight, zone: node.zone,
             client: NodeAddress(host: host, port: 11_211),
             peer: NodeAddress(host: host, port: 21_211))
+        member.isNear = founding.isNear(node.index)
+        return member
     }
 
     /// Starts the next process of a machine, from what its disk gives back.
     mutating func start(_ index: Int) throws(Finding) {
         let node = nodes[index]
-        guard !node.machine.isUp else { return }
+        guard !node.machine.isUp, !isShuttingDown else { return }
         node.machine.start(at: world.now, &havoc)
         node.isDiskFull = false
         world.coverage.add(.restarts)
@@ -45,15 +47,12 @@ extension WholeCluster {
             stored.flatMap { Identity(framed: $0) }
             .flatMap { $0.name == node.name ? $0 : nil } ?? Identity(name: node.name, life: 0)
         identity.life = node.machine.life
-        let others = nodes.indices.map { Self.address(of: $0) }
-        let isFounder = index == 0 && !node.hasLostDisk
         let disk = try openDisk(of: node)
         var effects: [ControlPlaneInstance.Effect] = []
         let control: ControlPlaneInstance
         do throws(ControlPlaneError) {
             control = try ControlPlaneInstance(
-                identity: identity, member: member(node),
-                start: isFounder ? .found(ring) : .join(others),
+                identity: identity, member: member(node), start: wayIn(for: node),
                 disk: disk, settings: settings, seed: seeds.next(), at: clock(of: index),
                 effects: &effects)
         } catch {
@@ -159,6 +158,7 @@ extension WholeCluster {
         case .happened(let event, _):
             world.note("\(node.name) \(event)")
             count(event)
+            try judgeFounding(event)
             if case .tableChanged(_, .beginHandOff) = event, process.control.isLeader,
                 let topology = process.control.topology
             {

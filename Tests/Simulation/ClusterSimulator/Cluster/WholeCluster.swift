@@ -68,6 +68,9 @@ struct WholeCluster {
     var locking: SeededGenerator
 
     var plan: FaultPlan
+    var founding: FoundingPlan
+    /// True once nodes that stop are not started again.
+    var isShuttingDown = false
     var troubles: [Trouble?] = []
     /// True while nothing is disturbed: at first and at last.
     var isAtPeace = true
@@ -90,6 +93,7 @@ struct WholeCluster {
         settings.movesItems = moving.chance(permille: 850)
         settings.returnMilliseconds = Int(moving.within(0...4_000))
         self.settings = settings
+        founding = FoundingPlan(options)
         let count = Int(draw.within(4...16))
         keys = (0..<count).map { Array("key-\($0)".utf8) }
         hashes = keys.map { KeyHash(of: $0.span.bytes) }
@@ -113,16 +117,18 @@ struct WholeCluster {
             meanGap: Self.meanGap)
         for index in 0..<options.nodes {
             let machine = Machine(clock: Machine.anyClock(at: 0, &havoc))
-            let isFounder = index == 0
+            let (isFirst, isNear) = (index == 0, founding.isNear(index))
             let node = ClusterNode(
                 index: index, machine: machine,
-                hasDisk: isFounder || !draw.chance(permille: 200),
-                weight: isFounder || !draw.chance(permille: 70) ? Int(draw.within(1...2)) : 0,
+                hasDisk: isFirst || !isNear && !draw.chance(permille: 200),
+                weight: isFirst || !founding.ownsNothing(index) && !draw.chance(permille: 70)
+                    ? Int(draw.within(1...2)) : 0,
                 zone: draw.chance(permille: 500) ? "" : "z\(draw.below(3))",
                 segmentLimit: segmentLimit)
             node.machine.isUp = false
             nodes.append(node)
         }
+        assignFounders()
     }
 
     /// Small limits, so that each is met within seconds, and short waits, so that a minute is long.
@@ -140,6 +146,8 @@ struct WholeCluster {
         settings.handOffPauseLimitMilliseconds = 4_000
         settings.voterPatienceMilliseconds = Int(draw.within(2_000...5_000))
         settings.flushMemoryMilliseconds = 1_000
+        // Long enough for a node that is killed during the founding to return before its end.
+        settings.foundingMilliseconds = 20_000
         settings.raft.snapshotThresholdEntries = Int(draw.within(10...200))
         settings.raft.keptEntries = Int(draw.within(1...50))
         settings.raft.chunkBytes = Int(draw.within(200...4_000))
@@ -162,10 +170,11 @@ struct WholeCluster {
         }
     }
 
-    /// Starts all nodes one after another: the first founds the cluster, the others join it.
+    /// Starts all nodes one after another; they found the cluster as ``founding`` says.
     mutating func found() throws(Finding) {
         for index in nodes.indices {
-            let wait = index == 0 ? 0 : havoc.within(0...1_500_000_000)
+            let usual = index == 0 ? 0 : havoc.within(0...1_500_000_000)
+            let wait = founding.isLate(index) ? 3_000_000_000 : usual
             world.schedule(.start(machine: index), after: wait)
         }
         startClients()

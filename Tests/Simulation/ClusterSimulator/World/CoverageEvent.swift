@@ -23,7 +23,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case joins, pushPulls, rejoins
     // Whole nodes: control plane.
     case tables, leases, leaselessRemovals, forgotten, flushes, flushesDone, renewals, votesGivenUp
-    case strangersMet, leadersPaused
+    case strangersMet, leadersPaused, killsWhileForming, lastOwnersLeft
     case fullDisks, splits, replications, emptiedDisks, evictions
     case prefixFlushes, prefixFlushesDone, flushesForgotten, flushedCopies, tablesQueued
     // Whole nodes: loops and clients.
@@ -89,7 +89,7 @@ extension CoverageEvent {
     /// Events that whole nodes meet beside.
     static let cluster: [CoverageEvent] = [
         .datagramBlocks, .blindnesses, .datagramsFoundBlocked, .deafMembers, .strangersMet,
-        .leadersPaused,
+        .leadersPaused, .killsWhileForming, .lastOwnersLeft,
         .partialPartitions, .powerLosses, .blackouts, .wipes, .slowDisks, .syncErrors, .syncs,
         .lostWrites, .tornWrites, .leaders, .operations, .writesAnswered, .membershipChanges,
         .snapshotsInstalled, .messagesEncoded, .suspicions, .deaths, .leaves, .joins, .tables,

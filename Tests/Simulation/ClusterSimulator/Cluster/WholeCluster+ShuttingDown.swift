@@ -1,0 +1,79 @@
+// The last drill: the nodes leave one after the other, and the voters go down from three to one.
+
+import ControlPlane
+import Placement
+import Primitives
+import Raft
+
+extension WholeCluster {
+    /// A node has left within this time, whatever it waits for.
+    private static let leavingTime: Int64 = 20_000_000_000
+    /// The last owner has nothing to wait for, and has left within this time.
+    private static let lastLeavingTime: Int64 = 3_000_000_000
+
+    /// Lets the owners leave in turn, in some seeds; none of them starts again.
+    mutating func shutDown() throws(Finding) {
+        guard founding.random.chance(permille: 400) else { return }
+        isStopped = true
+        try settle(within: ClusterSimulation.recovery, "a cluster is whole before it shuts down")
+        try run(until: world.now + 1_000_000_000)
+        isShuttingDown = true
+        let killsSecondVoter = founding.random.chance(permille: 500)
+        for node in nodes.shuffled(using: &founding.random) where node.weight > 0 {
+            guard try leave(node, killingSecondVoter: killsSecondVoter) else { return }
+            try run(until: world.now + 1_000_000_000)
+        }
+    }
+
+    /// Lets a node leave, and watches the voters meanwhile; returns false if it ends with a kill.
+    private mutating func leave(
+        _ node: ClusterNode, killingSecondVoter: Bool
+    ) throws(Finding) -> Bool {
+        guard let topology = node.process?.control.topology else { return true }
+        let isLastOwner = !topology.members.contains { $0.id != node.id && $0.weight > 0 }
+        let hasReplacement = nodes.count { $0 !== node && couldVote($0) } >= 3
+        world.note("drill: \(node.name) leaves for good")
+        try step(.leave, on: node.index)
+        let end = world.now + (isLastOwner ? Self.lastLeavingTime : Self.leavingTime)
+        while node.process != nil, world.now < end {
+            try run(until: world.now + 1_000_000)
+            guard let leader, let raft = nodes[leader].process?.control.raft,
+                raft.configuration.voters.count == 2
+            else { continue }
+            if hasReplacement {
+                throw Finding("a voter is replaced before it leaves", consensus)
+            }
+            let isCommitted = raft.commitIndex == raft.lastIndex
+            if killingSecondVoter, isCommitted, !raft.configuration.voters.contains(node.id),
+                nodes.count(where: { $0 !== node && couldVote($0) }) == 2
+            {
+                try killSecondVoter(beside: leader)
+                return false
+            }
+        }
+        guard node.process == nil else {
+            throw Finding("a node leaves in time", "\(node.name) is still waiting; \(consensus)")
+        }
+        if isLastOwner { world.coverage.add(.lastOwnersLeft) }
+        return true
+    }
+
+    private func couldVote(_ node: ClusterNode) -> Bool {
+        guard let control = node.process?.control, control.hasDisk else { return false }
+        return !control.state.operatorOverrides.isDraining(node.id, life: control.identity.life)
+    }
+
+    /// Kills the second of two voters after it has acknowledged that; the leader continues alone.
+    private mutating func killSecondVoter(beside leader: Int) throws(Finding) {
+        let voters = nodes[leader].process?.control.raft.configuration.voters ?? []
+        for node in nodes where node.index != leader && voters.contains(node.id) {
+            world.note("drill: \(node.name) is killed as the second voter")
+            stop(node.index, losingPower: false, forHowLong: 0)
+        }
+        // The table should tell this new address, but no such entry can be committed now.
+        try step(.resolved(clientIP: "198.51.100.1"), on: leader)
+        try run(until: world.now + 2_000_000_000)
+        guard self.leader == nil else { return }
+        throw Finding("a leader steps away from two voters at once", consensus)
+    }
+}
