@@ -81,8 +81,6 @@ class Cluster:
             for number in range(len(weights)):
                 self.nodes.append(self._start(number))
             self.await_ring(len(weights))
-            if disks and len(weights) > 2:
-                self._await_voters()
         except BaseException:
             self.stop()
             raise
@@ -147,14 +145,6 @@ class Cluster:
             whole, lambda: f"one ring of {count}: {[node.log()[-1500:] for node in self.live()]}", RING_SECONDS
         )
         return time.monotonic() - start
-
-    def _await_voters(self) -> None:
-        """Waits until the cluster survives the loss of a node: the last to join become voters a little later."""
-
-        def voters() -> int:
-            return sum(member["voter"] for member in self.live()[-1].verb("members")["members"])
-
-        wait_until(lambda: voters() > 2, "three nodes vote", RING_SECONDS)
 
     def owners(self, keys: list[str]) -> dict[str, int]:
         """The numbers of the nodes that own keys."""

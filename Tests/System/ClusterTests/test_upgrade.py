@@ -32,10 +32,16 @@ def spoken(cluster: Cluster, number: int) -> dict[str, str]:
     return dict(re.findall(r"peer (\w+) reached, protocol (\d+)", cluster.nodes[number].log()))
 
 
-def test_an_upgrade_node_by_node_under_load_loses_nothing(monkeypatch: pytest.MonkeyPatch, timing: Timing) -> None:
-    monkeypatch.setenv("UNSAFE_FOR_TESTS_ONLY_KILN", "former-protocol")
+def use_previous_release(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Makes new nodes run the previous release, or imitate it; a release build refuses the switch for that."""
     if "KILN_FORMER_BINARY" in os.environ:
         monkeypatch.setenv("KILN_BINARY", os.environ["KILN_FORMER_BINARY"])
+    else:
+        monkeypatch.setenv("UNSAFE_FOR_TESTS_ONLY_KILN", "former-protocol")
+
+
+def test_an_upgrade_node_by_node_under_load_loses_nothing(monkeypatch: pytest.MonkeyPatch, timing: Timing) -> None:
+    use_previous_release(monkeypatch)
     with Cluster([1, 1, 1]) as cluster:
         with cluster.nodes[0].connect() as connection:
             for key in KEYS:
@@ -69,7 +75,9 @@ def test_an_upgrade_node_by_node_under_load_loses_nothing(monkeypatch: pytest.Mo
             if number == 0:
                 (former,) = {int(version) for version in spoken(cluster, 0).values()}
         newest = wait_until(lambda: spoken(cluster, 2).get("n1"), "the last one has reached the others")
-        assert int(newest) > former > 0
+        assert int(newest) >= former > 0
+        # Two real releases may speak the same version; the imitation never does.
+        assert int(newest) > former or "KILN_FORMER_BINARY" in os.environ
 
 
 def refused(node: Node) -> float:
@@ -84,9 +92,7 @@ def test_sealed_messages_are_read_by_both_releases(monkeypatch: pytest.MonkeyPat
     file = tmp_path / "cluster.key"
     file.write_text(os.urandom(32).hex())
     file.chmod(0o600)
-    monkeypatch.setenv("UNSAFE_FOR_TESTS_ONLY_KILN", "former-protocol")
-    if "KILN_FORMER_BINARY" in os.environ:
-        monkeypatch.setenv("KILN_BINARY", os.environ["KILN_FORMER_BINARY"])
+    use_previous_release(monkeypatch)
     with Cluster([1, 1, 1], "--cluster-key-file", str(file)) as cluster:
         monkeypatch.undo()
         for number in range(3):
