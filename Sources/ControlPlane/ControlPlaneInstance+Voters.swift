@@ -36,8 +36,8 @@ extension ControlPlaneInstance {
         }
         if present.voters.count < wanted || (unfit != nil && present.voters.count <= wanted) {
             // An even number bears no more failures than the odd one below it, and one more of them
-            // can fail: it is but a step. The only voter skips it (``firstVoters(_:at:)``), unless it
-            // has to hand over its vote.
+            // can fail: it is but a step. The only voter skips it (``firstVoters(_:at:)``), unless
+            // it has to hand over its vote.
             let hasNext = fit.count > 1 && !needsTwoMoreVoters
             let isStep =
                 unfit != nil || hasNext || present.voters.count % 2 == 0

@@ -278,7 +278,7 @@ import Testing
         .leaseRequest(
             LeaseRequest(
                 clock: -5, life: 2, installedEpoch: 3, settledEpoch: 4, mayVote: true,
-                knownFlush: 10, sweptFlush: 9)),
+                knownFlush: 10, sweptFlush: 9, willVote: true)),
         .leaseResponse(
             LeaseResponse(
                 clock: .max, life: 2, milliseconds: 1_800, settledEpoch: 3, spreadEpoch: 4,
