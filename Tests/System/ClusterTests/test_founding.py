@@ -4,6 +4,7 @@ import time
 from pathlib import Path
 
 import pytest
+
 from blackbox.cluster import Cluster, Node
 from blackbox.waiting import wait_until
 
