@@ -1,32 +1,33 @@
-// A node that finds its disk empty may be new, or a voter whose disk is lost: it cannot tell. An
-// earlier life of it may have voted, acknowledged entries and confirmed leaders; were it to do so
-// again without knowing, a term could have two leaders, and what is committed could be lost.
+// A node with an empty disk cannot tell whether it is new or a voter that lost its disk. A previous
+// process may have voted, acknowledged entries and confirmed leaders. Doing so again without that
+// memory could give a term two leaders, or lose committed entries. So its vote is void:
 //
-// 1. It says nothing in consensus, until a leader says that it is none of the voters; it asks for
-//    that with its request for a lease, which tells the leader not to count on it.
-// 2. Then it takes the log as a learner, but neither votes nor stands for election: what it has of
-//    the log may be from a time when it was a voter, even the only one.
-// 3. Once its disk has all that was committed when it was told so, its log knows what it is.
+// 1. It sends no Raft messages until a leader confirms that it is not a voter. It asks through its
+//    lease request, which also tells the leader not to count on it.
+// 2. It then receives the log as a learner, but neither votes nor campaigns: the part of the log
+//    that it has may date from when it was a voter, or even the only one.
+// 3. Once its disk has everything that was committed at the time of that confirmation, its log
+//    shows its true role.
 //
-// The identity on the disk says that it has not come to the third step, for a term that it has
-// heard meanwhile makes the disk look used. The disk has the end of the void before anybody hears
-// of it: a voter that others count on, and that is void again after a restart, could leave them
-// without a leader for ever.
+// The void is recorded in the identity on disk, because storing a term makes the disk look used.
+// The end of the void is written before any other node learns of it: a voter that others count on,
+// and that is void again after a restart, could leave them without a leader forever.
 
 import Primitives
 import Raft
 
 extension ControlPlaneInstance {
-    /// The leader answers a request of this life: this server is no voter, as of `commitIndex`.
+    /// Records the leader's confirmation that this process is not a voter as of `commitIndex`.
     mutating func hasNoVote(asOf commitIndex: UInt64) {
         guard identity.isVoteVoid, catchesUpTo == nil else { return }
         catchesUpTo = commitIndex
     }
 
-    /// Begins to end the void where the log on the disk has come far enough.
+    /// Starts ending the void once the log on disk has caught up.
     ///
-    /// Entries are applied behind their writes. Raft's commit index may be far ahead of a slow
-    /// disk, and the next start would vote by the older log that it finds there.
+    /// It checks the applied index, because entries are applied only after they are written. The
+    /// commit index may be far ahead of a slow disk, and a restarted node would vote based on the
+    /// older log.
     mutating func trustLogIfCaughtUp(at now: Instant, _ effects: inout [Effect]) {
         guard identity.isVoteVoid, writesUntilTrust == nil, let catchesUpTo,
             appliedIndex >= catchesUpTo
@@ -36,11 +37,11 @@ extension ControlPlaneInstance {
         writesUnderWay += 1
         writesUntilTrust = writesUnderWay
         effects.append(.remember(storedIdentity))
-        // Writes are confirmed in their order, and an identity by itself is not.
+        // Identity writes are not acknowledged, so follow this one with a write that is.
         effects.append(.persist(RaftInstance.Persistence(hardState: raft.hardState)))
     }
 
-    /// Counts a write that the disk has, and ends the void if that was the last one it waited for.
+    /// Counts a completed write, and ends the void if it was the last one needed.
     mutating func noteWriteForTrust(at now: Instant) {
         guard let writes = writesUntilTrust else { return }
         writesUntilTrust = writes > 1 ? writes - 1 : nil
@@ -50,7 +51,7 @@ extension ControlPlaneInstance {
         askAt = now
     }
 
-    /// The identity as the disk is to have it.
+    /// The identity to store on disk.
     var storedIdentity: Identity {
         var stored = identity
         if writesUntilTrust != nil { stored.isVoteVoid = false }

@@ -41,8 +41,7 @@ extension ControlPlaneInstance {
         return hasPartner && entry?.hasDisk != false && now < deadline
     }
 
-    /// Returns true if a learner outside the table would be let in, were it not waiting for its
-    /// vote.
+    /// Returns true if a learner is outside the table only because it is waiting to become a voter.
     func isWaitingOutside(_ learner: NodeID, _ topology: Topology, at now: Instant) -> Bool {
         guard let known = swim.member(learner), leaderState?.entry(learner)?.life == known.life
         else { return false }

@@ -1,5 +1,5 @@
-// The leader's work: it makes the table follow membership. One proposal at a time, each judged
-// anew; ControlPlaneInstance+Voters.swift has the changes of consensus itself.
+// The leader keeps the routing table in line with membership, one proposal at a time.
+// ControlPlaneInstance+Voters.swift handles changes to the Raft configuration.
 
 import Placement
 import Primitives
@@ -13,8 +13,8 @@ extension ControlPlaneInstance {
         }
         settleEpochs(at: now)
         guard !decidesNothing else { return }
-        // An idle cluster is looked at less often than a tick comes: most of a leader's time would
-        // go into that.
+        // Inspect an idle cluster less often than every tick; it would dominate the leader's CPU
+        // time.
         guard let look = leaderState, now >= look.nextLook || look.governedIndex != appliedIndex
         else {
             return
@@ -36,7 +36,7 @@ extension ControlPlaneInstance {
         else {
             return
         }
-        // One that is refused is judged anew a little later.
+        // If the change is refused, reconsider it a little later.
         self.leaderState?.nextChange = now.advanced(by: .milliseconds(20))
         let ticket = addTicket(.proposal(.governing))
         stepRaft(.propose(.change(change), ticket: ticket), at: now, &effects)
@@ -70,15 +70,16 @@ extension ControlPlaneInstance {
 
     // MARK: Members
 
-    /// A member to take out: it left, is dead, or has had no lease for long; and its last lease is
-    /// over.
+    /// Returns a command to remove a member that left, died or has long had no lease.
+    ///
+    /// The member's last lease must have expired.
     private mutating func removal(_ topology: Topology, at now: Instant) -> Command? {
         guard let leaderState, now >= leaderState.nextRemoval else { return nil }
         for member in topology.members {
-            // The last one that owns keys stays, and gets its lease when it is back.
+            // The last owner stays in the table, and gets a lease when it returns.
             let isOnlyOwner = !topology.members.contains { $0.id != member.id && $0.weight > 0 }
             guard let departure = departure(of: member, leaderState, at: now), !isOnlyOwner else {
-                // It has come back before its last lease was over: nothing was proposed.
+                // The member recovered before its lease expired, so no removal was proposed.
                 self.leaderState?.pendingRemovals.removeAll {
                     $0.id == member.id && $0.life == member.incarnation
                 }
@@ -106,7 +107,7 @@ extension ControlPlaneInstance {
     ) -> Departure? {
         if member.id != id {
             guard let known = swim.member(member.id) else {
-                // Membership has never met it, or has forgotten it.
+                // SWIM has never seen this member, or has forgotten it.
                 let patience: Duration = .milliseconds(settings.leaselessMilliseconds)
                 return now >= leaderState.beganAt.advanced(by: patience) ? .died : nil
             }
@@ -114,15 +115,15 @@ extension ControlPlaneInstance {
                 if known.status == .left { return .left }
                 if known.status == .dead { return .died }
             }
-            // The date was wrong when this life began, and right for the next one: nobody asks for
-            // its leases any more.
+            // The table's boot ID came from a wrong clock, and the running process has a lower one.
+            // No process requests leases for the table's boot ID any more.
             if known.life < member.incarnation, known.status == .alive {
                 let last = leaderState.leaseless(since: member.id)
                 let patience: Duration = .milliseconds(settings.leaseMilliseconds)
                 return now >= last.advanced(by: patience) ? .died : nil
             }
-            // A later life that is alive takes its place by itself; but nobody would serve its keys
-            // until then, if it has to wait or is never taken in.
+            // A newer process normally replaces the old one. But if it is on probation or was
+            // refused, remove the old one, or its keys would go unserved.
             if known.life > member.incarnation {
                 let isOnTrial = known.trialUntil.map { now < $0 } ?? false
                 let isRefused = leaderState.refused.contains { $0.id == member.id }
@@ -134,7 +135,7 @@ extension ControlPlaneInstance {
         return member.id != id && now >= last.advanced(by: patience) ? .leaseless : nil
     }
 
-    /// A node to take in, or whose facts have changed.
+    /// Returns a command to add a node, or to update one whose metadata has changed.
     private func arrival(_ topology: Topology, at now: Instant) -> Command? {
         guard leaving == nil || !topology.members.contains(where: { $0.id == id }) else {
             return nil
@@ -150,14 +151,14 @@ extension ControlPlaneInstance {
                 guard present.incarnation <= member.incarnation, !present.isSame(as: member) else {
                     continue
                 }
-                // The lease of an earlier life must be over.
+                // The previous process's lease must have expired.
                 if present.incarnation < member.incarnation, let leaderState,
                     now < leaderState.end(of: member.id)
                 {
                     continue
                 }
             }
-            // Asked for again and again, it would keep all else from being governed.
+            // Proposing a refused member over and over would starve all other changes.
             guard leaderState?.refused.contains(member) != true else { continue }
             let isFounder = founding?.givesShareAtOnce(to: member.id, at: now) ?? false
             return settings.movesItems && !isFounder ? .admit(member) : .join(member)
@@ -165,11 +166,12 @@ extension ControlPlaneInstance {
         return nil
     }
 
-    /// Returns the former life whose items a member has, as the table is to say it; 0 for none, and
-    /// where a member would not understand it: all have to come to the same table.
+    /// Returns the boot ID whose items a member has inherited, for the routing table.
     ///
-    /// It is settled when a life is taken in. A member of a former release that comes later would
-    /// see no change where it ended, and count its epochs in another way than the others.
+    /// It is 0 if there is none, or if some member would not understand it, because all must
+    /// compute the same table. It is fixed when the process is admitted: a member of an older
+    /// release that joins later would not see clearing it as a change, and its epochs would
+    /// diverge.
     private func heritage(of member: Member, _ topology: Topology) -> UInt64 {
         if let present = topology.members.first(where: { $0.id == member.id }),
             present.incarnation == member.incarnation
@@ -177,7 +179,7 @@ extension ControlPlaneInstance {
             return present.heirOf
         }
         let isUnderstood = topology.members.allSatisfy { other in
-            // All were away, and one that nobody knows is not back yet.
+            // After a full restart, SWIM may not know a member that has not returned yet.
             let known = other.id == id ? swim.myself : swim.member(other.id)
             let version = known?.metadata.protocolVersion ?? other.protocolVersion
             return version >= settings.heritageVersion
@@ -196,7 +198,7 @@ extension ControlPlaneInstance {
         {
             return false
         }
-        // It has to know the log before others ask it for keys.
+        // The node must have the log before others forward requests to it.
         guard let follower = raft.followers.first(where: { $0.id == known.id }) else {
             return false
         }
@@ -204,14 +206,13 @@ extension ControlPlaneInstance {
         return follower.match > 0 && follower.match + lag >= raft.lastIndex
     }
 
-    /// Returns true if no other node owns keys: none could stand in for it while it is on trial.
+    /// Returns true if no other node owns keys, so none could cover for it during probation.
     private func isLastOwner(_ node: NodeID) -> Bool {
         let owners = (state.topology?.members ?? []).filter { $0.weight > 0 }
         return owners.map(\.id) == [node]
     }
 
-    /// Returns true if a member came back from the dead as a new process, for the first time
-    /// lately: that is a restart, not a member that comes and goes.
+    /// Returns true if a dead member returned as a new process and has not been flapping.
     private func isFreshStart(_ known: SWIMInstance.Member) -> Bool {
         known.deaths <= 1 && removedMembers.contains { $0.id == known.id && $0.life != known.life }
     }

@@ -1,11 +1,11 @@
-// Serve leases: a node asks the leader every 400 ms; the leader answers once a quorum has confirmed
-// it by a round of heartbeats begun after the request came. Where nothing is urgent, that is the
-// next one that is due anyway.
+// Serve leases. A node asks the leader every 400 ms. The leader answers once a quorum has confirmed
+// its leadership in a heartbeat round started after the request arrived. Unless the request is
+// urgent, that is the next regular round.
 //
-// The node counts from the moment it asked, the leader from the moment it answers, each with the
-// clocks' drift against itself: so the node's end always comes first. A new leader does not know
-// its predecessor's leases, but it was elected after the rounds that confirmed them; it counts a
-// whole lease from its election.
+// The node counts the lease from its request and the leader from its answer, each with a margin for
+// clock drift, so the lease always expires first on the node. A new leader does not know its
+// predecessor's leases, but was elected after the rounds that confirmed them, so it assumes a full
+// lease from its election.
 
 import Placement
 import Primitives
@@ -18,16 +18,16 @@ extension ControlPlaneInstance {
     mutating func askForLeaseIfDue(at now: Instant, _ effects: inout [Effect]) {
         guard now >= askAt else { return }
         askAt = now.advanced(by: settings.leaseAsk)
-        // A node that may not take part in consensus has no table: it asks to hear that it may.
+        // A node with a void vote has no table, but still asks, to learn that it is not a voter.
         guard state.topology != nil || identity.isVoteVoid, let leader = raft.leader else { return }
-        // Until the last change of owners is settled, what this node has gained is withheld: it
-        // asks more often, by so much that all together do not ask too often.
+        // Newly gained arcs are unavailable until the ownership change is settled, so ask more
+        // often. The interval grows with the cluster, to limit the total rate.
         if let topology = state.topology, settled.epoch < installedEpoch {
             let hurry = settings.unsettledAskMilliseconds * max(4, topology.members.count) / 4
             askAt = now.advanced(by: .milliseconds(min(hurry, settings.leaseAskMilliseconds)))
         }
-        // Shards may have swept for a flush before copies are recalled, and this node knows it:
-        // forgotten by then, it would count as missed.
+        // Never report more as swept than is known: shards may sweep before copies are recalled,
+        // and a flush that the cluster forgot by then would count as missed.
         let request = LeaseRequest(
             clock: now.nanoseconds, life: identity.life, installedEpoch: installedEpoch,
             settledEpoch: settled.epoch, mayVote: hasDisk && !identity.isVoteVoid,
@@ -37,12 +37,13 @@ extension ControlPlaneInstance {
         send(.leaseRequest(request), to: leader, &effects)
     }
 
-    /// Arcs owned since this epoch or an earlier one may be served here: the change is settled, and
-    /// this node's own shards mint versions above those of the arc's former owner.
+    /// The latest ownership epoch whose arcs this node may serve.
+    ///
+    /// The change is settled, and this node's shards issue versions above those of the previous
+    /// owner.
     var servableEpoch: UInt64 { min(settled.epoch, installedEpoch) }
 
-    /// All loops use a newer table, or know later flushes: the leader is told at once, others wait
-    /// for it.
+    /// Records that a newer table or flush is installed, and tells the leader at once.
     mutating func installed(
         _ epoch: UInt64, _ flush: UInt64, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -92,10 +93,10 @@ extension ControlPlaneInstance {
         redeemLease(at: now, &effects)
     }
 
-    /// Notes a lease for a node that had none.
+    /// Records a lease for a node that had none, to take effect once it knows all flushes.
     ///
-    /// Flushes of prefixes are done when all who may serve know them, and no table tells of them:
-    /// so this node has to learn first what was flushed meanwhile.
+    /// A prefix flush completes when all lease holders know it, and is not part of any table. So
+    /// this node must first learn the flushes that it missed.
     private mutating func promise(
         until end: Instant, _ response: LeaseResponse, at now: Instant
     ) {
@@ -103,13 +104,12 @@ extension ControlPlaneInstance {
             self.promisedLease?.end = max(promisedLease.end, end)
             return
         }
-        // A leader of a former release knows of no flush. Who has just started has nothing that
-        // could be older than one.
+        // An older leader reports no flush number. A node that has never served has no stale items.
         let index = response.latestFlush ?? (hasServed ? response.commitIndex : 0)
         promisedLease = PromisedLease(end: end, index: index)
     }
 
-    /// Begins a lease that was promised, once this node knows all flushes from before it.
+    /// Activates a promised lease, once this node knows all earlier flushes.
     mutating func redeemLease(at now: Instant, _ effects: inout [Effect]) {
         guard var promise = promisedLease else { return }
         promisedLease = nil
@@ -124,13 +124,13 @@ extension ControlPlaneInstance {
         hasServed = true
         lease.end = promise.end
         effects.append(.leaseChanged(lease))
-        // A lease is for who knows the newest table.
+        // Only a node with the latest table gets a lease, so this node has caught up.
         endHistory(&effects)
         effects.append(.happened(.leaseHeld(true)))
         continueDelivery(at: now, &effects)
     }
 
-    /// Says so when a lease has run out; the loops see that by themselves.
+    /// Reports an expired lease; the event loops check the expiry themselves.
     mutating func expireLease(at now: Instant, _ effects: inout [Effect]) {
         guard lease.end.nanoseconds > 0, now >= lease.end else { return }
         lease.end = Instant(nanoseconds: 0)
@@ -156,10 +156,10 @@ extension ControlPlaneInstance {
         stepRaft(.read(ticket: ticket, isPatient: isPatient), at: now, &effects)
     }
 
-    /// Returns true if an answer may wait for the next heartbeat: the asker's lease lasts, and
-    /// there is no news that somebody could be waiting for.
+    /// Returns true if the answer can wait for the next regular heartbeat.
     ///
-    /// A third of what an idle leader said were rounds begun for the sake of such answers.
+    /// It can if the node's lease is not about to expire and there is no pending update. Extra
+    /// rounds for such answers made up a third of an idle leader's traffic.
     private func mayWait(_ asker: NodeID, _ request: LeaseRequest, at now: Instant) -> Bool {
         guard let leaderState, let epoch = state.topology?.epoch, settled.epoch == epoch,
             request.settledEpoch == epoch, request.installedEpoch == epoch,
@@ -175,7 +175,7 @@ extension ControlPlaneInstance {
         return now.advanced(by: half) < leaderState.end(of: asker)
     }
 
-    /// A quorum has confirmed that this server leads: the one who asked gets its answer.
+    /// Answers a lease request, after a quorum has confirmed that this server is the leader.
     mutating func answer(
         _ request: LeaseRequest, from asker: NodeID, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -205,8 +205,8 @@ extension ControlPlaneInstance {
         send(.leaseResponse(response), to: asker, &effects)
     }
 
-    /// A lease goes to the life that the state names, at the newest table, and to nobody whom this
-    /// leader holds for dead.
+    /// Returns true if the process is in the table, has installed the latest one, and is not
+    /// considered dead.
     private func mayHaveLease(
         _ asker: NodeID, _ request: LeaseRequest, _ topology: Topology
     ) -> Bool {
@@ -220,18 +220,18 @@ extension ControlPlaneInstance {
         return asker == id || swim.member(asker)?.status.isLive != false
     }
 
-    /// Finds out how far changes of owners are settled; answers leases that waited for it.
+    /// Advances the settled epoch.
     mutating func settleEpochs(at now: Instant) {
         guard let leaderState else { return }
         settled.settle { leaderState.mayServePast($0, $1, at: now) }
     }
 }
 
-/// A lease that a node may not use yet.
+/// A granted lease that the node may not use yet.
 struct PromisedLease: Sendable {
     var end: Instant
-    /// The log has to be applied up to here first.
+    /// The log must first be applied up to this index.
     let index: UInt64
-    /// Then the shards have to know the flushes up to this number; nil before that.
+    /// The flush number that the shards must then know; nil until the log is applied.
     var flush: UInt64?
 }

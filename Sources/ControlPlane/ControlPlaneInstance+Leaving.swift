@@ -1,6 +1,6 @@
-// A good-bye in four steps: others get this node's items; then out of the table, so that others own
-// the keys; out of consensus, so that a quorum does not count on this node; out of membership, so
-// that nobody suspects it.
+// A graceful departure has four steps. The node hands off its items; leaves the routing table, so
+// that others own its keys; leaves Raft, so that no quorum depends on it; and leaves SWIM, so that
+// it is not suspected.
 
 import Placement
 import Primitives
@@ -8,7 +8,7 @@ import Raft
 import SWIM
 
 extension ControlPlaneInstance {
-    /// True if the node has said good-bye, and waits for the cluster to let it go.
+    /// True while the node is leaving the cluster.
     public var isLeaving: Bool { leaving != nil }
 
     mutating func leave(at now: Instant, _ effects: inout [Effect]) {
@@ -29,12 +29,12 @@ extension ControlPlaneInstance {
         }
     }
 
-    /// Waits until hand-offs have taken everything from this node, as long as it may take.
+    /// Waits until this node's arcs are handed off, or the drain timeout expires.
     private mutating func leaveItems(at now: Instant, _ effects: inout [Effect]) {
         guard let leaving else { return }
         guard let topology = state.topology, settings.movesItems, !state.operatorOverrides.isPaused,
             now < leaving.deadline,
-            // Until a hand-off is over, its last changes are on their way.
+            // A hand-off's final updates may be in flight until it ends.
             topology.owns(id) || topology.handOffs.contains(where: { $0.source == id }),
             topology.members.contains(where: { $0.id != id && $0.weight > 0 })
         else {
@@ -43,8 +43,8 @@ extension ControlPlaneInstance {
                 deadline: now.advanced(by: .milliseconds(settings.leaveMilliseconds)), tryAt: now)
             return leaveTable(at: now, &effects)
         }
-        // All go at once, as when a machine room is shut down: nobody is left to take anything, and
-        // each must find the table and the voters as they were.
+        // The whole cluster is shutting down. No node is left to take the items, and each must find
+        // the table and the voters unchanged when it restarts.
         let others = topology.members.filter { $0.id != id && $0.weight > 0 }
         if others.allSatisfy({ state.operatorOverrides.isDraining($0.id, life: $0.incarnation) }),
             state.operatorOverrides.isDraining(id, life: identity.life)
@@ -81,13 +81,12 @@ extension ControlPlaneInstance {
     private mutating func leaveConsensus(at now: Instant, _ effects: inout [Effect]) {
         guard let leaving else { return }
         guard state.topology?.memberIndex(of: id) == nil else {
-            // A leader that had not heard of it has taken this node in again.
+            // A leader that did not know about the departure has readmitted this node.
             self.leaving?.step = .table
             return
         }
         let voters = raft.configuration.voters
-        // The others must have heard that this node serves nothing any more, and the leader must be
-        // somebody else.
+        // Wait until this node has installed the table without it, and another node is the leader.
         let isSettled = installedEpoch >= (state.topology?.epoch ?? 0)
         let isFree = !voters.contains(id) && raft.role != .leader
         guard !(isSettled && isFree), isAnotherOwnerLive, now < leaving.deadline else {
@@ -95,7 +94,7 @@ extension ControlPlaneInstance {
         }
         guard now >= leaving.tryAt else { return }
         self.leaving?.tryAt = now.advanced(by: .milliseconds(100))
-        // A leader that is no voter any more steps down by itself; one of several hands over.
+        // A demoted leader steps down by itself; one of several voters transfers leadership.
         if raft.role == .leader, voters.count > 1 {
             stepRaft(.transferLeadership(to: nil), at: now, &effects)
         }

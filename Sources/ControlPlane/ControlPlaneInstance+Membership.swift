@@ -1,4 +1,4 @@
-// Membership inside the control plane: starting, founding, what SWIM says and what it is told.
+// Membership in the control plane: starting, founding, and the interface to SWIM.
 
 import Placement
 import Primitives
@@ -8,7 +8,7 @@ import SWIM
 extension ControlPlaneInstance {
     // MARK: Starting
 
-    /// Founds, joins, or goes on in the cluster that the disk holds.
+    /// Founds or joins a cluster, or rejoins the one recorded on disk.
     mutating func begin(at now: Instant, _ effects: inout [Effect]) {
         let known = knownAddresses
         switch start {
@@ -20,8 +20,7 @@ extension ControlPlaneInstance {
         }
     }
 
-    /// The addresses of the members that the disk knows: by its snapshot, and by the entries behind
-    /// it, which nobody has said to be committed yet.
+    /// The addresses of the members in the snapshot and in the later, possibly uncommitted entries.
     private var knownAddresses: [SWIMInstance.Address] {
         var members = state.topology?.members ?? []
         for index in raft.firstIndex..<raft.lastIndex + 1 {
@@ -38,15 +37,14 @@ extension ControlPlaneInstance {
     mutating func found(
         _ ring: RingSettings, at now: Instant, _ effects: inout [Effect]
     ) {
-        // Even, as its list of nodes has a number of its own (``Topology/clientListNumber``).
+        // Make the ID even, which gives the cluster its own ``Topology/clientListNumber``.
         let cluster = max(2, random.next() & ~1)
         var founder = member
         founder.incarnation = identity.life
         guard let state = try? CoordinatorState(founding: cluster, founder, ring) else { return }
         let persisted = RaftInstance.PersistedState.founding(
             voters: [id], data: state.protobuf)
-        // A founder votes without a disk, too: it is the only one, and if it stops there is nobody
-        // whom it could mislead.
+        // A founder may vote even without a disk: as the only voter, it cannot mislead another.
         var raftSettings = settings.raft
         raftSettings.mayVote = true
         guard
@@ -69,28 +67,29 @@ extension ControlPlaneInstance {
                         hardState: persisted.hardState, snapshot: persisted.snapshot,
                         resetsLog: true)))
         }
-        // Behind the state: who ended between the two is found by that (``recalled(_:_:_:)``).
+        // Write the identity after the state; ``recalled(_:_:_:)`` handles a crash in between.
         effects.append(.remember(identity))
         if !hasDisk { stepSWIM(.founded(cluster: cluster), at: now, &effects) }
         effects.append(.happened(.founded(cluster: cluster)))
         if let topology = state.topology {
             settled.begin(at: topology)
-            // Nobody has ever served anything of a cluster that did not exist.
+            // A new cluster has no previous owners, so its first epoch is settled.
             settled.learn(topology.epoch)
             effects.append(.install(TableNews(topology, flushes: knownFlushes)))
         }
     }
 
-    /// Tells others of the cluster that this node has founded, once it is on disk: who had joined
-    /// it before would belong to one that is gone if the node ended now.
+    /// Announces a newly founded cluster once it is on disk.
+    ///
+    /// If this node crashed before that, nodes that had joined would belong to a cluster that is
+    /// gone.
     mutating func announceFounding(at now: Instant, _ effects: inout [Effect]) {
         guard writesUnderWay == 0, let cluster = unannounced else { return }
         unannounced = nil
         stepSWIM(.founded(cluster: cluster), at: now, &effects)
     }
 
-    /// Restores the identity of a node that has founded a cluster, and ended before that was noted
-    /// beside its name.
+    /// Repairs the identity of a founder that crashed before storing the cluster's ID in it.
     static func recalled(
         _ identity: Identity, _ state: CoordinatorState, _ disk: RaftInstance.PersistedState
     ) -> Identity {
@@ -103,11 +102,11 @@ extension ControlPlaneInstance {
         return recalled
     }
 
-    /// Of the nodes that expect each other, the one with the lowest number founds the cluster once
-    /// it has seen as many as there should be for a while; the others join it.
+    /// Founds the cluster if this node has the lowest ID and has seen the expected nodes for a
+    /// while.
     ///
-    /// Where more are started than are expected, some of them may have founded one a moment ago:
-    /// that has to be heard first.
+    /// The delay matters if more nodes start than expected: some may have just founded a cluster,
+    /// and that news must arrive first.
     mutating func foundIfExpected(at now: Instant, _ effects: inout [Effect]) {
         guard case .expect(let count, _, let ring) = start, identity.cluster == 0,
             swim.cluster == 0
@@ -136,7 +135,7 @@ extension ControlPlaneInstance {
         swim.step(input, at: now, effects: &swimEffects)
         learnCluster(&effects)
         for effect in swimEffects {
-            // A node that was removed long ago does not drive away the process that took its place.
+            // A node that was removed long ago stops itself, instead of evicting its replacement.
             if case .send(let message, let address) = effect, case .nameTaken = message.body,
                 isReplaced(at: now)
             {
@@ -146,19 +145,21 @@ extension ControlPlaneInstance {
         }
     }
 
-    /// Returns true once this node has served nothing for longer than others leave it in the table.
+    /// Returns true once this node has had no lease for so long that it must have been removed.
     private func isReplaced(at now: Instant) -> Bool {
         let patience: Duration = .milliseconds(2 * settings.leaselessMilliseconds)
         return state.topology != nil && now >= lease.end
             && now >= leaselessSince.advanced(by: patience)
     }
 
-    /// Others have declared this life dead: they may serve its keys by now, whatever its clock says
-    /// of the lease; that of a paused virtual machine stands still.
+    /// Drops the lease if others have declared this process dead.
+    ///
+    /// They may already serve its keys, whatever its clock says: a paused virtual machine's clock
+    /// stops.
     private mutating func heedObituary(
         in message: SWIMInstance.Message, at now: Instant, _ effects: inout [Effect]
     ) {
-        // Another cluster may have heard of this node before it chose, and buries it ever again.
+        // Another cluster may have seen this node before it joined, and keep declaring it dead.
         guard message.cluster == identity.cluster else { return }
         let isDeclaredDead = message.updates.contains {
             $0.id == id && $0.life == identity.life && $0.status == .dead
@@ -207,9 +208,9 @@ extension ControlPlaneInstance {
         }
     }
 
-    /// Somebody told the cluster to forget a member: nobody speaks of it any more.
+    /// Removes a member from gossip after `kiln forget`.
     ///
-    /// One that is still suspected is forgotten when it is declared dead.
+    /// A member that is still only suspected is forgotten when it is declared dead.
     mutating func forget(_ node: NodeID) {
         forgetDead(node)
         guard !forgotten.contains(node) else { return }
@@ -228,7 +229,7 @@ extension ControlPlaneInstance {
     ) {
         leaderState?.nextLook = Instant(nanoseconds: .min)
         effects.append(.suspicionChanged(member.id, isSuspect: member.isAvoided))
-        // A member that refutes, or tells new facts of itself, is what it was.
+        // A refutation or a metadata update is not a status change.
         let told = ToldMember(status: member.status, life: member.life)
         guard toldMembers.updateValue(told, forKey: member.id) != told else { return }
         effects.append(
@@ -243,7 +244,7 @@ extension ControlPlaneInstance {
     ) {
         guard message.receiver == nil || message.receiver == id else { return }
         if case .swim(let inner) = message.body {
-            // SWIM has its own rules for strangers.
+            // SWIM does its own checks on nodes of other clusters.
             guard inner.sender == message.sender else { return }
             heedObituary(in: inner, at: now, &effects)
             return stepSWIM(.received(inner, from: address), at: now, &effects)

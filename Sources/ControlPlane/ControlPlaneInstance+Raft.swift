@@ -1,4 +1,4 @@
-// Consensus inside the control plane: its effects in order, its messages, its entries applied.
+// Raft in the control plane: ordering its effects, sending its messages and applying its entries.
 
 import Placement
 public import Primitives
@@ -26,30 +26,30 @@ extension ControlPlaneInstance {
             }
         }
         drain(at: now, &effects)
-        // A majority's confirmation says nothing of this disk: no node loses its lease because that
-        // is slow.
+        // A quorum's confirmation does not depend on this disk, so a slow disk costs no node its
+        // lease.
         for effect in confirmed { carryOut(effect, at: now, &effects) }
     }
 
-    /// Returns true if a confirmed request need not wait for entries that wait for the disk.
+    /// Returns true if a confirmed read may be answered ahead of entries that wait for the disk.
     ///
-    /// A lease need not where all entries of earlier leaders are applied: this one knows of what it
-    /// has proposed itself, and whose leases stand against it.
+    /// A lease may be, once all entries of earlier leaders are applied: this leader knows its own
+    /// proposals, and which leases conflict with them.
     private func mayAnswer(_ ticket: UInt64, asOf index: RaftInstance.LogIndex) -> Bool {
         if index <= appliedIndex { return true }
         return ticket & Self.renewalTicket == 0 && raft.role == .leader
             && raft.term(at: appliedIndex) == raft.term
     }
 
-    /// Returns true if this leader should fall silent: its disk stands still, so that nothing can
-    /// be decided, and the others could elect one of them.
+    /// Returns true if this leader should go silent, because its disk is stalled and others could
+    /// take over.
     ///
-    /// A leader that was elected lately goes on: its disk was good enough for that, so the others'
-    /// may be slow as well. Leases need a leader, and no disk.
+    /// A recently elected leader continues: its disk was fast enough to win, so the others' may be
+    /// slow too. Leases need a leader, but no disk.
     private func shouldFallSilent(at now: Instant) -> Bool {
         let patience: Duration = .milliseconds(settings.diskPatienceMilliseconds)
         let trial: Duration = .milliseconds(settings.diskTrialMilliseconds)
-        // One that has not even written that it leads has not begun.
+        // A leader that has not yet persisted its election gets no grace period.
         let began = leaderState?.beganAt.advanced(by: trial) ?? writeBegan
         guard writesUnderWay > 0, raft.role == .leader, now >= began,
             now >= writeBegan.advanced(by: patience)
@@ -61,8 +61,8 @@ extension ControlPlaneInstance {
         return raft.configuration.isQuorum(heirs)
     }
 
-    /// Carries out what need not wait for the disk, in order; what one effect leads to comes behind
-    /// those that were there before.
+    /// Carries out queued effects in order until one must wait for the disk; new effects queue
+    /// behind.
     mutating func drain(at now: Instant, _ effects: inout [Effect]) {
         guard !isDraining else { return }
         isDraining = true
@@ -78,9 +78,9 @@ extension ControlPlaneInstance {
         trustLogIfCaughtUp(at: now, &effects)
     }
 
-    /// The entries that wait for the disk go there together: a sync costs the same for all.
+    /// Merges queued appends into one write, because they can share a sync.
     ///
-    /// What stands between them in the queue waits a little longer than it must.
+    /// The effects queued between them are delayed slightly.
     private mutating func gather(
         _ first: RaftInstance.Persistence
     ) -> RaftInstance.Persistence {
@@ -105,10 +105,10 @@ extension ControlPlaneInstance {
         return all
     }
 
-    /// Entries that are written with one sync, at most.
+    /// The maximum number of entries per sync.
     private static let gatherLimit = 256
 
-    /// Goes on with what waited for the disk.
+    /// Resumes the effects that waited for a disk write.
     mutating func persisted(at now: Instant, _ effects: inout [Effect]) {
         guard writesUnderWay > 0 else { return }
         writesUnderWay -= 1
@@ -172,32 +172,31 @@ extension ControlPlaneInstance {
         guard status.leader != knownLeader else { return }
         knownLeader = status.leader
         effects.append(.happened(.leaderChanged(status.leader, term: status.term)))
-        // A new leader waits for what every node has to say.
+        // A new leader is waiting to hear from every node.
         if status.leader != nil { askAt = now }
     }
 
     // MARK: Messages
 
-    /// Sends a message of Raft, unless this server has lost its disk and is a voter, or may be one:
-    /// then it must say nothing that counts.
+    /// Sends a Raft message, unless this server may be a voter and has lost its disk.
     private mutating func sendRaft(
         _ message: RaftInstance.Message, to peer: NodeID, _ effects: inout [Effect]
     ) {
         guard isMute || identity.isVoteVoid && !isFitForVoid(message) else {
             return send(.raft(message), to: peer, &effects)
         }
-        // Learners must know that they have a leader, and the table by which it gives leases.
+        // Learners still need to know the leader, and the table on which it bases leases.
         if decidesNothing, let written = written(message, for: peer) {
             return send(.raft(written), to: peer, &effects)
         }
-        // That its term is newer it must say: a leader of an older one would never be heard again.
+        // Still report a newer term, or a leader of an older term would be ignored forever.
         guard case .heartbeatResponse(round: 0, _) = message.body else { return }
         let bare = RaftInstance.Message(
             term: message.term, body: .heartbeatResponse(round: 0, agreedIndex: 0))
         send(.raft(bare), to: peer, &effects)
     }
 
-    /// Reduces a message to the decisions that the disk has; nil if nothing is left.
+    /// Reduces a message to the entries that are on disk; nil if nothing is left.
     private func written(_ message: RaftInstance.Message, for peer: NodeID) -> RaftInstance.Message?
     {
         switch message.body {
@@ -205,7 +204,7 @@ extension ControlPlaneInstance {
         case .append(var append):
             append.entries.removeAll { $0.index > persistedIndex }
             let match = raft.followers.first { $0.id == peer }?.match ?? 0
-            // A follower that has all of them would answer an empty one, and get the next for that.
+            // An empty append to an up-to-date follower would start an endless exchange.
             guard !append.entries.isEmpty || match < append.previousIndex else { return nil }
             return RaftInstance.Message(term: message.term, body: .append(append))
         default: return nil
@@ -223,7 +222,7 @@ extension ControlPlaneInstance {
             body: body)
     }
 
-    /// Returns the address of a node: as it last said itself, or as the table says.
+    /// Returns a node's peer address from gossip, or else from the routing table.
     public func address(of peer: NodeID) -> SWIMInstance.Address? {
         if let known = swim.member(peer) { return known.metadata.peer }
         guard let topology = state.topology, let index = topology.memberIndex(of: peer) else {
@@ -249,7 +248,7 @@ extension ControlPlaneInstance {
             }
         case .command(let bytes):
             guard let command = try? Command(protobuf: bytes) else {
-                // Nodes that skip what they cannot read would disagree from then on.
+                // Skipping an unreadable entry would make this node's state diverge.
                 return effects.append(.stop(.unreadableEntry(index: entry.index)))
             }
             switch command {
@@ -298,8 +297,7 @@ extension ControlPlaneInstance {
         return outcome
     }
 
-    /// Notes which member left and how: that is not part of the table, and each server may come to
-    /// lead.
+    /// Records departures, which are not in the table but are needed if this server becomes leader.
     private mutating func note(_ command: Command, at now: Instant) {
         switch command {
         case .remove(let node, let life, let departure):
@@ -324,7 +322,7 @@ extension ControlPlaneInstance {
         (appliedIndex, state) = (snapshot.index, restored)
         knownVoters = snapshot.configuration.voters
         if let topology = restored.topology {
-            // Their return may be among the entries that the snapshot stands for.
+            // A forgotten member may have rejoined in the entries that the snapshot replaces.
             forgotten.removeAll { node in topology.members.contains { $0.id == node } }
             settled.begin(at: topology)
             founding?.record(topology)

@@ -1,4 +1,4 @@
-// Chooses the voters: as many as the cluster should have, spread over its zones, and such as can.
+// Chooses the voters: the right number of healthy members, spread over the zones.
 
 import Placement
 import Primitives
@@ -27,17 +27,17 @@ extension ControlPlaneInstance {
             return farewell(to: stranger, .remove(stranger), present, at: now)
         }
         let unfit = unfitVoter(present, topology, at: now)
-        // It works, and may be gone the next moment: others take its place if there are any.
+        // A draining voter still works but may soon be gone, so replace it if possible.
         let draining = present.voters.first { $0 != id && isDraining($0) }
-        // One that can't vote goes before another comes: that one may be gone by now, and together
-        // with all others it would be needed.
+        // Demote an unfit voter before promoting another. The new one may have just died, and the
+        // larger quorum would then be out of reach.
         if let unfit, unfit != id, present.voters.count <= wanted, !fit.isEmpty {
             return farewell(to: unfit, .demote(unfit), present, at: now)
         }
         if present.voters.count < wanted || (unfit != nil && present.voters.count <= wanted) {
-            // An even number bears no more failures than the odd one below it, and one more of them
-            // can fail: it is but a step. The only voter skips it (``firstVoters(_:at:)``), unless
-            // it has to hand over its vote.
+            // An even number of voters tolerates no more failures than one fewer, so it is only an
+            // intermediate step. A single voter skips it (``firstVoters(_:at:)``), unless it has to
+            // hand over its vote.
             let hasNext = fit.count > 1 && !needsTwoMoreVoters
             let isStep =
                 unfit != nil || hasNext || present.voters.count % 2 == 0
@@ -54,20 +54,20 @@ extension ControlPlaneInstance {
             !present.voters.contains(where: { isSilent($0, at: now) }),
             draining != nil || isBetterSpread(candidate, present, topology)
         {
-            // The surplus voter goes next, from the zone with the most.
+            // The next change demotes a voter from the zone that has the most.
             return .promote(candidate)
         }
-        // Two voters are but a step on the way to three: the loss of either would stop all. The one
-        // that stays should be able to come back.
+        // Do not stay at two voters, where losing either stops the cluster. Keep the one that could
+        // survive a restart.
         let isStuck =
             (unfit == nil || unfit == id) && present.voters.count == 2 && wanted > 2
             && !present.learners.contains { mayBecomeVoter($0) }
         if isStuck, let other = unfit ?? present.voters.first(where: { $0 != id }) {
             return farewell(to: other, .demote(other), present, at: now)
         }
-        // Nobody takes the place of one that leaves, or has lost its disk: it goes nevertheless.
-        // The one still can vote, the other says nothing while it is counted as a voter, and could
-        // serve if it were none.
+        // Demote a voter that is leaving or has lost its disk even without a replacement. The first
+        // can still vote for its demotion; the second is silent, and cannot serve, until it is
+        // demoted.
         guard let unfit, unfit != id else { return nil }
         let isUseless =
             hasDeparted(unfit) || hasForgotten(unfit) || leaderState.entry(unfit)?.mayVote == false
@@ -85,11 +85,10 @@ extension ControlPlaneInstance {
         }
     }
 
-    /// Lets a member go, by that change.
+    /// Returns `change`, which removes or demotes a member, if the remaining voters can commit it.
     ///
-    /// Where those that stay would be no quorum without it, one of the dead goes first, as long as
-    /// it answers: while it is here it is needed for that. The change has to find a quorum of those
-    /// that stay, whatever is said of the one that goes.
+    /// If they would lack a quorum, a silent voter is demoted first, while the departing member can
+    /// still vote for that.
     private func farewell(
         to member: NodeID, _ change: RaftInstance.MembershipChange,
         _ present: RaftInstance.Configuration, at now: Instant
@@ -101,8 +100,7 @@ extension ControlPlaneInstance {
         if answers, !isSilent(member, at: now), silent.count * 2 >= rest.count {
             return silent.first.map { .demote($0) }
         }
-        // A voter that has not got all that is committed, or has missed a heartbeat, may have died
-        // just now: the next look will tell.
+        // A voter that lags or has missed a heartbeat may have just died, so do not count it yet.
         let heartbeats: Duration = .milliseconds(2 * settings.raft.heartbeatMilliseconds)
         let present = rest.filter { voter in
             voter == id
@@ -114,12 +112,10 @@ extension ControlPlaneInstance {
         return present.count * 2 > rest.count ? change : nil
     }
 
-    /// Returns true if another server says nothing that counts: it has lost its disk, or has not
-    /// answered for as long as makes a follower stand for election.
+    /// Returns true if another server has lost its disk or not answered for an election timeout.
     ///
-    /// What it has acknowledged tells more than membership, which needs seconds to be sure of a
-    /// death, and as long to hear of a return. A new leader that has heard nothing from it yet goes
-    /// by membership.
+    /// Raft's replies are more current than SWIM, which needs seconds to confirm a death or a
+    /// return. A new leader falls back on SWIM until it has heard from the server.
     private func isSilent(_ server: NodeID, at now: Instant) -> Bool {
         guard server != id else { return false }
         let patience: Duration = .milliseconds(settings.raft.electionMilliseconds.lowerBound)
@@ -134,7 +130,7 @@ extension ControlPlaneInstance {
         raft.followers.contains { $0.id == voter && $0.hasForgotten }
     }
 
-    /// Returns true if a node has said good-bye in the life that membership knows.
+    /// Returns true if a node's current process has left gracefully.
     func hasDeparted(_ node: NodeID) -> Bool {
         guard let life = node == id ? identity.life : swim.member(node)?.life else { return false }
         return removedMembers.contains { $0.id == node && $0.life == life && $0.departure == .left }
@@ -146,8 +142,10 @@ extension ControlPlaneInstance {
         }?.id
     }
 
-    /// Somebody who is neither in the table nor alive any more; a voter only after a good-bye, for
-    /// its place is kept until somebody can take it.
+    /// Returns a Raft member that is neither in the table nor alive.
+    ///
+    /// A voter qualifies only if it left or was forgotten; otherwise it stays until it can be
+    /// replaced.
     private func stranger(
         _ present: RaftInstance.Configuration, _ topology: Topology, at now: Instant
     ) -> NodeID? {
@@ -160,7 +158,7 @@ extension ControlPlaneInstance {
         }
     }
 
-    /// Learners that could vote, best first: those of zones with the fewest voters, in order.
+    /// Returns the learners that could vote, starting with those in zones with the fewest voters.
     func candidates(
         _ topology: Topology, _ present: RaftInstance.Configuration, at now: Instant
     ) -> [NodeID] {
@@ -183,15 +181,14 @@ extension ControlPlaneInstance {
             && !isDraining(learner)
     }
 
-    /// Returns true if an operator has asked for a node to be emptied: it may be gone the next
-    /// moment.
+    /// Returns true if a node is being drained, and so may be gone soon.
     func isDraining(_ node: NodeID) -> Bool {
         let member = state.topology?.members.first { $0.id == node }
         return member.map { state.operatorOverrides.isDraining(node, life: $0.incarnation) }
             ?? false
     }
 
-    /// Voters in the zone of a node, but for itself.
+    /// Returns the number of other voters in a node's zone.
     private func voterCount(
         besides node: NodeID, _ present: RaftInstance.Configuration, _ topology: Topology
     ) -> Int {
@@ -203,7 +200,7 @@ extension ControlPlaneInstance {
         return present.voters.count { $0 != node && zone($0) == own }
     }
 
-    /// A voter of the zone with the most of them, where that has several; not this node.
+    /// Returns another voter from the zone with the most voters, if that zone has several.
     private func crowdedVoter(
         _ present: RaftInstance.Configuration, _ topology: Topology
     ) -> NodeID? {
@@ -213,8 +210,7 @@ extension ControlPlaneInstance {
         return crowds.lastIndex(of: most).map { others[$0] }
     }
 
-    /// Returns true if a learner in the place of a voter would leave fewer voters to one zone: the
-    /// loss of a zone should stop nothing.
+    /// Returns true if swapping a voter for this learner would spread the voters better over zones.
     private func isBetterSpread(
         _ learner: NodeID, _ present: RaftInstance.Configuration, _ topology: Topology
     ) -> Bool {
@@ -224,7 +220,7 @@ extension ControlPlaneInstance {
             > voterCount(besides: learner, present, topology)
     }
 
-    /// A voter that should be none: it is leaving, has no disk, or is dead for long.
+    /// Returns a voter that should be replaced: it is leaving, has no disk, or has long been dead.
     private func unfitVoter(
         _ present: RaftInstance.Configuration, _ topology: Topology, at now: Instant
     ) -> NodeID? {
@@ -234,7 +230,7 @@ extension ControlPlaneInstance {
         let patience: Duration = .milliseconds(settings.voterPatienceMilliseconds)
         return present.voters.first { voter in
             if voter == id { return !hasDisk || topology.memberIndex(of: id) == nil }
-            // The latter has acknowledged what it does not have.
+            // A voter that "has forgotten" has lost entries that it acknowledged.
             if hasDeparted(voter) || hasForgotten(voter) { return true }
             if leaderState.absentVoters.contains(where: {
                 $0.id == voter && now >= $0.since.advanced(by: patience)

@@ -1,11 +1,11 @@
-// The control plane of one node: who is there (SWIM), who decides (Raft), what was decided (the
-// coordinator's state), and until when this node may serve what it owns (its serve lease).
+// The control plane of one node: membership (SWIM), consensus (Raft), the replicated state
+// (`CoordinatorState`), and the serve lease that allows the node to serve its keys.
 //
-// Who owns an arc is safe because of two rules, each kept by one file:
-// - ControlPlaneInstance+Leases.swift: a node serves only under a lease that a leader gave it after
-//   a quorum had confirmed the leader; nobody is declared dead before its last lease has run out.
-// - SettledEpochs.swift: a new owner serves an arc only once everybody who lost it has either
-//   installed the table that says so, or has no lease any more.
+// Two rules keep arc ownership exclusive:
+// - ControlPlaneInstance+Leases.swift: a node serves only under a lease from a leader that a quorum
+//   has confirmed, and no node is removed as dead before its last lease has expired.
+// - SettledEpochs.swift: a new owner serves an arc only once every previous owner has either
+//   installed the new table or lost its lease.
 
 public import Placement
 public import Primitives
@@ -14,35 +14,34 @@ public import SWIM
 
 /// One node's control plane as a pure value.
 ///
-/// The shell feeds it an ``Input`` and the time, a ``Input/tick`` every 10 ms or so; it appends
-/// ``Effect`` values, which the shell carries out in order. Nothing waits inside the shell: what
-/// must not be said or done before the disk has something is kept back here, until
-/// ``Input/persisted``.
+/// The shell feeds it an ``Input`` and the time, with an ``Input/tick`` about every 10 ms. It
+/// appends ``Effect`` values, which the shell carries out in order and without delay. Effects that
+/// depend on a disk write are held back here until ``Input/persisted``.
 public struct ControlPlaneInstance: Sendable {
     /// Reports and requests of the shell to the instance.
     public enum Input: Sendable {
         /// Time has passed.
         case tick
-        /// The date now, in milliseconds since 1970: entries of the log get it along.
+        /// The wall-clock time in milliseconds since 1970, used to timestamp log entries.
         case dated(unixMilliseconds: Int64)
-        /// A message has come; for SWIM, `from` is where its answer goes.
+        /// A message has arrived; for SWIM, `from` is the reply address.
         case received(Message, from: SWIMInstance.Address)
         /// The oldest ``Effect/persist(_:)`` that was not answered yet is on disk.
         case persisted
-        /// The disk takes nothing more (it is full): go on without a vote.
+        /// The disk is full; continue without a vote.
         case diskFailed
-        /// All loops use the table of this epoch, and mint versions in it; all shards know the
-        /// flushes of prefixes up to this number.
+        /// All event loops use this epoch's table and issue versions in it, and all shards know the
+        /// prefix flushes up to this number.
         case installed(epoch: UInt64, flush: UInt64 = 0)
         /// A connection to this member closed or timed out.
         case linkClosed(NodeID)
-        /// The node's loops run, or hang: a node whose loops hang is not alive.
+        /// False while the node's event loops hang, which makes the node count as dead.
         case serving(Bool)
-        /// The shards have removed all that was flushed by prefixes up to this number.
+        /// The shards have swept all prefix flushes up to this number.
         case flushesSwept(through: UInt64)
         /// The bytes that this node stores.
         case stored(bytes: Int)
-        /// The IP address at which clients reach this node, where it advertises a name.
+        /// The IP address of the name that this node advertises to clients.
         case resolved(clientIP: String)
         /// The items in the ranges that this node owns by the table of `epoch`.
         case rangesCounted([RangeSample], epoch: UInt64)
@@ -51,36 +50,37 @@ public struct ControlPlaneInstance: Sendable {
         /// The progress of a hand-off on this node; to be repeated every 200 ms until the table has
         /// changed.
         case handOff(HandOffReport)
-        /// Do this for a person; answered by ``Effect/answered(ticket:_:)``.
+        /// A client's or operator's request; answered by ``Effect/answered(ticket:_:)``.
         case request(Request, ticket: UInt64)
-        /// The client that asked this has gone; only those that wait for a lock need be told of.
+        /// The request's client has disconnected; only needed for lock requests.
         case abandoned(ticket: UInt64)
-        /// Leave the cluster in good order; answered by ``Effect/left``.
+        /// Leave the cluster gracefully; answered by ``Effect/left``.
         case leave
     }
 
     /// Actions that the instance asks the shell to carry out.
     public enum Effect: Sendable {
-        /// Have this on disk, then say ``Input/persisted``; a failure is final for the process.
+        /// Write this durably, then report ``Input/persisted``; no write is retried after a
+        /// failure.
         case persist(RaftInstance.Persistence)
-        /// Have this on disk before the next start; nothing waits for it.
+        /// Store the identity for the next start; the write is not acknowledged.
         case remember(Identity)
         /// Send a datagram, which may be lost.
         case sendDatagram(Message, to: SWIMInstance.Address)
-        /// Send over a stream, which may be lost.
+        /// Send a message over TCP; it may still be lost.
         case sendStream(Message, to: SWIMInstance.Address)
-        /// Let all loops use this table and all shards know these flushes of prefixes, then say
+        /// Install this table and these prefix flushes on all event loops and shards, then report
         /// ``Input/installed(epoch:flush:)``.
         case install(TableNews)
-        /// The lease under which this node may serve what it owns from now on.
+        /// The node's serve lease has changed.
         case leaseChanged(ServeLease)
-        /// Requests to this member fail at once, or no longer do.
+        /// Start or stop failing requests to this member immediately.
         case suspicionChanged(NodeID, isSuspect: Bool)
-        /// These keys are to have copies from now on, and no others.
+        /// The new, complete list of pinned keys.
         case pinsChanged([Pin])
         /// The answer to a request.
         case answered(ticket: UInt64, Answer)
-        /// Something that an operator may want to know, and when it was.
+        /// An event for operators, with its time.
         case happened(Event, EventTime = EventTime())
         /// The node has left; nothing else follows.
         case left
@@ -90,7 +90,7 @@ public struct ControlPlaneInstance: Sendable {
 
     /// Times and limits.
     public let settings: Settings
-    /// The node's name and its life.
+    /// The node's name and boot ID.
     public internal(set) var identity: Identity
     /// True if it has a disk for term, vote and log.
     public internal(set) var hasDisk: Bool
@@ -98,52 +98,53 @@ public struct ControlPlaneInstance: Sendable {
     public internal(set) var swim: SWIMInstance
     /// Consensus.
     public internal(set) var raft: RaftInstance
-    /// The decisions of the cluster, as far as they are applied here.
+    /// The replicated state, as far as it is applied on this node.
     public internal(set) var state: CoordinatorState
-    /// The newest table that all loops use; 0 for none.
+    /// The epoch of the latest table installed on all event loops; 0 for none.
     public internal(set) var installedEpoch: UInt64 = 0
-    /// The serve lease: its end, and how much of what this node owns it covers.
+    /// The serve lease: its expiry, and which of this node's arcs it covers.
     public internal(set) var lease = ServeLease()
-    /// The time at which it ran out last, or the node began.
+    /// The time at which the lease last expired, or the node started.
     var leaselessSince: Instant
-    /// One that begins as soon as this node knows what was flushed while it had none.
+    /// A lease that takes effect once this node knows the flushes that it missed.
     var promisedLease: PromisedLease?
-    /// True once this process has had a lease, or if it has the items of one that had.
+    /// True once this process has had a lease, or if it inherited a previous process's items.
     var hasServed: Bool
 
-    /// This node as others are told of it.
+    /// This node, as advertised to others.
     let member: Member
     var random: SeededGenerator
     var start: Start
 
     /// Raft's effects that wait for the disk.
     var queue: [RaftInstance.Effect] = []
-    /// Persists that the shell has not confirmed.
+    /// The number of disk writes in flight.
     var writesUnderWay = 0
-    /// The time at which the last of them began.
+    /// The start time of the latest disk write.
     var writeBegan = Instant(nanoseconds: .min / 2)
-    /// The last entry that was given to the disk, and the last that it has.
+    /// The last log index submitted to the disk, and the last one confirmed.
     var (writtenIndex, persistedIndex): (UInt64, UInt64)
-    /// True while entries are applied that have waited for a slow disk: they may be out of date.
+    /// True while applying entries that were delayed by a slow disk and may be out of date.
     var appliesLate = false
     var isDraining = false
-    /// The time at which the disk failed in this life.
+    /// The time at which this process's disk failed.
     var gaveUpVoteAt: Instant?
-    /// Voters that the leader has said are outdated: this server is none of them any more.
+    /// A configuration that lists this server as a voter, but that the leader has said is outdated.
     var outdatedConfiguration: RaftInstance.Configuration?
-    /// The log's index from which on the vote is void no more; nil until a leader has said that
-    /// this server is no voter.
+    /// The log index to reach before the vote is valid; nil until a leader confirms that this
+    /// server is not a voter.
     var catchesUpTo: UInt64?
-    /// The number of writes after which the disk knows that the vote counts; nil if none of them
-    /// says so.
+    /// The number of writes in flight before the end of the void is on disk; nil if it is not
+    /// queued.
     var writesUntilTrust: Int?
     /// The last entry that ``state`` contains.
     var appliedIndex: UInt64
-    /// The latest report on each member.
+    /// The last reported status of each member.
     var toldMembers: [NodeID: ToldMember] = [:]
-    /// The log from before this start; nil once it is applied.
+    /// The part of the log that predates this process; nil once it is applied.
     var history: History?
-    /// The date at which the clock stood at 0, in milliseconds since 1970; nil before it was told.
+    /// The wall-clock time at which the node's clock was 0, in milliseconds since 1970; nil if
+    /// unknown.
     var dateOfZero: Int64?
     /// The leader and the voters that were reported last.
     var knownLeader: NodeID?
@@ -152,16 +153,16 @@ public struct ControlPlaneInstance: Sendable {
     var settled = SettledEpochs()
     /// The leader's own state; nil on other nodes.
     var leaderState: LeaderState?
-    /// Reports of the owners of ranges, which count while this node leads.
+    /// Range owners' reports, used while this node is the leader.
     var ranges = RangeReports()
     /// Reports on hand-offs, of this node and, while it leads, of others.
     var handOffs = HandOffScheduler()
-    /// The load of all nodes, which counts while this one leads.
+    /// The load of all nodes, used while this node is the leader.
     var heat = LoadBalancer()
-    /// The ends of locks, which only a leader keeps, and the renewals that wait for a quorum.
+    /// The leader's lock timers, and the renewals that wait for a quorum.
     var lockClock: LockClock?
     var renewals: [UInt64: (from: NodeID, LockRenewal)] = [:]
-    /// Requests of this node's clients about locks.
+    /// The lock requests of this node's clients.
     var pendingLocks = PendingLockRequests()
     var askAt: Instant
     var nextTicket: UInt64 = 1
@@ -171,23 +172,22 @@ public struct ControlPlaneInstance: Sendable {
     var recentOutcomes: [(term: UInt64, index: UInt64, outcome: Outcome)] = []
     /// Requests that have been applied and wait until every owner knows.
     var spreading: [SpreadingRequest] = []
-    /// Flushes of prefixes that wait for one under way.
+    /// Prefix flushes queued behind the batch in flight.
     var flushes = FlushDesk()
-    /// The number up to which this node has removed what was flushed by prefixes, and up to which
-    /// all members have.
+    /// The latest prefix flush swept by this node, and the latest swept by all members.
     var (sweptFlush, sweptEverywhere): (UInt64, UInt64) = (0, 0)
     /// All shards know the flushes of prefixes up to this number.
     var knownFlush: UInt64
     /// See ``ClusterFlushes/gaps``.
     var flushGaps: UInt64 = 0
     var leaving: Leaving?
-    /// Members that were removed last, with their life and the reason.
+    /// Recently removed members, with their boot IDs and the reasons.
     var removedMembers: [(id: NodeID, life: UInt64, departure: Departure)] = []
-    /// Voters that somebody told the cluster to forget.
+    /// Members removed by `kiln forget`.
     var forgotten: [NodeID] = []
-    /// The cluster that this node has founded, until its disk has it.
+    /// The cluster that this node has founded, until it is on disk.
     var unannounced: UInt64?
-    /// The time since which this node has seen all that are to found a cluster, and would do it.
+    /// The time since which this node has seen all expected nodes and been the one to found.
     var completeSince: Instant?
     /// The nodes that this node expects; nil unless it has founded the cluster together with them.
     var founding: Founding?
@@ -195,17 +195,16 @@ public struct ControlPlaneInstance: Sendable {
     /// Starts a node.
     ///
     /// - Parameters:
-    ///   - identity: The node's name, with a life higher than those before.
-    ///   - member: The node as others are told of it; its name is the identity's.
-    ///   - start: The way into a cluster.
-    ///   - disk: The state that its disk gave back; nil for a node without one.
-    ///   - knownFlush: The number up to which its shards know flushes of prefixes; 0 where they
-    ///     have no items of a former process.
-    ///   - settings: Times and limits.
-    ///   - seed: For all that is random; another one at each start.
-    ///   - now: The time.
-    ///   - effects: Receives the first actions.
-    /// - Throws: ``ControlPlaneError`` where the parts do not fit together.
+    /// - identity: The node's name, with a boot ID higher than all earlier ones.
+    /// - member: The node as advertised to others, with the identity's name.
+    /// - start: The way to found or join a cluster.
+    /// - disk: The state read from disk; nil for a diskless node.
+    /// - knownFlush: The latest prefix flush that its shards know; 0 without inherited items.
+    /// - settings: Times and limits.
+    /// - seed: The random seed, which must differ at each start.
+    /// - now: The current time.
+    /// - effects: Receives the first effects.
+    /// - Throws: ``ControlPlaneError`` if the settings or the stored state are invalid.
     public init(
         identity: Identity, member: Member, start: Start, disk: RaftInstance.PersistedState?,
         knownFlush: UInt64 = 0, settings: Settings = Settings(), seed: UInt64, at now: Instant,
@@ -242,7 +241,7 @@ public struct ControlPlaneInstance: Sendable {
                 at: now)
         } catch { throw .consensus(error) }
         self.random = random
-        // A voter's disk that was lost, or a new node's: nothing tells them apart here.
+        // An empty disk may belong to a new node or to a voter that lost its data.
         if persisted == RaftInstance.PersistedState() { self.identity.isVoteVoid = true }
         appliedIndex = persisted.snapshot.index
         persistedIndex = persisted.entries.last?.index ?? persisted.snapshot.index
@@ -250,7 +249,8 @@ public struct ControlPlaneInstance: Sendable {
         history = History(end: persistedIndex)
         knownVoters = persisted.snapshot.configuration.voters
         askAt = now
-        // The disk may be ahead of the shards, whose process ended before it told them.
+        // The log may be ahead of the saved items, if the process died before its shards saw a
+        // flush.
         if member.heirOf != 0, state.flushes.forgotten > knownFlush { flushGaps = 1 }
         if let topology = state.topology {
             settled.begin(at: topology)
@@ -269,8 +269,9 @@ public struct ControlPlaneInstance: Sendable {
         case .tick: tick(at: now, &effects)
         case .dated(let date): dateOfZero = date - now.nanoseconds / 1_000_000
         case .received(let message, let address):
-            // A message that comes now may be of another cluster, and comes again. Those without
-            // one have to hear that this node lives, or would found another.
+            // Until the new cluster is on disk, drop messages that may be from another cluster;
+            // they are resent. Nodes without a cluster must still get replies, or they would found
+            // another.
             guard unannounced == nil || message.isOfNoCluster else { return }
             receive(message, from: address, at: now, &effects)
         case .persisted: persisted(at: now, &effects)
@@ -296,7 +297,7 @@ public struct ControlPlaneInstance: Sendable {
 
     private mutating func tick(at now: Instant, _ effects: inout [Effect]) {
         stepSWIM(.tick, at: now, &effects)
-        // All that a follower does of itself is to stand for election.
+        // A follower's tick only starts elections, which must wait while its disk is busy.
         let isBusy = raft.role != .leader && writesUnderWay > 0
         if !identity.isVoteVoid { stepRaft(isBusy ? .busy : .tick, at: now, &effects) }
         foundIfExpected(at: now, &effects)
@@ -311,7 +312,7 @@ public struct ControlPlaneInstance: Sendable {
     }
 }
 
-/// The latest report on a member to operators.
+/// The last status of a member that was reported as an event.
 struct ToldMember: Equatable, Sendable {
     var status: SWIMInstance.Status
     var life: UInt64
@@ -325,10 +326,9 @@ extension ControlPlaneInstance {
     /// True while this node leads the cluster.
     public var isLeader: Bool { raft.role == .leader }
 
-    /// The next moment at which a tick would do something, as long as nothing comes in; at once
-    /// while something is under way.
+    /// The next time at which a tick has work to do; immediately while anything is in flight.
     ///
-    /// A leader looks at its cluster when a tick comes anyway, which is with each heartbeat.
+    /// A leader's periodic checks need no deadline, because each heartbeat causes a tick.
     public var nextDeadline: Instant {
         let isUnderWay =
             !pending.isEmpty || tickets.contains(where: \.isProposal) || !spreading.isEmpty

@@ -1,72 +1,71 @@
-// The leader's record of the serve leases it has given, and of those that it can't know of.
+// The leader's record of the serve leases that it granted, or that an earlier leader may have.
 
 import Placement
 import Primitives
 
-/// A leader's record of leases; begins anew with each leadership.
+/// A leader's record of leases, reset with each new leadership.
 struct LeaderState: Sendable {
     /// The leader's record of one node.
     struct Entry: Sendable {
         let id: NodeID
         var life: UInt64
-        /// The time since which it has been heard in that life.
+        /// The time at which this boot ID was first seen.
         var lifeSince: Instant
-        /// The end of its last lease, on the leader's clock.
+        /// The expiry of the node's last lease, on the leader's clock.
         var end: Instant
-        /// The table it said all its loops use.
+        /// The epoch that the node reported as installed.
         var installedEpoch: UInt64
-        /// The table up to which it has been told that every node uses it.
+        /// The latest epoch that the node was told is installed everywhere.
         var toldEpoch: UInt64 = 0
         var mayVote: Bool
-        /// The time since which it has said so, or the contrary, in this life and without a pause.
+        /// The time since which this process has continuously reported the same `mayVote`.
         var mayVoteSince: Instant
         var lastHeard: Instant
-        /// The number up to which its shards know the flushes of prefixes, up to which it has been
-        /// told that every node does, and up to which it has removed what they ended.
+        /// The latest prefix flush that the node knows, was told that all nodes know, and has
+        /// swept.
         var knownFlush: UInt64
         var toldFlush: UInt64 = 0
         var sweptFlush: UInt64
-        /// The time at which it last had a lease, became a member, or this leadership began.
+        /// The time of the node's last lease grant, or else the start of this leadership.
         var lastGranted: Instant
-        /// True if it may vote, or will once it has caught up.
+        /// True if the node may vote, or will once it has caught up.
         var hasDisk: Bool
     }
 
-    /// A node that was taken out though it answered pings.
+    /// A node that was removed although it answered pings, and must wait before rejoining.
     struct Quarantine: Sendable {
         let id: NodeID
         var until: Instant
         var milliseconds: Int
     }
 
-    /// The time from which on all leases of an earlier leader are over.
+    /// The time by which all leases of earlier leaders have expired.
     let knowsAll: Instant
     let beganAt: Instant
     /// In ascending order of `id`.
     private(set) var entries: [Entry] = []
-    /// Lives whose end this leader has proposed: they get no lease any more.
+    /// Processes that this leader is about to remove; they get no more leases.
     var pendingRemovals: [(id: NodeID, life: UInt64)] = []
     var quarantines: [Quarantine] = []
     /// Voters that are not alive, and since when.
     var absentVoters: [(id: NodeID, since: Instant)] = []
     /// Members that joined during this leadership, and when.
     var arrivals: [(id: NodeID, at: Instant)] = []
-    /// Members that the table had no room for, as they were; until other members change.
+    /// Members that did not fit in the table; cleared when other members change.
     var refused: [Member] = []
-    /// The life that each learner was heard in last, and since when.
+    /// Each learner's latest boot ID, and the time at which it was first seen.
     private var lives: [(id: NodeID, life: UInt64, since: Instant)] = []
-    /// Not before this moment does the leader look for changes again, unless another entry than
-    /// ``governedIndex`` has been applied since.
+    /// The next time to check for needed changes, unless an entry after ``governedIndex`` is
+    /// applied.
     var nextLook: Instant
     var governedIndex: UInt64 = 0
-    /// The newest flush of a prefix that is remembered, and since when it is.
+    /// The latest remembered prefix flush, and the time at which it was first seen.
     var lastFlush: (number: UInt64, since: Instant)?
-    /// The number up to which a node has to know all flushes to get a lease, and the one that takes
-    /// its place at that moment.
+    /// The flush number required for a lease, and the next one with the time at which it applies.
     private var (dueFlush, nextFlush): (UInt64?, (number: UInt64, due: Instant)?) = (nil, nil)
-    /// Not before this moment is another member removed.
+    /// The earliest time for the next member removal.
     var nextRemoval: Instant
-    /// Not before this moment is another change of Raft's members tried.
+    /// The earliest time for the next Raft configuration change.
     var nextChange: Instant
 
     init(at now: Instant, earlierLeases: Duration) {
@@ -77,10 +76,10 @@ struct LeaderState: Sendable {
         nextChange = now
     }
 
-    /// The time after an exile from which on the next one is as short as the first.
+    /// The time after a quarantine at which its backoff resets.
     private static let exileMemory: Duration = .seconds(600)
 
-    /// Keeps a node out for a while: each time for twice as long as the time before.
+    /// Quarantines a node, doubling the duration each time.
     mutating func quarantine(
         _ id: NodeID, _ settings: ControlPlaneInstance.Settings, at now: Instant
     ) {
@@ -95,20 +94,20 @@ struct LeaderState: Sendable {
             Quarantine(id: id, until: now.advanced(by: .milliseconds(wait)), milliseconds: wait))
     }
 
-    /// The process that a message came from, compared with the one heard before.
+    /// The sender's process, compared with the one heard before.
     enum Hearing {
         case same, restarted
-        /// A newer one has just been heard: what this one has acknowledged may be lost.
+        /// An older process, whose acknowledgements may have been lost in the restart.
         case outdated
     }
 
-    /// The time for which an earlier process may still be heard after a later one.
+    /// The time for which an older process's messages may still arrive after a newer one's.
     ///
-    /// One that speaks on after that is alive, and the later one was another node that wanted its
-    /// name.
+    /// If they continue beyond that, the older process is alive, and the newer one was another node
+    /// that tried to use its name.
     private static let echo: Duration = .seconds(1)
 
-    /// Notes the life that a server is heard in, if it is one of the `learners`.
+    /// Records the boot ID in a message from a server, if that is one of the `learners`.
     mutating func hear(
         _ id: NodeID, life: UInt64, learners: [NodeID], at now: Instant
     ) -> Hearing {
@@ -135,20 +134,20 @@ struct LeaderState: Sendable {
         entries.firstIndex { $0.id == id }
     }
 
-    /// Notes what a node says when it asks.
+    /// Records the contents of a node's lease request.
     ///
-    /// What a life says that no table has named counts only when the node's last lease is
-    /// over: that lease is another life's, and copies it gave away may be served until then.
+    /// Progress reported by a process that no table lists counts only after the node's last lease
+    /// has expired. That lease belongs to another process, whose copies may be served until then.
     ///
     /// - Parameters:
-    ///   - request: The node's request.
-    ///   - id: The node.
-    ///   - isNamed: True if a table names this life of the node, or did.
-    ///   - now: The leader's clock.
+    /// - request: The node's request.
+    /// - id: The node.
+    /// - isNamed: True if a table lists this boot ID, or did.
+    /// - now: The leader's clock.
     mutating func note(_ request: LeaseRequest, from id: NodeID, isNamed: Bool, at now: Instant) {
         if let position = position(id) {
-            // As in ``hear(_:life:learners:at:)``: a rival that wanted the node's name must not
-            // make its leader deaf to it.
+            // As in ``hear(_:life:learners:at:)``: a rival for the node's name must not make the
+            // leader ignore the real node.
             guard
                 request.life >= entries[position].life
                     || now >= entries[position].lifeSince.advanced(by: Self.echo)
@@ -191,39 +190,39 @@ struct LeaderState: Sendable {
         entries.insert(entry, at: next)
     }
 
-    /// Returns true if a node has said for a moment that its vote would count.
+    /// Returns true if a node has consistently reported for a short while that it may vote.
     ///
-    /// What a slow network has held up comes all at once, and the first of it may be from before
-    /// the node's disk was full: counted on then, its vote would be missed in its own removal.
+    /// Delayed messages arrive in a burst, and the first may predate a full disk. If the node were
+    /// promoted on that basis, its own demotion could lack a quorum.
     func isFitToVote(_ id: NodeID, at now: Instant) -> Bool {
         guard let entry = entry(id) else { return false }
         return entry.mayVote && now >= entry.mayVoteSince.advanced(by: Self.burst)
     }
 
-    /// The time within which messages that were held up arrive.
+    /// The time within which a burst of delayed messages arrives.
     private static let burst: Duration = .milliseconds(100)
 
-    /// Notes that a node has a lease until `end`.
+    /// Records that a node has a lease until `end`.
     mutating func grant(_ id: NodeID, until end: Instant, at now: Instant) {
         guard let position = position(id) else { return }
         entries[position].end = max(entries[position].end, end)
         entries[position].lastGranted = now
     }
 
-    /// Tells whether a node that asks for a lease knows all flushes of prefixes but the latest: one
-    /// whose shards learn of none must not serve for ever.
+    /// Checks that a node knows all but the most recent prefix flushes, so that it cannot serve
+    /// flushed items forever.
     ///
     /// - Parameters:
-    ///   - known: The node knows them up to this number.
-    ///   - latest: The leader remembers them up to this one.
-    ///   - patience: So long each may take to be learnt.
-    ///   - now: The leader's clock.
+    /// - known: The latest flush that the node knows.
+    /// - latest: The latest flush that the leader remembers.
+    /// - patience: The time that a node gets to learn each flush.
+    /// - now: The leader's clock.
     /// - Returns: True if the node may have a lease.
     mutating func isUpToDate(
         _ known: UInt64, latest: UInt64, patience: Duration, at now: Instant
     ) -> Bool {
-        // A former leader that stood still may say of any flush from its time that all know it, as
-        // leases that it gave have ended: this one prolongs none of them for who does not.
+        // A stalled previous leader may report its flushes as complete once its leases expire. So a
+        // new leader extends no lease for a node that lacks any of them.
         var due = dueFlush ?? latest
         if let next = nextFlush, now >= next.due { (due, nextFlush) = (next.number, nil) }
         if nextFlush == nil, latest > due { nextFlush = (latest, now.advanced(by: patience)) }
@@ -231,36 +230,34 @@ struct LeaderState: Sendable {
         return known >= due
     }
 
-    /// Notes that a node is being told which table every node uses by now, and which flushes of
-    /// prefixes every node knows.
+    /// Records the epoch and the flush number that a node was told have reached all nodes.
     mutating func tell(_ id: NodeID, spreadEpoch: UInt64, spreadFlush: UInt64) {
         guard let position = position(id) else { return }
         entries[position].toldEpoch = spreadEpoch
         entries[position].toldFlush = spreadFlush
     }
 
-    /// A life of a node is a member from now on: it has had no chance of a lease before, and what
-    /// was held against it has been carried out.
+    /// Records a process's admission, which restarts its lease timeout and clears pending removals.
     mutating func welcome(_ id: NodeID, life: UInt64, at now: Instant) {
         pendingRemovals.removeAll { $0.id == id && $0.life <= life }
         arrivals.removeAll { $0.id == id }
         arrivals.append((id, now))
     }
 
-    /// The time since which a member could have had a lease, and has none.
+    /// Returns the time of a member's last lease grant, or of its first chance to get one.
     func leaseless(since id: NodeID) -> Instant {
         let granted = entry(id)?.lastGranted ?? beganAt
         let arrived = arrivals.first { $0.id == id }?.at ?? beganAt
         return max(granted, arrived)
     }
 
-    /// Returns the end of a node's last lease, of whichever life.
+    /// Returns the expiry of a node's last lease, for any of its processes.
     func end(of id: NodeID) -> Instant {
         entry(id)?.end ?? knowsAll
     }
 
-    /// Returns true while a node, or with nil any node at all, may still serve under a table older
-    /// than `epoch`.
+    /// Returns true while a node (any node, for nil) may still serve under a table older than
+    /// `epoch`.
     func mayServePast(_ id: NodeID?, _ epoch: UInt64, at now: Instant) -> Bool {
         guard let id else {
             return now < knowsAll
@@ -270,8 +267,7 @@ struct LeaderState: Sendable {
         return now < entry.end && entry.installedEpoch < epoch
     }
 
-    /// The number up to which all members have removed what was flushed by prefixes; `newest` at
-    /// most.
+    /// Returns the latest prefix flush that all members have swept, at most `newest`.
     func sweptFlush(_ newest: UInt64, of topology: Topology) -> UInt64 {
         topology.members.reduce(newest) { swept, member in
             guard let entry = entry(member.id), entry.life == member.incarnation else { return 0 }
@@ -279,12 +275,12 @@ struct LeaderState: Sendable {
         }
     }
 
-    /// The number up to which every node that may serve knows all flushes of prefixes.
+    /// Returns the latest prefix flush that every lease holder knows.
     func spreadFlush(_ newest: UInt64, at now: Instant) -> UInt64 {
         spread(newest, at: now) { $0.knownFlush }
     }
 
-    /// The newest epoch that every node which may serve has installed.
+    /// Returns the latest epoch that every lease holder has installed.
     func spreadEpoch(_ newest: UInt64, at now: Instant) -> UInt64 {
         spread(newest, at: now) { $0.installedEpoch }
     }
@@ -292,11 +288,11 @@ struct LeaderState: Sendable {
     private func spread(
         _ newest: UInt64, at now: Instant, _ progress: (Entry) -> UInt64
     ) -> UInt64 {
-        // A node that has not asked this leader yet may serve by an older table, and may be none of
-        // the members any more.
+        // A node that has not contacted this leader yet may serve under an older table, even if it
+        // is no longer a member.
         guard now >= knowsAll else { return 0 }
         let oldest = entries.filter { now < $0.end }.map(progress).min() ?? newest
-        // A follower may be ahead of its leader, which goes on giving leases for the table it has.
+        // A follower may be ahead of the leader, which still grants leases for its own table.
         return min(oldest, newest)
     }
 }

@@ -29,7 +29,7 @@ extension Message {
 
     /// Reads a message that another node sent.
     ///
-    /// - Throws: ``ProtobufError`` when the bytes are no message or break a limit.
+    /// - Throws: ``ProtobufError`` if the bytes are malformed or exceed a limit.
     public init(protobuf bytes: [UInt8]) throws(ProtobufError) {
         var reader = ProtobufReader(bytes)
         var (sender, life, cluster) = (NodeID(0), UInt64(0), UInt64(0))
@@ -76,8 +76,7 @@ extension LeaseRequest: ProtobufMessage {
         try fields.varint(3, &installedEpoch)
         try fields.varint(4, &settledEpoch)
         try fields.bool(5, &mayVote)
-        // Present even if they are 0: a node of a former release, beside which there are no
-        // flushes, says nothing of them.
+        // Written even if 0, because their absence identifies an older release without flushes.
         var (known, swept) = (Optional(knownFlush), Optional(sweptFlush))
         try fields.varint(6, &known)
         try fields.varint(7, &swept)
@@ -87,10 +86,10 @@ extension LeaseRequest: ProtobufMessage {
 }
 
 extension LeaseResponse: ProtobufMessage {
-    /// The longest lease that is believed.
+    /// The longest lease accepted from the wire.
     static let millisecondsLimit = 600_000
 
-    /// Nobody speaks again whom the leader did not tell to.
+    /// The defaults; `isNoVoter` is false, so a silent node resumes only if the leader says so.
     package static var blank: Self {
         Self(
             clock: 0, life: 0, milliseconds: 0, settledEpoch: 0, spreadEpoch: 0, isNoVoter: false,

@@ -1,4 +1,4 @@
-// Messages between nodes about the cluster; requests of clients have their own frames.
+// Control plane messages between nodes; client requests use separate frames.
 
 public import Placement
 public import Primitives
@@ -9,13 +9,13 @@ public import SWIM
 public struct Message: Equatable, Sendable {
     /// The sender.
     public var sender: NodeID
-    /// The life of that name.
+    /// The sender's boot ID.
     public var life: UInt64
-    /// The cluster it belongs to; 0 for a node that does not know yet.
+    /// The sender's cluster ID; 0 if it has none yet.
     public var cluster: UInt64
-    /// The receiver; nil if only an address is known.
+    /// The intended receiver; nil if only an address is known.
     ///
-    /// Somebody on the way may lead a connection elsewhere: a vote must count for nobody else.
+    /// A connection may be redirected, and a vote must not count for a different node.
     public var receiver: NodeID?
     /// The message itself.
     public var body: Body
@@ -26,26 +26,26 @@ public struct Message: Equatable, Sendable {
         case swim(SWIMInstance.Message)
         /// Consensus.
         case raft(RaftInstance.Message)
-        /// To the leader: may I serve?
+        /// A request to the leader for a serve lease.
         case leaseRequest(LeaseRequest)
-        /// The leader's answer.
+        /// The leader's answer to a lease request.
         case leaseResponse(LeaseResponse)
-        /// To the leader: what is in my ranges.
+        /// A report to the leader on the items in the sender's ranges.
         case rangeReport(RangeReport)
-        /// To the leader: how far is a hand-off that I take part in?
+        /// A report to the leader on a hand-off's progress.
         case handOffReport(HandOffReport)
-        /// To the leader: how much I have to do, and for which arcs.
+        /// A report to the leader on the sender's load.
         case heatReport(HeatReport)
-        /// To the leader: the holder of a lock is still there.
+        /// A request to the leader to renew a lock.
         case lockRenewal(LockRenewal)
-        /// The leader's answer.
+        /// The leader's answer to a lock renewal.
         case lockVerdict(LockVerdict)
     }
 
-    /// True if time is counted from the moment it is heard: neither what it grants nor what a
-    /// former leader granted to others may end too early here.
+    /// True if a lease or lock timer starts when the message is received.
     ///
-    /// The shell reads the clock after such a message has arrived.
+    /// The shell must read the clock after such a message arrives, or the timer could expire too
+    /// early.
     public var isTimed: Bool {
         switch body {
         case .leaseRequest, .lockRenewal: true
@@ -54,12 +54,12 @@ public struct Message: Equatable, Sendable {
         }
     }
 
-    /// True if it is about membership, and its sender belongs to no cluster yet.
+    /// True for a SWIM message from a node that has no cluster yet.
     var isOfNoCluster: Bool {
         if case .swim(let inner) = body { inner.cluster == 0 } else { false }
     }
 
-    /// Puts a message together.
+    /// Creates a message.
     public init(
         sender: NodeID, life: UInt64, cluster: UInt64, receiver: NodeID? = nil, body: Body
     ) {
@@ -71,58 +71,55 @@ public struct Message: Equatable, Sendable {
     }
 }
 
-/// A node asks for its serve lease, and says how far it is.
+/// A node's request for a serve lease, which also reports its progress.
 public struct LeaseRequest: Equatable, Sendable {
-    /// The asker's clock when it sent this, in nanoseconds: it counts the lease from there.
+    /// The node's clock at sending, in nanoseconds; its lease counts from this time.
     public var clock: Int64
-    /// The life of the asker's name; the leader compares it with the state's.
+    /// The node's boot ID, which the leader compares with the table's.
     public var life: UInt64
-    /// All of the asker's loops use the table of this epoch.
+    /// The epoch installed on all of the node's event loops.
     public var installedEpoch: UInt64
-    /// Changes up to this epoch are settled, as far as the asker knows.
+    /// The latest epoch that the node knows to be settled.
     public var settledEpoch: UInt64
-    /// True if it could vote: it has a disk.
+    /// True if the node has a disk and could vote.
     public var mayVote: Bool
-    /// All shards of the asker know the flushes of prefixes up to this number: the highest there is
-    /// where the asker is of a former release, which has none to learn.
+    /// The latest prefix flush that all of the node's shards know; `.max` for an older release.
     public var knownFlush: UInt64 = 0
-    /// They have removed what those up to this one ended.
+    /// The latest prefix flush that the node has swept.
     public var sweptFlush: UInt64 = 0
-    /// True if the asker has a disk and may vote once it has caught up with the log; previous
-    /// releases do not say.
+    /// True if the node has a disk and may vote once it has caught up; older releases omit it.
     public var willVote = false
 }
 
 /// The leader's answer to a request for a lease.
 public struct LeaseResponse: Equatable, Sendable {
-    /// The asker's clock, as it said it.
+    /// The `clock` of the request.
     public var clock: Int64
-    /// The life of the asker's name that it is for.
+    /// The boot ID of the node that asked.
     public var life: UInt64
-    /// The length of the lease from that moment, in milliseconds; 0 for none.
+    /// The lease's length from `clock`, in milliseconds; 0 if it is refused.
     public var milliseconds: Int
     /// Changes up to this epoch are settled.
     public var settledEpoch: UInt64
     /// Every node that may serve has installed the table of this epoch.
     public var spreadEpoch: UInt64
-    /// True if the asker is none of the voters, by any of their lists that still counts.
+    /// True if the node is not a voter in either the applied or the latest configuration.
     public var isNoVoter: Bool
-    /// The index up to which the log was committed then.
+    /// The leader's commit index.
     public var commitIndex: UInt64
     /// Every node that may serve knows the flushes of prefixes up to this number.
     public var spreadFlush: UInt64 = 0
-    /// All members have removed what those up to this one ended.
+    /// The latest prefix flush that all members have swept.
     public var sweptFlush: UInt64 = 0
-    /// No flush with a higher number was called done by then; nil from a leader of a former
-    /// release.
+    /// An upper bound on the numbers of completed flushes; nil from a leader of an older release.
     public var latestFlush: UInt64?
 }
 
-/// An owner tells what its ranges hold, and where it would have them cut.
+/// An owner's report of its ranges' item counts and suggested split keys.
 public struct RangeReport: Equatable, Sendable {
-    /// The life of the owner's name.
+    /// The owner's boot ID.
     public var life: UInt64
-    /// The table by which it counted.
+    /// The epoch of the table used for counting.
     public var epoch: UInt64
     /// The ranges it owns.
     public var ranges: [RangeCount]

@@ -6,93 +6,92 @@ public import SWIM
 extension ControlPlaneInstance {
     /// Times and limits; all nodes of a cluster should use the same.
     public struct Settings: Equatable, Sendable {
-        /// Those of membership.
+        /// The SWIM settings.
         public var swim = SWIMInstance.Settings()
-        /// Those of consensus.
+        /// The Raft settings.
         public var raft = RaftInstance.Settings()
-        /// The number of servers that vote; 0 for as many as suit the cluster's size: 1 with fewer
-        /// than 3 nodes, 3 with fewer than 7, else 5.
+        /// The number of voters; 0 chooses 1 for fewer than 3 nodes, 3 for fewer than 7, and else
+        /// 5.
         public var voters = 0
 
         /// Milliseconds between two requests for the serve lease: four fit into a lease.
         public var leaseAskMilliseconds = 400
-        /// Milliseconds between two requests of a node of at most four while a change of owners is
-        /// not settled; of more nodes each asks less often.
+        /// Milliseconds between lease requests while an ownership change is unsettled, scaled up
+        /// for clusters of more than four nodes.
         public var unsettledAskMilliseconds = 40
         /// Milliseconds that a lease lasts.
         public var leaseMilliseconds = 1_800
-        /// The drift between two clocks that leases allow for, in thousandths: a node counts that
-        /// much less, the leader that much more.
+        /// The clock drift that leases tolerate, in thousandths; nodes subtract it and the leader
+        /// adds it.
         public var driftPerMille = 10
-        /// Milliseconds without a lease after which a node that answers pings is taken out.
+        /// Milliseconds without a lease after which a node is removed even if it answers pings.
         public var leaselessMilliseconds = 5_000
-        /// Milliseconds that a node which was taken out for that has to wait before it may come
-        /// back; it doubles each time, up to ``comebackLimitMilliseconds``.
+        /// Milliseconds before a node removed for lack of a lease may rejoin, doubling each time up
+        /// to ``comebackLimitMilliseconds``.
         public var comebackMilliseconds = 10_000
-        /// Milliseconds of that wait, at most.
+        /// The maximum of that wait, in milliseconds.
         public var comebackLimitMilliseconds = 300_000
         /// Milliseconds that a voter must be dead before another one takes its place.
         public var voterPatienceMilliseconds = 30_000
         /// Milliseconds that the third node with a disk stays out of the table, at most, until it
         /// can become a voter, which takes about 0.2 s unless a disk is slow.
         public var thirdVoterMilliseconds = 2_000
-        /// Milliseconds that a leader's disk may stand still before another server should lead.
+        /// Milliseconds that a leader's disk may stall before another server should take over.
         public var diskPatienceMilliseconds = 1_000
-        /// Milliseconds for which a new leader stays one, however slow its disk: elections need
-        /// disks, too.
+        /// Milliseconds for which a new leader stays despite a slow disk, because elections need
+        /// disks too.
         public var diskTrialMilliseconds = 15_000
-        /// Milliseconds between two removals of members, so that a fault in judgement costs little.
+        /// Milliseconds between member removals, which limits the damage of a wrong decision.
         public var removalMilliseconds = 50
-        /// Milliseconds between two looks of a leader at what should change, while nothing does.
+        /// Milliseconds between the leader's checks for needed changes while the cluster is idle.
         public var lookMilliseconds = 100
-        /// True if arcs go to other owners with their items, by hand-offs; otherwise newcomers have
-        /// their share at once, and nothing in it.
+        /// True if arcs move with their items by hand-off; otherwise new members take over empty
+        /// arcs.
         public var movesItems = false
-        /// Milliseconds that news of a cluster takes to reach those who wait for one.
+        /// Milliseconds allowed for news of an existing cluster to reach a node about to found one.
         public var newsMilliseconds = 1_000
-        /// Milliseconds that the nodes which found a cluster together have to get their shares
-        /// without hand-offs: what clients store meanwhile may be lost.
+        /// Milliseconds in which founding nodes get their shares without hand-offs; items stored
+        /// meanwhile may be lost.
         public var foundingMilliseconds = 10_000
-        /// Milliseconds that a member which could not take part in a hand-off is left alone, at
-        /// most: the first time it is one second, and each time twice as long.
+        /// The maximum backoff after a failed hand-off, in milliseconds; it doubles from one
+        /// second.
         public var handOffPauseLimitMilliseconds = 60_000
-        /// Milliseconds that a lost member is waited for before the others even out what it has
-        /// left them: if it comes back, less has to move, and it still has its items.
+        /// Milliseconds that rebalancing waits for a lost member, which may return with its items.
         public var returnMilliseconds = 30_000
-        /// Milliseconds in which each node learns of a flush of prefixes, or gets no further lease
-        /// until it has: more than it may take to recall copies of hot keys.
+        /// Milliseconds in which a node must learn of a prefix flush to keep getting leases; longer
+        /// than recalling copies can take.
         public var flushPatienceMilliseconds = 600
-        /// Milliseconds that the last flushes of prefixes are remembered at least.
+        /// The minimum milliseconds for which the latest prefix flushes are remembered.
         public var flushMemoryMilliseconds = 10_000
-        /// The newest version of the protocol between nodes that this node speaks.
+        /// The newest peer protocol version that this node supports.
         public var protocolVersion: UInt16 = 1
-        /// The version from which on members carry out flushes of prefixes.
+        /// The first protocol version that supports prefix flushes.
         public var prefixFlushVersion: UInt16 = 1
-        /// The version from which on members know that a process may have the items of the one
-        /// before.
+        /// The first protocol version that supports inheriting a previous process's items.
         public var heritageVersion: UInt16 = 1
-        /// Milliseconds that a request of a person may take.
+        /// The timeout of a client's or operator's request, in milliseconds.
         public var requestMilliseconds = 5_000
-        /// Milliseconds that a node which leaves may take to give its items to others; 0: none.
+        /// Milliseconds that a leaving node gets to hand off its items; 0 skips that step.
         public var drainMilliseconds = 10_000
-        /// Milliseconds that leaving may take, after that.
+        /// Milliseconds allowed for the remaining steps of leaving.
         public var leaveMilliseconds = 8_000
-        /// Requests under way, at most; more are refused.
+        /// The maximum number of requests in flight; more are refused.
         public var requestLimit = 256
-        /// Requests about locks under way at one node, at most: each client that waits is one.
+        /// The maximum number of lock requests in flight per node, including waiting clients.
         public var lockRequestLimit = 4_096
-        /// Milliseconds that one of them waits for somebody who decides: an election takes less.
+        /// Milliseconds that a lock request waits for a leader, which is longer than an election.
         public var lockPatienceMilliseconds = 2_000
 
-        /// The defaults.
+        /// Creates the default settings.
         ///
-        /// Nodes speak over links that lose nothing, so a leader need not be heard as often as
-        /// where three of its messages may be lost in a row: most of what an idle leader costs.
+        /// Raft runs over TCP, so heartbeats can be rarer than on a lossy network. They make up
+        /// most of an idle leader's cost.
         public init() { raft.heartbeatMilliseconds = 100 }
 
         var leaseAsk: Duration { .milliseconds(leaseAskMilliseconds) }
 
-        /// The time that the leader counts it from its answer, and a new leader from its election.
+        /// The lease length that the leader assumes from its answer, and a new leader from its
+        /// election.
         var leaseOfLeader: Duration {
             .microseconds(leaseMilliseconds * (1_000 + driftPerMille))
         }

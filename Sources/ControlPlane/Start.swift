@@ -1,20 +1,20 @@
-// The ways in which a node gets a cluster (the rules of starting).
+// The ways in which a node founds or joins a cluster.
 
 public import Placement
 public import SWIM
 
 /// The way in which a node gets into a cluster.
 public enum Start: Equatable, Sendable {
-    /// It founds one, alone, where its disk holds none.
+    /// Found a one-node cluster, unless the disk already records a cluster.
     case found(RingSettings)
-    /// It joins the cluster that one of these belongs to, however long that takes.
+    /// Join the cluster of one of these seeds, retrying indefinitely.
     case join([SWIMInstance.Address])
-    /// So many nodes that know each other found one together, once; later ones join it.
+    /// Found a cluster once this many nodes see each other; later nodes join it.
     case expect(Int, [SWIMInstance.Address], RingSettings)
 }
 
 extension SWIMInstance.Metadata {
-    /// Describes a node to membership.
+    /// Creates a node's SWIM metadata.
     init(_ member: Member, _ settings: ControlPlaneInstance.Settings, _ start: Start) {
         self.init(
             name: member.name, peer: SWIMInstance.Address(member.peer.text),
@@ -29,7 +29,7 @@ extension SWIMInstance.Metadata {
 }
 
 extension Member {
-    /// Reads a member of the table from what membership knows; nil if that makes no sense.
+    /// Creates a table member from SWIM's metadata; nil if that is invalid.
     init?(_ known: SWIMInstance.Member) {
         let facts = known.metadata
         guard let client = NodeAddress(text: facts.client.text),

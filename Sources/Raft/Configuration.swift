@@ -44,7 +44,7 @@ extension RaftInstance {
             return descending.isEmpty ? nil : descending[quorum - 1]
         }
 
-        /// The configuration after `change`, or nil where it changes nothing or leaves no voter.
+        /// Returns the configuration after `change`; nil if it changes nothing or leaves no voter.
         public func applying(_ change: MembershipChange) -> Configuration? {
             let node = change.node
             let isVoter = voters.contains(node)
@@ -68,12 +68,12 @@ extension RaftInstance {
         }
     }
 
-    /// One step from a configuration to the next; at most one voter more or less.
+    /// One configuration change, which adds or removes at most one voter.
     public enum MembershipChange: Equatable, Sendable {
-        /// Adds a member that begins to follow.
+        /// Adds a learner.
         case addLearner(NodeID)
-        /// Gives a vote to a learner that has caught up. It must have a disk: otherwise an entry
-        /// may be counted on it that it has acknowledged and forgotten.
+        /// Makes a caught-up learner a voter. It must have a disk, or a commit could depend on an
+        /// entry that it acknowledged and then lost.
         case promote(NodeID)
         /// Makes a voter a learner.
         case demote(NodeID)

@@ -1,5 +1,5 @@
-// Changes of members, one server at a time (dissertation section 4.1-4.2). A server uses the newest
-// configuration in its log, committed or not; if the entry is taken back, so is the configuration.
+// Membership changes, one server at a time (dissertation section 4.1-4.2). A server uses the newest
+// configuration in its log, committed or not; truncating the entry reverts the configuration.
 
 import Primitives
 
@@ -7,7 +7,8 @@ extension RaftInstance {
     /// Returns the members after `change`, or the reason why the leader must not append it now.
     func judge(_ change: MembershipChange) -> Result<Configuration, Rejection> {
         guard let leading = leadership else { return .failure(.notLeader) }
-        // Without this, two leaders that each knew half of two changes could both find a majority.
+        // Otherwise, uncommitted changes from two different terms could produce disjoint
+        // majorities.
         guard commitIndex >= leading.firstIndex else { return .failure(.changeTooEarly) }
         guard log.configurationIndex <= commitIndex else { return .failure(.changePending) }
         guard let members = configuration.applying(change) else {
@@ -69,7 +70,7 @@ extension RaftInstance {
         becomeFollower(in: term, leader: nil, at: now, &effects)
     }
 
-    /// The voter, other than this one, with the longest log known; the lowest of equals.
+    /// The other voter with the longest known log, with ties going to the lowest ID.
     var bestVoter: NodeID? {
         guard let leading = leadership else { return nil }
         var best: Progress?

@@ -37,11 +37,11 @@ public struct RaftInstance: Sendable {
         /// Asks the leader to transfer its leadership to this voter, or to the best one; other
         /// servers ignore it.
         case transferLeadership(to: NodeID?)
-        /// Brings the state machine's state after `index`, so that the log may forget all entries
-        /// up to there.
+        /// Provides a snapshot of the state machine after `index`, so that the log can be
+        /// compacted.
         case snapshotTaken(index: LogIndex, data: [UInt8])
-        /// Another process of that server was heard. A learner without a disk has then forgotten
-        /// the entries it acknowledged, so a leader sends them again; other servers ignore it.
+        /// That server has restarted. A diskless learner has then lost the entries that it
+        /// acknowledged, so a leader resends them; other servers ignore this.
         case restarted(NodeID)
     }
 
@@ -51,8 +51,8 @@ public struct RaftInstance: Sendable {
         case persist(Persistence)
         /// Send a message; it may be lost.
         case send(Message, to: NodeID)
-        /// Send a message now, even if earlier effects wait for the disk: it claims nothing about
-        /// that.
+        /// Send a message now, ahead of effects that wait for the disk, because it promises nothing
+        /// about the disk.
         case sendAtOnce(Message, to: NodeID)
         /// Apply these committed entries, in order; each index comes once, rising by one.
         case apply([Entry])
@@ -76,13 +76,13 @@ public struct RaftInstance: Sendable {
 
     /// The role of a server in the current term.
     public enum Role: Equatable, Sendable {
-        /// It follows a leader, if it knows one.
+        /// A follower, with its leader if known.
         case follower(leader: NodeID?)
-        /// It asks whether an election would succeed; these voters have agreed.
+        /// A server in the pre-vote phase, with the voters that have agreed.
         case preCandidate(votes: [NodeID])
-        /// It stands for election and has these voters' votes.
+        /// A candidate, with the votes that it has received.
         case candidate(votes: [NodeID])
-        /// It leads.
+        /// The leader.
         case leader
 
         /// The role alone, without its payload.
@@ -101,7 +101,7 @@ public struct RaftInstance: Sendable {
         }
     }
 
-    /// The state that the shell hears of at each change.
+    /// The state that is reported to the shell whenever it changes.
     public struct Status: Equatable, Sendable {
         /// The current term.
         public var term: Term
@@ -127,9 +127,9 @@ public struct RaftInstance: Sendable {
     var ballots: [NodeID] = []
     /// The role of this server in the term of ``hardState``.
     public internal(set) var role: Role = .follower(leader: nil)
-    /// The state that only a leader keeps; not nil exactly while ``role`` is leader.
+    /// The leader's state, which is non-nil exactly while ``role`` is leader.
     ///
-    /// It is no payload of the role, because changing a payload in place copies it.
+    /// It is not a payload of the role, because mutating an enum payload would copy it.
     var leadership: Leadership?
     var log: Log
     /// The highest entry known to be committed.
@@ -143,16 +143,16 @@ public struct RaftInstance: Sendable {
     var electionDeadline: Instant
     /// The time at which a candidate repeats its request to voters that have not answered.
     var askAgainDeadline: Instant
-    /// The time until which this server is loyal to the leader it last heard of.
+    /// The time until which this server refuses other candidates, after hearing from its leader.
     ///
-    /// It is set at each start, too: the former process may have answered a heartbeat just before,
-    /// and that leader's lease counts on it.
+    /// It is also set at startup, because the previous process may have just answered a heartbeat
+    /// on which the leader's lease depends.
     var loyalUntil: Instant
     /// A snapshot that is being received.
     var incoming: IncomingSnapshot?
     /// Requests to the leader that are in flight.
     var forwards: [Forward] = []
-    /// The random number that names this process's requests.
+    /// The random number that identifies this process's requests.
     let session: UInt64
     var nextSequence: UInt64 = 1
     /// Reads that wait until the entry at their index is applied.
@@ -304,9 +304,9 @@ extension RaftInstance {
     /// The first entry still in memory; one above ``lastIndex`` when there is none.
     public var firstIndex: LogIndex { log.baseIndex + 1 }
 
-    /// The term of the entry at `index`; nil where the log has none, or no longer.
+    /// Returns the term of the entry at `index`; nil if it is absent or compacted.
     public func term(at index: LogIndex) -> Term? { log.term(at: index) }
 
-    /// The entry at `index`; nil where the log has none, or no longer.
+    /// Returns the entry at `index`; nil if it is absent or compacted.
     public func entry(at index: LogIndex) -> Entry? { log.entry(at: index) }
 }

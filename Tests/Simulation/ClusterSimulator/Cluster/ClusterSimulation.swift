@@ -1,25 +1,27 @@
-// One run of a cluster of whole nodes: it is founded, disturbed, left in peace, and judged.
+// One whole-cluster run: the cluster is founded, subjected to faults, left to recover, and checked.
 
 import Primitives
 
-/// Runs a seed of a cluster of whole nodes.
+/// Runs one seed of the whole-cluster simulation.
 enum ClusterSimulation {
-    /// A cluster that nobody disturbs is whole within this time.
+    /// The time limit for a new cluster to become healthy.
     static let founding: Int64 = 30_000_000_000
-    /// After the last disturbance a cluster must have recovered within this time.
+    /// The time limit for recovery after the last fault.
     static let recovery: Int64 = 30_000_000_000
-    /// So long clients go on after that: a loop may stand still for four seconds that began before,
-    /// a link delivers three seconds late, and then a request is waited for.
+    /// The time that clients continue after recovery.
+    ///
+    /// It covers a four-second loop stall that began earlier, a three-second link delay, and a
+    /// request timeout.
     static let peace: Int64 = 8_000_000_000
 
-    /// A whole cluster may go on moving arcs: within this time there is a moment at which all nodes
-    /// have the latest table.
+    /// The time limit for all nodes to have the latest table at once, although arcs may keep
+    /// moving.
     static let tables: Int64 = 2_000_000_000
 
-    /// So long links and clients have to get over the first drill.
+    /// The time for links and clients to recover from the first drill.
     static let afterwards: Int64 = 3_000_000_000
 
-    /// Runs the seed to its end, or to the first property that does not hold.
+    /// Runs the seed to its end, or to the first violated property.
     static func run(_ options: SimulationOptions) -> SimulationReport {
         var cluster = WholeCluster(options)
         var violation: Violation?

@@ -60,10 +60,10 @@ struct FoundingPlan {
 }
 
 extension WholeCluster {
-    /// A node that is killed during the founding stays down this long: the others have to serve
-    /// again before it is back.
+    /// The downtime of a node killed during founding; the others must serve again before it
+    /// returns.
     private static let absence: Int64 = 8_000_000_000
-    /// The moment of that kill comes within this time, if at all.
+    /// The time limit for the planned moment of the kill.
     private static let formingTime: Int64 = 7_000_000_000
 
     /// Makes the planned roles fit the nodes: founders have disks, and one of them owns keys.
@@ -76,7 +76,7 @@ extension WholeCluster {
         if !canFound { founding.roles[0] = .expects }
     }
 
-    /// Returns the way in which the next process of a node gets into the cluster.
+    /// Returns how a node's next process founds or joins the cluster.
     func wayIn(for node: ClusterNode) -> Start {
         let seeds = nodes.indices.map { Self.address(of: $0) }
         guard !founding.roles.isEmpty else {
@@ -129,7 +129,7 @@ extension WholeCluster {
         }
     }
 
-    /// Checks the events of a founding: it waits for enough nodes, and it ends.
+    /// Checks that founding waits for enough nodes, and that no node joins as a founder twice.
     func judgeFounding(_ event: Event) throws(Finding) {
         switch event {
         case .founded:

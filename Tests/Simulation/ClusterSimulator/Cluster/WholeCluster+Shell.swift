@@ -1,4 +1,4 @@
-// The shell around the control planes: it carries out what they ask for.
+// The simulated shell, which carries out the control planes' effects.
 
 import ControlPlane
 import Placement
@@ -20,7 +20,7 @@ extension WholeCluster {
         }
     }
 
-    /// The address that a message came from, as a socket tells it: its answer needs no name.
+    /// Returns a message's numeric source address, so that replying needs no name lookup.
     private static func source(_ index: Int) -> SWIMInstance.Address {
         SWIMInstance.Address("numbers-\(index):21211")
     }
@@ -35,7 +35,7 @@ extension WholeCluster {
         return member
     }
 
-    /// Starts the next process of a machine, from what its disk gives back.
+    /// Starts a machine's next process from the contents of its disk.
     mutating func start(_ index: Int) throws(Finding) {
         let node = nodes[index]
         guard !node.machine.isUp, !isShuttingDown else { return }
@@ -75,7 +75,7 @@ extension WholeCluster {
 
     // MARK: Steps
 
-    /// Gives a control plane an input and carries out what it asks for; it takes `time` for now.
+    /// Steps a control plane at `time` (by default, now) and carries out its effects.
     mutating func step(
         _ input: ControlPlaneInstance.Input, on index: Int, at time: Instant? = nil
     ) throws(Finding) {
@@ -92,7 +92,7 @@ extension WholeCluster {
         starve(process, of: node)
     }
 
-    /// Notes whose votes a node counts on now, agreed on or not.
+    /// Logs a node's current voters, committed or not.
     private mutating func noteVoters(of node: ClusterNode, _ process: ClusterProcess) {
         let names = process.control.raft.configuration.voters.map { voter in
             nodes.first { $0.id == voter }?.name ?? "\(voter)"
@@ -100,10 +100,9 @@ extension WholeCluster {
         world.note("\(node.name) counts on the votes of \(names)")
     }
 
-    /// The thread of a control plane may get no processor for a while, while the loops go on.
+    /// Randomly starves the control thread of CPU time while the event loops keep running.
     ///
-    /// On a busy machine that happens again and again, and none is as busy as one that receives
-    /// arcs.
+    /// Starvation tends to recur on a busy machine, and the target of a hand-off is the busiest.
     private mutating func starve(_ process: ClusterProcess, of node: ClusterNode) {
         guard !isAtPeace, process.controlRestsUntil <= world.now else { return }
         let isBusy = process.controlRestsUntil > world.now - 50_000_000
@@ -235,7 +234,7 @@ extension WholeCluster {
         }
     }
 
-    /// The message as its receiver decodes it, in runs that encode what is sent.
+    /// Returns the message after encoding and decoding it, in runs that test the wire format.
     private mutating func overTheWire(_ message: Message) throws(Finding) -> Message {
         guard passesWire else { return message }
         world.coverage.add(.messagesEncoded)
@@ -259,9 +258,9 @@ extension WholeCluster {
             at: timeOfHearing(packet.message, on: packet.receiver))
     }
 
-    /// Returns the time that a process reads on its clock for a message.
+    /// Returns the clock reading that a process uses for a message.
     ///
-    /// It may have looked at its clock, then stood still, and read only then.
+    /// The process may have read its clock before a pause, and the message only after it.
     private mutating func timeOfHearing(_ message: Message, on index: Int) -> Instant {
         let machine = nodes[index].machine
         guard let process = nodes[index].process, machine.pausedUntil == world.now,

@@ -6,9 +6,9 @@ import Primitives
 import Raft
 
 extension WholeCluster {
-    /// A node has left within this time, whatever it waits for.
+    /// The time limit for a node to leave.
     private static let leavingTime: Int64 = 20_000_000_000
-    /// The last owner has nothing to wait for, and has left within this time.
+    /// The time limit for the last owner, which has nothing to wait for.
     private static let lastLeavingTime: Int64 = 3_000_000_000
 
     /// Lets the owners leave in turn, in some seeds; none of them starts again.
@@ -63,14 +63,15 @@ extension WholeCluster {
         return !control.state.operatorOverrides.isDraining(node.id, life: control.identity.life)
     }
 
-    /// Kills the second of two voters after it has acknowledged that; the leader continues alone.
+    /// Kills the second of two voters once that configuration is committed; the leader must
+    /// continue.
     private mutating func killSecondVoter(beside leader: Int) throws(Finding) {
         let voters = nodes[leader].process?.control.raft.configuration.voters ?? []
         for node in nodes where node.index != leader && voters.contains(node.id) {
             world.note("drill: \(node.name) is killed as the second voter")
             stop(node.index, losingPower: false, forHowLong: 0)
         }
-        // The table should tell this new address, but no such entry can be committed now.
+        // This address needs a table change, which cannot be committed with one of two voters down.
         try step(.resolved(clientIP: "198.51.100.1"), on: leader)
         try run(until: world.now + 2_000_000_000)
         guard self.leader == nil else { return }

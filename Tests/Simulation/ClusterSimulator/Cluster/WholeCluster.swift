@@ -1,4 +1,4 @@
-// A cluster of whole nodes in a world that wishes them ill: both planes of each, and clients.
+// A simulated cluster under faults, with each node's control and data plane, and with clients.
 
 import ControlPlane
 import Placement
@@ -6,19 +6,19 @@ import Primitives
 import Raft
 import SWIM
 
-/// All nodes, their world, their clients, and the observers that judge them.
+/// All nodes, their environment, their clients, and the observers that check them.
 ///
-/// Files `WholeCluster+X.swift` hold what is done by the shell around the control planes, by the
-/// loops, by clients and by the world.
+/// The `WholeCluster+X.swift` files implement the shell around the control planes, the event loops,
+/// the clients and the faults.
 struct WholeCluster {
-    /// A process looks at its clock this often, in nanoseconds of its own clock.
+    /// The tick interval of a process, in nanoseconds of its own clock.
     static let tickInterval: Int64 = 10_000_000
-    /// It tells its control plane of its shards this often.
+    /// The interval at which a process reports its shards' state to its control plane.
     static let reportInterval: Int64 = 50_000_000
     static let loopsPerNode = 2
     static let shardsPerNode = 2
-    /// The mean pause between two disturbances: longer than for consensus alone, for a cluster that
-    /// serves nothing breaks no promise.
+    /// The mean gap between faults, longer than for Raft alone because an unavailable cluster tests
+    /// nothing.
     static let meanGap: ClosedRange<Int64> = 500_000_000...4_000_000_000
 
     let options: SimulationOptions
@@ -28,38 +28,37 @@ struct WholeCluster {
     let hashes: [KeyHash]
     /// True if messages of one stream arrive in order.
     let keepsOrder: Bool
-    /// True if every message of control planes is encoded and decoded on its way.
+    /// True if every control plane message is encoded and decoded in transit.
     let passesWire: Bool
     let segmentLimit: Int
-    /// The part of all pairs of key and node, in thousandths, that are told to hold a copy.
+    /// The share of (key, node) pairs that hold a copy, in thousandths.
     let copyPermille: Int
 
     var world: World<ClusterAction>
     var nodes: [ClusterNode] = []
     var ledger: PromiseLedger
-    /// The ends of values that expire by themselves.
+    /// The expiry times of values that have a TTL.
     var ends: [String: ItemEnd] = [:]
     var clients: [ClusterClient] = []
     var operations = 0
-    /// Clients of locks, what they ask by, and what the observer knows of them.
+    /// The lock clients, their ticket counter, and the observer's records.
     var lockers: [LockClient] = []
     var lockTickets: UInt64 = 0
     var ledgerOfLocks = LockLedger()
     var fences: FenceLedger
     var isStopped = false
-    /// True while clients ask for nothing, in a drill.
+    /// True while a drill has paused the clients.
     var areClientsHeld = false
-    /// The arrival of the last stream message of each pair of machines.
+    /// The arrival time of the last stream message for each pair of machines.
     var lastArrivals: [Int64]
     /// Tables by epoch, leaders by term.
     var topologies: [UInt64: Topology] = [:]
     var leaders: [UInt64: NodeID] = [:]
     var steward = ClusterSteward()
-    /// The time that it took to come to rest, each time.
+    /// The time that each recovery took.
     var rests: [Rest] = []
 
-    /// Streams of chance: for the world's doings, for disks, for clients, for the seeds of
-    /// processes, and for how long things take.
+    /// Separate random streams for faults, disks, clients, process seeds and delays.
     var havoc: SeededGenerator
     var disks: SeededGenerator
     var choices: SeededGenerator
@@ -72,7 +71,7 @@ struct WholeCluster {
     /// True once nodes that stop are not started again.
     var isShuttingDown = false
     var troubles: [Trouble?] = []
-    /// True while nothing is disturbed: at first and at last.
+    /// True while no faults are injected, at the start and the end of a run.
     var isAtPeace = true
     /// The machine that half of the clients go to, in a drill.
     var lure: Int?
@@ -82,7 +81,7 @@ struct WholeCluster {
     var trap: LeaseTrap?
     /// The invariants of a drill.
     var vigil: Vigil?
-    /// Until then the operator makes nodes leave.
+    /// The time until which the simulated operator makes nodes leave.
     var lastLeave: Int64 = 0
 
     init(_ options: SimulationOptions) {
@@ -131,7 +130,7 @@ struct WholeCluster {
         assignFounders()
     }
 
-    /// Small limits, so that each is met within seconds, and short waits, so that a minute is long.
+    /// Draws small limits and short timeouts, so that a short run reaches all of them.
     private static func drawSettings(
         _ draw: inout SeededGenerator
     ) -> ControlPlaneInstance.Settings {
@@ -182,7 +181,7 @@ struct WholeCluster {
         world.schedule(.operate, after: ClusterSteward.interval)
     }
 
-    /// Lets true time pass up to `end`.
+    /// Advances simulated time to `end`.
     mutating func run(until end: Int64) throws(Finding) {
         while world.now < end, let action = world.next() {
             world.digest.mix(action.summary)
@@ -233,7 +232,7 @@ struct WholeCluster {
         _ index: Int, _ life: UInt64, _ action: ClusterAction
     ) throws(Finding) {
         guard nodes[index].process?.life == life else { return }
-        // What came while a process stood still is read before it looks at the clock.
+        // After a pause, a process handles its queued input before it ticks.
         let until = controlRestsUntil(on: index)
         guard until <= world.now else {
             return world.schedule(action, after: until - world.now + 1)
@@ -251,13 +250,12 @@ struct WholeCluster {
             action, after: nodes[index].machine.clock.trueDuration(ofLocal: Self.tickInterval))
     }
 
-    /// Puts an event of a paused process off until it goes on; true if that was so.
+    /// Postpones an action until a paused process resumes; true if it was postponed.
     mutating func postpone(_ action: ClusterAction, for index: Int) -> Bool {
         postpone(action, until: nodes[index].machine.pausedUntil)
     }
 
-    /// Puts an event of a control plane off until its process goes on and its thread runs again;
-    /// true if that was so.
+    /// Postpones an action until the control thread runs again; true if it was postponed.
     mutating func postponeControl(_ action: ClusterAction, for index: Int) -> Bool {
         postpone(action, until: controlRestsUntil(on: index))
     }
@@ -275,7 +273,7 @@ struct WholeCluster {
     /// Returns the time on the clock of a machine.
     func clock(of index: Int) -> Instant { nodes[index].machine.clock.local(at: world.now) }
 
-    /// The process of a loop, if it is still that one.
+    /// Returns an event loop's process, unless the machine has restarted since.
     func process(_ loop: LoopAddress) -> ClusterProcess? {
         guard let process = nodes[loop.machine].process, process.life == loop.life else {
             return nil

@@ -1,11 +1,11 @@
-// The names of all things worth meeting.
+// The situations that the simulator must cover.
 
-/// Something that a run may meet: each is counted, and over a set of seeds none may stay at zero.
+/// A counted situation; over a set of seeds, each must occur at least once.
 public enum CoverageEvent: Int, CaseIterable, Sendable {
     // Packets.
     case operations, packetsSent, packetsLost, packetsCut, packetsDoubled, packetsTooLate
     case messagesEncoded
-    // Disturbances, as they take effect.
+    // Faults, counted when they take effect.
     case datagramBlocks, blindnesses
     case partitions, oneWayPartitions, isolations, partialPartitions, clogs, losses, duplications
     case reorderings, kills, powerLosses, blackouts, wipes, pauses, slowDisks, syncErrors, bitFlips
@@ -38,12 +38,12 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case holderReads
     case orders, commandsQueued, queuedRefused, roundsSuspended, recalls
     case recallsSpared, leasesOutlived, clocksReadEarly
-    // Whole nodes: arcs that change their owner with their items.
+    // Whole nodes: hand-offs.
     case handOffsBegun, handOffsSwitched, handOffsEnded, handOffsAborted, coldBeginnings
     case handOffsBegunAgain, handOffMessages, elementsApplied, keysKept, timesToLive
     case leftEmpty, leftInHaste, drainsDone, itemsAbandoned, itemsKept, itemsDelivered, itemsSettled
     case lateTables, weightsChanged, linksStalled, stragglers, killsInHandOffs
-    // Whole nodes: rights to fill missing keys.
+    // Whole nodes: fill leases.
     case fillsGranted, fillsStored, fillsRefused, fillsReleased, fillsHeldBack
     case fillsAwaited, fillsEnded
     // Whole nodes: locks.
@@ -52,7 +52,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
 }
 
 extension CoverageEvent {
-    /// Events that every protocol meets.
+    /// The events that every simulation must cover.
     static let world: [CoverageEvent] = [
         .packetsSent, .packetsLost, .packetsCut, .packetsDoubled, .packetsTooLate, .partitions,
         .oneWayPartitions, .isolations, .clogs, .losses, .duplications, .reorderings, .kills,
@@ -61,7 +61,7 @@ extension CoverageEvent {
 }
 
 extension CoverageEvent {
-    /// Events that Raft meets beside.
+    /// The additional events of the Raft simulation.
     static let raft: [CoverageEvent] = [
         .partialPartitions, .powerLosses, .blackouts, .wipes, .slowDisks, .syncErrors, .bitFlips,
         .syncs, .lostWrites, .tornWrites, .corruptFilesRefused, .preVotes, .elections, .leaders,
@@ -72,7 +72,7 @@ extension CoverageEvent {
         .snapshotsInstalled, .snapshotChunks, .messagesEncoded,
     ]
 
-    /// Events that SWIM meets beside.
+    /// The additional events of the SWIM simulation.
     static let swim: [CoverageEvent] = [
         .datagramBlocks, .blindnesses, .streamPings, .datagramsFoundBlocked, .deafMembers,
         .pings, .pingRequests, .acks, .nacks, .suspicions, .refutations, .deaths, .leaves, .joins,
@@ -86,7 +86,7 @@ extension CoverageEvent {
         .evictions,
     ]
 
-    /// Events that whole nodes meet beside.
+    /// The additional events of the whole-cluster simulation.
     static let cluster: [CoverageEvent] = [
         .datagramBlocks, .blindnesses, .datagramsFoundBlocked, .deafMembers, .strangersMet,
         .leadersPaused, .killsWhileForming, .lastOwnersLeft,
