@@ -1,4 +1,4 @@
-// The memory of one store, without the shell: a pool that only one thread uses.
+// Memory for one store, without a node around it: a pool that only one thread uses.
 import Glibc
 import Primitives
 import Storage
@@ -52,7 +52,7 @@ func nanoseconds() -> Int64 {
     return Int64(time.tv_sec) * 1_000_000_000 + Int64(time.tv_nsec)
 }
 
-/// Nanoseconds this thread has run: what a pause costs on a machine that others share.
+/// Returns this thread's CPU time in nanoseconds, which excludes time taken by other processes.
 func threadNanoseconds() -> Int64 {
     var time = timespec()
     clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)

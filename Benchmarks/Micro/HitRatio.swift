@@ -3,14 +3,14 @@ import Glibc
 import Primitives
 import Storage
 
-/// Keys in the order they are asked for.
+/// A pattern of key requests.
 struct Workload {
     let name: String
     let population: Int
     let exponent: Double
-    /// Share of requests that walk over other keys.
+    /// The share of requests that scan a separate set of keys.
     var scanShare = 0.0
-    /// Keys of that walk before it begins again; 0 for never.
+    /// The number of keys scanned before the scan repeats; 0 if it never repeats.
     var scanCycle = 0
     /// True for values with sizes between 20 B and 4 KB instead of 100 B.
     var isMixed = false
@@ -78,7 +78,7 @@ struct KeyStream {
         return Int(keyOfRank[isOwn ? column : Int(alias[column])])
     }
 
-    /// A tenth of the most popular hundred, thousand and so on changes places with random keys.
+    /// Swaps a tenth of the top 100 keys, the top 1,000 and so on with random keys.
     private mutating func shift() {
         for _ in 0..<workload.population / 10 {
             let rank = Int(random.next() % UInt64(workload.population))

@@ -10,10 +10,10 @@ import Storage
 struct HotKeyBenchmark {
     let items: Int
     private let parser = RequestParser()
-    /// Requests of one measured stretch; with and without the detector by turns.
+    /// The number of requests per measured pass; passes alternate with and without the detector.
     private static let stretch = 100_000
     private static let rounds = 100
-    /// Sub-windows before anything is measured.
+    /// The number of warm-up sub-windows.
     private static let reportsBefore = 3
     private static let depth = 16
     private static let keysPerGet = 50
@@ -58,7 +58,7 @@ struct HotKeyBenchmark {
 
     private static func key(_ number: Int) -> String { "key:\(100_000_000 + number)" }
 
-    /// Key numbers as the load draws them.
+    /// Returns key numbers drawn from the load's distribution.
     private static func ranks(_ items: Int, _ exponent: Double) -> [Int] {
         var random = SeededGenerator(seed: 7)
         guard exponent > 0 else {
@@ -100,15 +100,15 @@ struct HotKeyBenchmark {
         while round < Self.rounds {
             let plain = pass(&shard, received, &detector, isOn: false)
             let detecting = pass(&shard, received, &detector, isOn: true)
-            // The first reports bring caches and sampling to where they stay.
+            // The first reports are a warm-up for the CPU caches and the sampling rate.
             if reports >= Self.reportsBefore {
                 without.append(plain)
                 with.append(detecting)
                 round += 1
             }
             if nanoseconds() >= end {
-                // Half of the time went into passes without the detector: its clock runs half as
-                // fast, so that it sees the rate of a loop that does nothing else.
+                // Half of the time is spent in passes without the detector. Its clock therefore
+                // runs at half speed, so that it sees the request rate of a fully busy event loop.
                 let report = detector.endSubWindow(at: Instant(nanoseconds: end / 2))
                 period = report.samplingPeriod
                 reports += 1
@@ -123,7 +123,7 @@ struct HotKeyBenchmark {
                 + " \(((median - 1) * 1000).rounded() / 10) % more with (1 in \(period) sampled)")
     }
 
-    /// Executes everything once; gives nanoseconds a key.
+    /// Executes every request once and returns the nanoseconds per key.
     @inline(never)
     private func pass(
         _ shard: inout ShardInstance, _ received: [[UInt8]], _ detector: inout HotKeyDetector,

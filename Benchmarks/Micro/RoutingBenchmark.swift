@@ -1,15 +1,16 @@
-// Nanoseconds to find a key's owner, by kind of ring and number of nodes; hashing is not counted,
-// as the hash is there anyway, but ketama's MD5 is.
+// Measures the time to find a key's owner, by ring type and number of nodes. The key hash is
+// excluded because a node computes it anyway; ketama's MD5 is included.
 import Placement
 import Primitives
 
 struct RoutingBenchmark {
-    /// Keys that are looked up in turn: more than caches keep apart from the table.
+    /// The number of keys looked up in turn, too many to fit in the CPU caches along with the
+    /// table.
     private static let keyCount = 1 << 16
     private static let rounds = 100
     private static let keyBytes = "key:1000000".utf8.count
     private let keys: [[UInt8]]
-    /// The keys one behind the other.
+    /// All keys, concatenated.
     private let allKeys: [UInt8]
     private let hashes: [KeyHash]
 
@@ -50,7 +51,7 @@ struct RoutingBenchmark {
         plan.balance(.even)
         topology = try topology.changing(overrides: plan.overrides)
         let table = try RoutingTable(topology, for: topology.members[0].id)
-        // The best of many rounds: what it costs when nobody else has the processor.
+        // The fastest of many rounds shows the cost without competition for the CPU.
         var best = Int64.max
         var own = 0
         for _ in 0..<Self.rounds {

@@ -43,7 +43,7 @@ struct ExactLRU {
         list = KeyList(keys: keys)
     }
 
-    /// Reads a key and stores it where it is missing; whether it was there.
+    /// Reads a key, stores it on a miss, and returns true on a hit.
     mutating func access(_ key: Int, _ count: Int) -> Bool {
         if bytes[key] != 0 {
             list.remove(key)

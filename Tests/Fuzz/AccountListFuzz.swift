@@ -1,4 +1,5 @@
-// The file of accounts: any bytes are a list or name a line, and who is on the list can log in.
+// Fuzzes the accounts file: any input either parses or gives an error with a line number, and every
+// listed user can log in.
 
 import TextFiles
 
@@ -20,7 +21,7 @@ func fuzzAccountList(_ start: UnsafePointer<UInt8>, _ count: Int) -> CInt {
         precondition((0...lines.count).contains(error.line), "\(error) is about no line")
         return 0
     }
-    // The last line may have a password that can be meant in two ways.
+    // The password on the last line may have two interpretations.
     precondition(list.accounts.count <= AccountList.userLimit + 1)
     for account in list.accounts {
         precondition(!account.name.isEmpty)

@@ -1,11 +1,10 @@
-// libFuzzer's way into the binary protocol: any bytes, cut at places the bytes choose, must mean
-// the same as uncut, and each command must be one that other nodes read as it was meant.
+// Fuzzes the binary protocol: input must parse the same however it is split, and other nodes must
+// interpret each forwarded command the same way.
 
 import MemcacheProtocol
 import Primitives
 
-/// Reads a stream of requests and reduces its meaning to a number; traps if the parser breaks a
-/// promise.
+/// Parses a stream of requests into a digest, and traps if the parser violates an invariant.
 private struct Requests: ~Copyable {
     private let parser = BinaryRequestParser(limits: ProtocolLimits(valueBytes: 1_000))
     private let nodeParser: RequestParser
@@ -25,7 +24,7 @@ private struct Requests: ~Copyable {
         hash = (hash ^ value) &* 0x100_0000_01B3
     }
 
-    /// Reads what can be read when `count` bytes have arrived.
+    /// Parses as much as possible of the first `count` bytes.
     mutating func advance(to count: Int) {
         while !isClosed {
             let dropped = min(toSwallow, count - position)
@@ -63,7 +62,7 @@ private struct Requests: ~Copyable {
         }
     }
 
-    /// The line of text that other nodes get must be a command on the same key.
+    /// Checks that the text line forwarded to other nodes is a command on the same key.
     private mutating func check(_ command: Command, _ bytes: RawSpan) {
         precondition(command.key.count <= 250 && command.key.upperBound == command.lineCount)
         switch command.verb {

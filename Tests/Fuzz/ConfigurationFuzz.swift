@@ -1,4 +1,5 @@
-// The file of settings: any text is read to its end, and each problem names a line that is there.
+// Fuzzes the configuration file: any text is parsed to its end, and each error names an existing
+// line.
 
 import TextFiles
 

@@ -1,5 +1,4 @@
-// The control plane of a node that gets messages from anybody who has the cluster's key: whatever
-// they say, it goes on.
+// Fuzzes the control plane: it must survive any message from a sender that has the cluster key.
 
 import ControlPlane
 import Placement
@@ -9,7 +8,7 @@ import SWIM
 
 private let addresses: [SWIMInstance.Address] = ["a:1", "b:2", "c:3"]
 
-/// A node and its clock; its disk is done as soon as it is asked to be.
+/// A node and its clock, with a disk that completes writes immediately.
 private struct Node: Sendable {
     private var instance: ControlPlaneInstance
     private var now = Instant(nanoseconds: 0)
@@ -32,7 +31,7 @@ private struct Node: Sendable {
         countWrites()
     }
 
-    /// One that leads the cluster which it has founded.
+    /// A node that has founded a cluster and leads it.
     static var leader: Node {
         var node = Node(votes: true)
         node.pass(.zero)
@@ -75,7 +74,7 @@ func fuzzControlPlane(_ start: UnsafePointer<UInt8>, _ count: Int) -> CInt {
     guard count > 0 else { return 0 }
     var node = nodes[Int(start[0]) % nodes.count]
     var place = 1
-    var messagesLeft = 100  // More of them reach no further states.
+    var messagesLeft = 100  // More messages reach no new states.
     while count - place >= 4 && messagesLeft > 0 {
         messagesLeft -= 1
         // Messages may come together.

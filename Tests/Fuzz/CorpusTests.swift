@@ -1,7 +1,7 @@
 import TestScripts
 import Testing
 
-/// The committed corpora through the fuzz targets; `make fuzz` looks for more.
+/// Replays the committed corpora through the fuzz targets; `make fuzz` searches for new inputs.
 @Suite struct CorpusTests {
     @Test func requestParser() {
         #expect(FuzzCorpus("RequestParserFuzz").replay(fuzzRequestParser) > 0)

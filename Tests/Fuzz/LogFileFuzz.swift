@@ -1,10 +1,10 @@
-// The files of the consensus log, damaged in any way: they are read as far as they are whole, or
-// refused, and never taken for more than they say.
+// Fuzzes the Raft log files: a damaged file is read up to the damage or rejected, and never yields
+// data that it does not contain.
 
 import Primitives
 import Raft
 
-/// Reads segments one after the other, as a start does.
+/// Replays segments in order, as a node does at startup.
 private func replay(_ segments: [[UInt8]]) -> [RaftInstance.Entry]? {
     var replay = RaftInstance.LogReplay()
     for (place, segment) in segments.enumerated() {
@@ -19,7 +19,7 @@ private func replay(_ segments: [[UInt8]]) -> [RaftInstance.Entry]? {
     return replay.entries
 }
 
-/// A segment whose records are whole, whatever they contain: checksums would keep the fuzzer out.
+/// Builds a segment of validly framed records, because the fuzzer cannot guess checksums.
 private func framed(_ bytes: ArraySlice<UInt8>) -> [UInt8] {
     bytes.split(separator: 0xFF, omittingEmptySubsequences: false)
         .flatMap { RecordFrame.encode(Array($0)) }
@@ -35,7 +35,7 @@ func fuzzLogFile(_ start: UnsafePointer<UInt8>, _ count: Int) -> CInt {
     case 1: _ = replay([Array(bytes[..<cut]), Array(bytes[cut...])])
     case 2: _ = replay([framed(bytes[...])])
     case 3:
-        // Torn at any place, the beginning that was whole is still there.
+        // The intact prefix survives a torn write at any offset.
         let whole = framed(bytes[...])
         guard let all = replay([whole]) else { return 0 }
         let torn = replay([Array(whole.prefix(whole.count - min(whole.count, cut)))])

@@ -1,5 +1,4 @@
-// Messages between nodes, as bytes that anybody may have sent: what can be read is written and read
-// again without a difference.
+// Fuzzes messages between nodes: any input that decodes must survive a round trip unchanged.
 
 import Coherence
 import ControlPlane
@@ -8,7 +7,7 @@ import Primitives
 import Raft
 import SWIM
 
-/// Reads bytes as one kind of message; where they are one, what it writes has to mean the same.
+/// Decodes bytes as one message type and, on success, checks the round trip.
 private func check<M: Equatable>(
     _ bytes: [UInt8], _ read: ([UInt8]) throws -> M, _ write: (M) -> [UInt8]
 ) {
@@ -20,7 +19,7 @@ private func check<M: Equatable>(
     precondition(again == message, "\(message) became \(again)")
 }
 
-/// Called by libFuzzer; the first byte says what the others are.
+/// Called by libFuzzer; the first byte selects the message type.
 func fuzzMessages(_ start: UnsafePointer<UInt8>, _ count: Int) -> CInt {
     guard count > 0 else { return 0 }
     let bytes = Array(UnsafeBufferPointer(start: start + 1, count: count - 1))

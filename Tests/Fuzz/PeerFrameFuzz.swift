@@ -1,5 +1,5 @@
-// Input of strangers and members on the port for other nodes: the first message of a TLS handshake,
-// or frames, whose payload goes to the reader for their kind.
+// Fuzzes the peer port with the first message of a TLS handshake, or with frames, whose payloads go
+// to the decoder for their kind.
 
 import Primitives
 import Routing
@@ -26,9 +26,9 @@ func fuzzPeerFrames(_ start: UnsafePointer<UInt8>, _ count: Int) -> CInt {
         let header = UnsafeRawBufferPointer(start: start + offset, count: PeerFrame.headerBytes)
         precondition(header.elementsEqual(writer.unsafeBytes), "\(frame) is written differently")
         offset += PeerFrame.headerBytes
-        // The last one need not be whole: a fuzzer seldom guesses how long the rest is.
+        // The last frame may be incomplete, because a fuzzer rarely guesses the right length.
         let end = offset + min(frame.payloadCount, count - offset)
-        // In memory of its own, so that the sanitizer sees a read behind its end.
+        // Copy the payload, so that the sanitizer detects a read past its end.
         Array(stream[offset..<end]).withUnsafeBytes { check(frame.kind, $0) }
         offset = end
     }
@@ -50,12 +50,12 @@ private func check(_ kind: PeerFrame.Kind, _ payload: UnsafeRawBufferPointer) {
 private func checkGreeting(_ payload: UnsafeRawBufferPointer) {
     guard let greeting = PeerGreeting(payload) else { return }
     precondition(greeting.nonce.count == PeerGreeting.nonceBytes)
-    // A name that is no UTF-8 is read with marks in it: its codes differ, and it gets no further.
+    // A name with invalid UTF-8 gets replacement characters, so it fails authentication.
     guard !greeting.name.unicodeScalars.contains(where: { $0 == "\u{FFFD}" }) else { return }
     precondition(greeting.encoded.elementsEqual(payload), "\(greeting) is written differently")
 }
 
-/// Only what who has the key would send is answered.
+/// Checks that only a challenge made with the cluster key is answered.
 private func checkChallenge(_ payload: UnsafeRawBufferPointer) {
     let greeting = PeerGreeting(
         cluster: 1, life: 2, purpose: .data,
@@ -71,7 +71,7 @@ private func checkChallenge(_ payload: UnsafeRawBufferPointer) {
     precondition(isRightAnswered, "a challenge by the right key has no answer")
 }
 
-/// A server's look at a client's first bytes says the same, however they are cut.
+/// Checks that a server classifies a client's first bytes the same however they are split.
 private func checkOpening(_ stream: UnsafeRawBufferPointer, isNewest: Bool) {
     var whole = TLSOpening()
     let isTaken = whole.take(stream, isNewest: isNewest)
@@ -86,7 +86,7 @@ private func checkOpening(_ stream: UnsafeRawBufferPointer, isNewest: Bool) {
     }
     precondition(isTakenInPieces == isTaken, "cutting a greeting has changed what it announces")
     precondition(!isTaken || opening.isOver == whole.isOver, "cutting a greeting has ended it")
-    // The first message, where its head is whole in the first record.
+    // Check the first message if its header fits in the first record.
     guard stream.count >= 9, stream[0] == 22, Int(stream[3]) << 8 | Int(stream[4]) >= 4 else {
         return
     }
@@ -97,7 +97,7 @@ private func checkOpening(_ stream: UnsafeRawBufferPointer, isNewest: Bool) {
 
 // MARK: Hand-offs
 
-/// Elements are the same where what follows them has not come.
+/// Checks that truncating a payload does not change the elements before the cut.
 private func checkHandOff(_ payload: UnsafeRawBufferPointer) {
     guard let header = HandOffHeader(payload.bytes) else { return }
     var writer = ByteWriter(capacity: HandOffHeader.byteCount)
@@ -170,8 +170,7 @@ private func checkWriting(
 }
 
 #if FUZZING
-    /// Stands in for the cluster's key: here its codes only have to differ, and real ones would
-    /// take most of the time.
+    /// Replaces the cluster key, because real MACs are slow and here they only have to differ.
     package struct ClusterKey {
         static let none = ClusterKey()
 

@@ -1,13 +1,11 @@
-// libFuzzer's way into the parser: any bytes, cut at places the bytes choose, must mean the same as
-// uncut.
+// Fuzzes the text parser: input must parse the same however it is split.
 
 import MemcacheProtocol
 
-/// Reads a stream of bytes and reduces its meaning to a number; traps if the parser breaks a
-/// promise.
+/// Parses a stream of bytes into a digest, and traps if the parser violates an invariant.
 ///
-/// It is a connection without a socket: it parses, drops data blocks, and stops where the parser
-/// says so.
+/// It acts as a connection without a socket: it parses, drops data blocks, and stops when the
+/// parser asks to close.
 private struct Reading {
     private let parser = RequestParser(limits: ProtocolLimits(valueBytes: 1_000))
     private let base: UnsafeRawPointer
@@ -30,7 +28,7 @@ private struct Reading {
         for offset in range { mix(Int(base.load(fromByteOffset: offset, as: UInt8.self))) }
     }
 
-    /// Reads what can be read when `count` bytes have arrived.
+    /// Parses as much as possible of the first `count` bytes.
     mutating func advance(to count: Int) {
         while !isClosed {
             let dropped = min(toSwallow, count - position)
@@ -119,7 +117,7 @@ func fuzzRequestParser(_ start: UnsafePointer<UInt8>, _ count: Int) -> CInt {
 
     var pieces = Reading(base)
     let step = max(1, Int(start[0]))
-    // Each look at a long line begins at its start, by design: in single bytes that is quadratic.
+    // The parser rescans a long line from its start, so feeding single bytes takes quadratic time.
     for arrived in stride(from: step, to: stream, by: step).prefix(2_500) {
         pieces.advance(to: arrived)
     }

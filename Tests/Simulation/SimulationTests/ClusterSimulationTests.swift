@@ -2,8 +2,8 @@ import Testing
 
 @testable import ClusterSimulator
 
-/// A few seeds in a debug build, where assertions are on; the many run in a release build of
-/// `kiln-simulate` (`scripts/test`).
+/// Runs a few seeds with assertions on; `scripts/test` runs many in a release build of
+/// `kiln-simulate`.
 @Suite struct ClusterSimulationTests {
     @Test(arguments: [1, 3, 5])
     func everyPropertyHolds(nodes: Int) {
@@ -42,7 +42,7 @@ import Testing
             floor: ledger.floor(0))
     }
 
-    /// Two writes, one after the other; then a look at the first.
+    /// Two consecutive writes, then a read that returns the first.
     @Test func anOldValueIsNoticed() throws {
         var ledger = PromiseLedger(keys: 1)
         let values = ["a", "b"].enumerated().map {
@@ -61,7 +61,7 @@ import Testing
         #expect(throws: Finding.self) { try ledger.answered(read, .hit("a", nil)) }
     }
 
-    /// A look that began before the second write was done may see the first.
+    /// A read that began before the second write completed may return the first.
     @Test func whatOverlapsMayBeSeenInEitherOrder() throws {
         var ledger = PromiseLedger(keys: 1)
         let first = StoredValue(value: "a", version: 1)
@@ -83,7 +83,7 @@ import Testing
             StoredValue(value: $1, version: UInt64($0 + 1))
         }
         for (number, value) in values.enumerated() {
-            // Nobody is told what became of the writes.
+            // No client learns the outcome of the writes.
             let write = operation(number, .set, at: Int64(number), ledger)
             try ledger.executed(write, nil, value, at: Int64(number + 5))
         }

@@ -3,7 +3,7 @@ import Testing
 
 @testable import ClusterSimulator
 
-/// Each property is seen broken once, by hand.
+/// Violates each property once and checks that the violation is detected.
 @Suite struct LedgerTests {
     private let first = NodeID(1)
     private let second = NodeID(2)
@@ -132,7 +132,7 @@ import Testing
             property { () throws(Finding) in
                 let early = reads.floor()
                 try reads.wrote(4, floor: early)
-                // One that began before the write was answered may still miss it.
+                // A read that began before the write was acknowledged may still miss the write.
                 try reads.read(3, floor: early, how: "read")
                 try reads.read(4, floor: reads.floor(), how: "read")
                 try reads.read(3, floor: reads.floor(), how: "read")

@@ -2,7 +2,7 @@ import Testing
 
 @testable import ClusterSimulator
 
-/// A few seeds; the many run in a release build of `kiln-simulate`.
+/// Runs a few seeds; a release build of `kiln-simulate` runs many.
 @Suite struct NearSimulationTests {
     @Test(arguments: 1...3 as ClosedRange<UInt64>)
     func noProgramReadsAnOldValue(seed: UInt64) {

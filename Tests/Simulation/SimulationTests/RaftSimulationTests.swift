@@ -2,8 +2,8 @@ import Testing
 
 @testable import ClusterSimulator
 
-/// A few seeds in a debug build, where assertions are on; the many run in a release build of
-/// `kiln-simulate` (`scripts/test`).
+/// Runs a few seeds with assertions on; `scripts/test` runs many in a release build of
+/// `kiln-simulate`.
 @Suite struct RaftSimulationTests {
     @Test(arguments: [3, 5, 7])
     func everyPropertyHolds(nodes: Int) {
@@ -36,7 +36,7 @@ import Testing
         #expect(Set(digests).count == digests.count)
     }
 
-    /// A journal changes nothing but what can be read.
+    /// Enabling the journal only adds output.
     @Test func theJournalDoesNotDisturbTheRun() {
         let quiet = SimulatedProtocol.raft.run(SimulationOptions(seed: 5, nodes: 3, seconds: 1))
         let traced = SimulatedProtocol.raft.run(

@@ -2,8 +2,8 @@ import Testing
 
 @testable import ClusterSimulator
 
-/// A few seeds in a debug build, where assertions are on; the many run in a release build of
-/// `kiln-simulate` (`scripts/test`).
+/// Runs a few seeds with assertions on; `scripts/test` runs many in a release build of
+/// `kiln-simulate`.
 @Suite struct SWIMSimulationTests {
     /// Seven seeds: one for each drill.
     @Test(arguments: UInt64(0)..<7, [5, 10])

@@ -1,5 +1,5 @@
-// Google's compiler reads what we write by a schema of proto/, and writes what we read: only
-// numbers of fields travel, so that a wrong one would pass every test of ours alone.
+// Checks our encoding against the schemas in proto/ with protoc. Only field numbers are sent, so a
+// wrong number would pass our own round-trip tests.
 
 import Foundation
 
@@ -31,7 +31,7 @@ public final class SchemaCheck {
 
     private static func fields(of text: String) -> [String: [String: String]] {
         var fields: [String: [String: String]] = [:]
-        // The blocks around a line; nil for one that is no message, nor a part of one.
+        // The blocks that enclose the current line; nil for a block that is not part of a message.
         var blocks: [String?] = []
         for line in text.split(separator: "\n") {
             let code = line.split(separator: "//", omittingEmptySubsequences: false)[0]
@@ -52,13 +52,13 @@ public final class SchemaCheck {
         return fields
     }
 
-    /// The fields that no message had so far, as `Message.field`.
+    /// The fields that no checked message has contained yet, as `Message.field`.
     public var unmet: [String] {
         fields.flatMap { message, fields in fields.keys.map { "\(message).\($0)" } }
             .filter { !met.contains($0) }.sorted()
     }
 
-    /// Returns a message as the compiler writes it after having read it.
+    /// Returns a message after protoc has decoded and re-encoded it.
     ///
     /// - Throws: ``Difference`` if the schema lacks one of its fields.
     public func pass(_ bytes: [UInt8], as message: String) throws -> [UInt8] {
@@ -74,7 +74,7 @@ public final class SchemaCheck {
         return bytes
     }
 
-    /// Notes the fields of a message, which stand on a line each.
+    /// Records the fields of a message in text form, which has one field per line.
     private func note(_ text: [UInt8], _ message: String) throws {
         var types = [message]
         for line in String(decoding: text, as: UTF8.self).split(separator: "\n") {

@@ -7,7 +7,7 @@ public struct FuzzCorpus: Sendable {
     /// The inputs, by the names of their files.
     public let inputs: [(name: String, bytes: [UInt8])]
 
-    /// Reads Tests/Fuzz/Corpus/`target`; there is nothing where it can't be read.
+    /// Reads Tests/Fuzz/Corpus/`target`; the corpus is empty if the directory is unreadable.
     public init(_ target: String) {
         let folder = URL(filePath: #filePath).deletingLastPathComponent()
             .deletingLastPathComponent().deletingLastPathComponent()
@@ -18,7 +18,7 @@ public struct FuzzCorpus: Sendable {
         }
     }
 
-    /// Runs all inputs through a target, which traps where it finds something; their number.
+    /// Runs all inputs through a target, which traps on a failure, and returns their number.
     public func replay(_ target: (UnsafePointer<UInt8>, Int) -> CInt) -> Int {
         for input in inputs {
             input.bytes.withUnsafeBufferPointer { bytes in

@@ -1,10 +1,10 @@
-// Scripts as tests: what one value is told, and all that it then does, word for word.
+// Scripted tests: each script lists the inputs of a state machine and its exact effects.
 
 public import Foundation
 
 /// The subject of a script: it takes lines of input and records its effects.
 public protocol Scripted {
-    /// Something that has been told nothing yet.
+    /// Creates the initial state.
     init() throws
     /// Takes one line of the script.
     mutating func input(_ line: String) throws
@@ -12,10 +12,10 @@ public protocol Scripted {
     mutating func takeEffects() -> [String]
 }
 
-/// The scripts beside a test.
+/// The scripts that belong to a test.
 ///
-/// Each file is a row of blocks: inputs, a line `----`, and the effects. With `UPDATE_SCENARIOS=1`
-/// the effects are written anew; read the difference before committing it.
+/// Each file is a sequence of blocks: inputs, a line `----`, and the effects. `UPDATE_SCENARIOS=1`
+/// regenerates the effects; review the diff before committing it.
 public struct ScriptFolder: Sendable {
     /// The folder of the scripts.
     public let location: URL
@@ -30,7 +30,7 @@ public struct ScriptFolder: Sendable {
         names = (files ?? []).filter { $0.hasSuffix(".txt") }.sorted()
     }
 
-    /// Plays a script; returns it as written and as it is now.
+    /// Runs a script and returns its stored text and the text with the actual effects.
     public func play(
         _ name: String, on type: (some Scripted).Type
     ) throws -> (written: String, played: String) {

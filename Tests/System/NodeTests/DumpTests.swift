@@ -86,7 +86,7 @@ import Testing
         try Self.fill(client, count: count)
         let before = node.residentKilobytes()
         let reader = try TextClient(port: node.port, receiveBytes: 64 << 10)
-        // Some 16 MB, more than two sockets hold.
+        // About 16 MB, more than both socket buffers hold.
         try reader.send("lru_crawler metadump all\r\n")
         try client.awaitStatistic("kiln_blocked_connections") { $0 == 1 }
         #expect(try client.statistic("lru_crawler_running") == 1)

@@ -7,9 +7,9 @@ import Testing
         let node = try NodeProcess("-t 1 -R 3")
         let clients = try (0..<8).map { _ in try TextClient(port: node.port) }
         let requests = 500
-        // All are there when it goes on.
+        // Pause the node, so that all requests are waiting when it resumes.
         node.signal(SIGSTOP)
-        // It takes effect when the last thread has stopped.
+        // The signal takes effect when the last thread has stopped.
         var status: Int32 = 0
         #expect(waitpid(node.processIdentifier, &status, WUNTRACED) == node.processIdentifier)
         for (number, client) in clients.enumerated() {

@@ -92,7 +92,7 @@ import Testing
         #expect(try client.line() == "VALUE big 0 \(count)")
     }
 
-    /// 1,500 answers of 20 KB are far above what a queue keeps: its commands wait, none is lost.
+    /// 1,500 replies of 20 KB far exceed a queue's limit, so commands wait, but none is lost.
     @Test func aClientThatDoesNotReadWaitsAndLosesNothing() throws {
         let cluster = try NodeCluster(weights: [1, 1])
         let setter = try cluster.client(0)
@@ -128,7 +128,7 @@ import Testing
             let client = try cluster.client(0)
             try client.send(String(repeating: "get k\r\n", count: 500))
         }
-        // More is under way than a link takes at once: what is too much was refused, not kept.
+        // More was in flight than a link allows; the excess was rejected, not buffered.
         try cluster.awaitOwners(through: cluster.nodes[0])
         #expect(try cluster.client(0).ask("set k 0 0 1\r\n1") == "STORED")
     }

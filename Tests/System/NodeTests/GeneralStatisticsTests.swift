@@ -1,7 +1,7 @@
 import Testing
 
 @Suite struct GeneralStatisticsTests {
-    /// memcached's names that mean something here, in memcached's order, then Kiln's own.
+    /// The memcached statistics that apply to Kiln, in memcached's order, followed by Kiln's own.
     static let names = """
         pid uptime time version pointer_size rusage_user rusage_system max_connections
         curr_connections total_connections rejected_connections connection_structures reserved_fds

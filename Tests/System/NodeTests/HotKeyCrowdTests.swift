@@ -1,8 +1,8 @@
 import Testing
 
-/// Crowds that come and go, as a client and somebody who looks on see them.
+/// Tests flash crowds that start and stop, as seen by a client and an operator.
 @Suite(.serialized) struct HotKeyCrowdTests {
-    /// A node under gets of keys that never come twice, some of them replaced by a crowd's key.
+    /// A node that receives gets of unique keys, some of which are replaced by a hot key.
     final class Scene {
         let node: NodeProcess
         private let client: TextClient
@@ -16,8 +16,8 @@ import Testing
             watcher = try TextClient(port: node.port)
         }
 
-        /// Sends gets at some 10,000 a second until `condition` holds, `hot` of 10 for `key`; gives
-        /// how long that took.
+        /// Sends about 10,000 gets a second, `hot` in 10 for `key`, and returns the time until
+        /// `condition` holds.
         func run(
             _ key: String, hot: Int, limit: Duration, until condition: (Scene) throws -> Bool
         ) throws -> Duration {
@@ -59,14 +59,14 @@ import Testing
                 try scene.run(key, hot: hot, limit: .seconds(3)) {
                     try $0.ask("hotkeys n=3").contains("\"\(key)\"")
                 })
-            // Another length each time: crowds begin anywhere in a sub-window.
+            // Vary the delay, so that crowds start at different points of a sub-window.
             _ = try scene.run("", hot: 0, limit: .milliseconds(200 + 37 * trial)) { _ in false }
         }
         return times.sorted()
     }
 
-    // The limits hold for 99 of 100 on a quiet machine (Benchmarks/Scenarios); here, where other
-    // tests take the processor away, for the middle one, and every crowd is found.
+    // The limits hold for 99 % of crowds on an idle machine (Benchmarks/Scenarios). Other tests
+    // compete for the CPU here, so this checks the median, and that every crowd is detected.
     @Test(
         "a crowd is listed in time: 20 % within 750 ms, 60 % within 300 ms",
         arguments: [(2, Duration.milliseconds(750)), (6, .milliseconds(300))])

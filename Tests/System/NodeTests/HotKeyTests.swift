@@ -60,7 +60,7 @@ import Testing
         let (client, watcher) = (
             try TextClient(port: node.port), try TextClient(port: node.port)
         )
-        // "\"é%" as a key: quotes are JSON's to escape, the rest is encoded here.
+        // The key is "\"é%": JSON escapes the quote, and the node encodes the other characters.
         try crowd(client, hot: 9, key: "\"\u{E9}%") {
             try ask("hotkeys n=1", watcher).contains("\"key\":\"\\\"%C3%A9%25\"")
         }

@@ -132,7 +132,7 @@ import Testing
             nanosleep(&pause, nil)
         }
         let turns = try #require(try client.statistic("kiln_turns")) - first
-        // Two loops' ticks, ten a second each, and a turn per question.
+        // Allow ten ticks a second for each of two loops, and one turn per request.
         #expect(turns < questions + 2 * 3 * 12, "\(turns) turns for \(questions) questions")
     }
 }

@@ -1,7 +1,7 @@
 // Several real nodes that share their keys.
 import Glibc
 
-/// Nodes of a cluster, ended with their last reference.
+/// The nodes of a cluster, which are stopped when the last reference is released.
 final class NodeCluster {
     let directory: String
     private let weights: [Int]
@@ -39,7 +39,7 @@ final class NodeCluster {
             """)
     }
 
-    /// Starts a node again that has ended: on other ports, with what its directory holds.
+    /// Restarts a stopped node on new ports with its existing data directory.
     func restart(_ position: Int) throws {
         let other = nodes.indices.first { $0 != position }
         nodes[position] = try start(position, joining: other.map { nodes[$0] })
@@ -49,8 +49,8 @@ final class NodeCluster {
         try TextClient(to: nodes[position])
     }
 
-    /// Waits until a node's table has all nodes, writes through it reach every owner (a few dozen
-    /// keys meet them all) and no arc moves.
+    /// Waits until a node's table lists all nodes, writes through it reach every owner (a few dozen
+    /// keys cover them all), and no arc is moving.
     func awaitOwners(through node: NodeProcess) throws {
         let client = try TextClient(to: node)
         let deadline = time(nil) + 30

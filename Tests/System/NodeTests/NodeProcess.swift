@@ -19,7 +19,7 @@ enum NodeTestError: Error, CustomStringConvertible {
     }
 }
 
-/// A running node, ended with its last reference.
+/// A running node, which is stopped when the last reference is released.
 final class NodeProcess: Sendable {
     let processIdentifier: pid_t
     /// The ports it listens on, one for each address.
@@ -83,7 +83,7 @@ final class NodeProcess: Sendable {
         kill(processIdentifier, number)
     }
 
-    /// Waits for the process and gives its exit code; a signal that ended it is negative.
+    /// Waits for the process and returns its exit code, or the negated number of a fatal signal.
     func wait() -> Int32 {
         exitStatus.withLock { known in
             if let known { return known }
@@ -105,7 +105,7 @@ final class NodeProcess: Sendable {
 
     // MARK: Starting
 
-    /// `kiln` lies beside the test bundle.
+    /// Returns the path of `kiln`, which is in the same directory as the test bundle.
     private static func executable() throws -> String {
         var buffer = [CChar](repeating: 0, count: 4096)
         let count = readlink("/proc/self/exe", &buffer, buffer.count)

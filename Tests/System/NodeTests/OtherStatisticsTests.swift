@@ -110,7 +110,7 @@ import Testing
         let peers = try clients[0].statistics("conns").filter { $0.name.hasSuffix(":listen_addr") }
         #expect(peers.count == 900)
         #expect(Set(peers.map(\.name)).count == 900)
-        // The next command of the connection that asked is read again.
+        // The node resumes reading commands from the connection that asked.
         #expect(try clients[0].ask("mn") == "MN")
     }
 

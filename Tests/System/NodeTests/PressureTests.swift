@@ -14,7 +14,8 @@ import Testing
         let keys = 1_500
         try reader.send("get" + String(repeating: " a", count: keys) + "\r\nmn\r\n")
         try client.awaitStatistic("kiln_blocked_connections") { $0 == 1 }
-        // The reply is 24 MB; unread, no more of it exists than a few batches.
+        // The reply is 24 MB, but the node buffers only a few batches while the client does not
+        // read.
         #expect(node.residentKilobytes() - before < 8 << 10)
         for _ in 0..<keys {
             #expect(try reader.line() == "VALUE a 0 16000")
@@ -49,7 +50,7 @@ import Testing
         var senders: [TextClient] = []
         for _ in 0..<400 {
             let sender = try TextClient(port: node.port)
-            // The node may refuse in the middle: that is the point.
+            // The node is expected to reject the upload partway.
             try? sender.send("set big 0 0 64000\r\n")
             try? sender.send(part)
             senders.append(sender)

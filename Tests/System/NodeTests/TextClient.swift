@@ -1,9 +1,9 @@
-// The other end of a node's socket: blocking, and nothing but bytes and lines.
+// A blocking client that sends and receives raw bytes and lines.
 import Glibc
 
 /// A connection to a node.
 final class TextClient {
-    /// Longest wait for anything; a test that meets it has failed.
+    /// The timeout for every operation; a test that reaches it fails.
     private static let timeoutSeconds = 20
 
     let descriptor: Int32
@@ -12,7 +12,7 @@ final class TextClient {
     /// Bytes known to hold no line end.
     private var searched = 0
     private let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 64 << 10, alignment: 16)
-    /// Keeps a node running that nobody else holds.
+    /// Keeps the node running if there is no other reference to it.
     private let node: NodeProcess?
 
     /// Connects to a node and keeps it running.
@@ -20,8 +20,7 @@ final class TextClient {
         try self.init(port: node.port, keeping: node)
     }
 
-    /// Connects to a port of 127.0.0.1; the kernel keeps `receiveBytes` for this end, or what it
-    /// likes.
+    /// Connects to a port of 127.0.0.1, optionally with a receive buffer of `receiveBytes`.
     init(
         port: Int, host: String = "127.0.0.1", receiveBytes: Int32? = nil,
         keeping node: NodeProcess? = nil
@@ -69,7 +68,7 @@ final class TextClient {
             descriptor, SOL_SOCKET, SO_RCVTIMEO, &time, socklen_t(MemoryLayout<timeval>.size))
     }
 
-    /// Says that nothing more is coming.
+    /// Shuts down the sending side of the socket.
     func finishSending() {
         shutdown(descriptor, Int32(SHUT_WR))
     }
@@ -164,7 +163,7 @@ final class TextClient {
         try statistics(group).first { $0.name == name }.flatMap { Int($0.value) }
     }
 
-    /// Asks for statistics until `condition` holds of one; every question is a round trip.
+    /// Polls a statistic until `condition` holds, with one round trip per poll.
     func awaitStatistic(_ name: String, _ condition: (Int) -> Bool) throws {
         let deadline = time(nil) + Self.timeoutSeconds
         while time(nil) < deadline {

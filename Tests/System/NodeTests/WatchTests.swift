@@ -2,7 +2,7 @@ import Glibc
 import Testing
 
 @Suite struct WatchTests {
-    /// A line's fields behind its time and number, which must be there.
+    /// Returns a line's fields after its timestamp and number, both of which are required.
     private static func body(_ line: String?) throws -> String {
         let words = try #require(line).split(separator: " ")
         try #require(words.count > 2 && words[0].hasPrefix("ts=") && words[1].hasPrefix("gid="))
@@ -79,8 +79,8 @@ import Testing
             gettimeofday(&after, nil)
             let elapsed =
                 (after.tv_sec - before.tv_sec) * 1_000_000 + after.tv_usec - before.tv_usec
-            // A loop's tick is 100 ms: who waits for it has not been woken. The rest is for a busy
-            // machine.
+            // A watcher that has to wait for the loop's 100 ms tick was not woken. The limit
+            // includes a margin for a busy machine.
             #expect(elapsed < 1_000_000, "\(elapsed) microseconds")
         }
         // The input of a watcher is not executed.
@@ -151,7 +151,7 @@ import Testing
         #expect(try watcher.ask("watch") == "OK")
         let client = try TextClient(port: node.port)
         let before = node.residentKilobytes()
-        // Lines of 650 bytes, until some are missed: what two sockets hold is up to the system.
+        // Produce lines of 650 bytes until some are dropped; socket buffer sizes vary by system.
         let gets = String(
             repeating: "get " + String(repeating: "!", count: 200) + "\r\n", count: 200)
         var sent = 0
@@ -173,7 +173,8 @@ import Testing
             let line = try #require(try watcher.line())
             lines += 1
             if line.hasPrefix("skipped=") { skipped = Int(line.dropFirst(8)) }
-            // A line for each reading: the missed ones are told of with the next line that fits.
+            // Trigger a line regularly, because dropped lines are reported with the next line that
+            // fits.
             if lines % 1_000 == 0 { #expect(try client.list("get next").isEmpty) }
         }
         #expect(try #require(skipped) > 0)

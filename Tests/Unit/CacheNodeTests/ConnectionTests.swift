@@ -4,7 +4,7 @@ import Testing
 
 @testable import CacheNode
 
-/// Judgements of a connection that need nothing but itself.
+/// Tests the decisions that depend only on a connection's own state.
 @Suite struct ConnectionTests {
     private static func connection(at second: UInt32 = 100) -> Connection {
         Connection(

@@ -4,12 +4,12 @@ import Testing
 @testable import CacheNode
 
 @Suite struct CrowdPacingTests {
-    /// A loop whose turns all look alike for a while.
+    /// An event loop that repeats identical turns.
     private struct Loop {
         var pacing = CrowdPacing()
         var microseconds: Int64 = 0
 
-        /// Takes one turn; true if its frames stay.
+        /// Runs one turn and returns true if its frames are held back.
         @discardableResult
         mutating func turn(_ connections: Int, hasFrames: Bool = true, mayHold: Bool = true) -> Bool
         {

@@ -2,7 +2,7 @@ import Testing
 
 @testable import CacheNode
 
-/// The coarse histograms that Prometheus gets of the loops' fine ones.
+/// Tests the coarse Prometheus histograms derived from the event loops' fine ones.
 struct LatencyMetricTests {
     /// A histogram with these latencies, in nanoseconds.
     private func samples(of latencies: [UInt64]) -> [Metric.Sample] {

@@ -6,7 +6,7 @@ import Primitives
 import Routing
 import Testing
 
-/// The mailbox of a loop that stands still.
+/// Tests the mailbox of a stalled event loop.
 @Suite struct LoopInboxTests {
     @Test("news are dropped when many wait, what must not be lost never is")
     func newsAreBounded() throws {

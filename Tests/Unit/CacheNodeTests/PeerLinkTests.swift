@@ -15,7 +15,7 @@ import Testing
         try ClusterShared(ClusterConfiguration(), member: own, life: 1, loops: 1)
     }
 
-    /// A link that always has more to send keeps no more than that.
+    /// A link that is never idle still frees the bytes that it has sent.
     @Test func whatWasSentIsLetGoThoughMoreWaits() throws {
         let link = PeerLink(
             try Self.cluster().caller(-1, for: .data, nil), to: Self.own, SendBuffer(), slot: 0)

@@ -20,7 +20,7 @@ import Testing
         }
         #expect(questions == 1)
         batch.removeAll()
-        // Another client's room is its own.
+        // Each client has its own budget.
         batch.noteForwardedRead(of: 0) { 5 }
         let wasFull = batch.isFull
         batch.noteForwardedRead(of: 1) { 2 }
@@ -53,7 +53,7 @@ import Testing
             ("get key \r\n", false), ("gets key\r\n", false),
         ])
     func findsTheLine(text: String, isKept: Bool) throws {
-        // A key's line lies in a buffer that goes on behind it.
+        // The key's line is followed by other bytes in the buffer.
         let bytes = Array("....\(text)....".utf8)
         try bytes.withUnsafeBytes { bytes in
             let start = try #require(bytes.baseAddress)

@@ -1,4 +1,5 @@
-// Holders that let orders wait get no copies for a while; those that are only late soon get some.
+// Holders that ignore invalidations get no copies for a while; the ban is short for holders that
+// are only late.
 import Primitives
 import Testing
 
@@ -72,7 +73,7 @@ import Testing
             #expect(pair.secondsWithoutCopies() == 2)
             #expect(pair.sessions.banned(at: pair.now).isEmpty)
         }
-        // It is no offence that makes the next ban longer, nor does it end one.
+        // A late answer neither lengthens the next ban nor ends the current one.
         #expect(pair.ban() == 10)
         pair.beSilent()
         pair.pass(milliseconds(1_000))
@@ -85,7 +86,7 @@ import Testing
         var pair = Pair()
         pair.beLate()
         pair.now = pair.now + milliseconds(1_900)
-        // Somebody else's question clears away what has run out.
+        // Another node's request removes the expired entries.
         _ = pair.sessions.give(bob, at: pair.now)
         pair.renew()
         #expect(!pair.mayKeep)
@@ -142,7 +143,7 @@ import Testing
         var pair = Pair()
         pair.beSilent()
         pair.now = pair.now + milliseconds(9_000)
-        // Somebody else's question clears away what has run out.
+        // Another node's request removes the expired entries.
         _ = pair.sessions.give(bob, at: pair.now)
         let session = pair.sessions.give(ann, life: 2, at: pair.now)
         #expect(session != 0 && !pair.sessions.mayKeep(ann, session: session, at: pair.now))
@@ -156,7 +157,8 @@ import Testing
         for (seconds, expected) in [(15, 20), (169, 20), (171, 10)] as [(Int64, Int64)] {
             var pair = Pair()
             pair.beSilent()
-            // It says nothing meanwhile, and has no session left; others do.
+            // The holder stays silent and has no session left, while other holders still have
+            // theirs.
             pair.now = pair.now + milliseconds(seconds * 1_000)
             _ = pair.sessions.give(bob, at: pair.now)
             pair.renew()

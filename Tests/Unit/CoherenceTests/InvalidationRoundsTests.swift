@@ -60,7 +60,7 @@ import Testing
     mutating func leavesByAckOrEnd() {
         let session = sessions.give(ann, at: at(0))
         _ = rounds.keep(apple, by: ann, session: session)
-        // Not by a command that waits, which nobody gets before it has obeyed.
+        // A queued command does not add a holder: no node gets the key before it has acknowledged.
         _ = rounds.enqueue(command(1), apple, at: at(1), effects: &effects)
         #expect(rounds.takeQueue(apple, at: at(1)).isEmpty)
         #expect(rounds.isKept(apple) && rounds.mustWait(apple, sessions, at: at(2)))
@@ -76,7 +76,7 @@ import Testing
         let (known, new) = (KeyHash(value: 5), KeyHash(value: 9_999))
         #expect(!rounds.keep(new, by: ann, session: session) && !rounds.isKept(new))
         #expect(rounds.keep(known, by: bob, session: sessions.give(bob, at: at(0))) == true)
-        // One that ends makes room.
+        // Removing one entry makes room.
         rounds.recall(known, at: at(1), effects: &effects)
         for case .invalidate(let id, let session, let order, let hash) in effects {
             _ = rounds.acknowledge(hash, id: order, by: id, session: session)

@@ -1,15 +1,15 @@
-// Moments, keys and nodes as the tests of this room name them.
+// Times, keys and nodes shared by this module's tests.
 import Primitives
 import Testing
 
 @testable import Coherence
 
-/// So many milliseconds after a clock's beginning.
+/// Returns the instant this many milliseconds after the clock's start.
 func at(_ milliseconds: Double) -> Instant {
     Instant(nanoseconds: Int64((milliseconds * 1_000_000).rounded()))
 }
 
-/// So many nanoseconds after a moment.
+/// Returns the instant this many nanoseconds after `moment`.
 func + (moment: Instant, nanoseconds: Int64) -> Instant {
     Instant(nanoseconds: moment.nanoseconds + nanoseconds)
 }
@@ -23,7 +23,7 @@ let always = Instant(nanoseconds: .max / 2)
 let (ann, bob, cid) = (NodeID(1), NodeID(2), NodeID(3))
 let (apple, pear) = (KeyHash(value: 0xA), KeyHash(value: 0xB))
 
-/// A command that is known again by its ticket.
+/// Returns a command identified by its ticket.
 func command(_ ticket: UInt64, bytes: Int = 1) -> QueuedCommand {
     QueuedCommand(
         ticket: ticket, bytes: [UInt8](repeating: 0, count: bytes), key: [1], deadline: always)
@@ -35,7 +35,8 @@ extension ReadSessions {
         ReadSessions(life: 1, at: Instant(nanoseconds: -milliseconds(10_000)))
     }
 
-    /// Renews what the first life of a holder has; the session's number, 0 where it gets none.
+    /// Renews the lease of a holder's first process and returns the session number, or 0 if
+    /// refused.
     mutating func give(
         _ id: NodeID, life: UInt64 = 1, session: UInt64 = 0, at now: Instant,
         until serveUntil: Instant = always

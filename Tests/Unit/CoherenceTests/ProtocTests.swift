@@ -4,7 +4,7 @@ import Testing
 
 @testable import Coherence
 
-/// Google's compiler reads what we write by proto/coherence.proto, and we read what it writes.
+/// Checks our encoding and decoding against protoc and proto/coherence.proto.
 @Suite struct ProtocTests {
     private let schema: SchemaCheck
 

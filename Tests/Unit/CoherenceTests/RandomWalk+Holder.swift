@@ -15,7 +15,7 @@ extension RandomWalk {
         send(.renewal(question), from: holders[holder].id, to: ann)
     }
 
-    /// Asks for a copy, as a read does that finds none.
+    /// Fetches a copy, as a read does on a miss.
     mutating func fetch(_ holder: Int, _ key: Int) {
         let now = clock(of: holder)
         let session = holders[holder].lease.session
@@ -78,7 +78,7 @@ extension RandomWalk {
             }
             var number = copy.number
             if bug == .answersNeedNoFetch {
-                // As if this answer were what is waited for.
+                // Treat this answer as the one that the holder is waiting for.
                 _ = holders[holder].remoteCopies.forget(Self.keys[key])
                 number =
                     holders[holder].remoteCopies.register(
@@ -88,7 +88,7 @@ extension RandomWalk {
                 Self.keys[key], fetch: number, session: copy.session, byteCount: 1, at: now)
             guard let asked else { continue }
             holders[holder].stored[key] = Int(item.version.value)
-            // As storage counts what is left of an item.
+            // Compute the item's remaining lifetime as storage does.
             holders[holder].ends[key] = item.nanosecondsLeft.map { left in
                 asked.advanced(by: .nanoseconds(left - left / 100))
             }

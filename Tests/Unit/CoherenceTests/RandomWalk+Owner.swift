@@ -66,14 +66,14 @@ extension RandomWalk {
         if bug == .roundEndsBeforeAcks { runQueue(Self.keys[key]) }
     }
 
-    /// The key is hot no more.
+    /// Recalls the copies of a key that is no longer hot.
     mutating func recall(_ key: Int) {
         var effects: [InvalidationRounds.Effect] = []
         rounds.recall(Self.keys[key], at: now, effects: &effects)
         send(effects)
     }
 
-    /// A value begins to be received, or has come.
+    /// Starts or finishes receiving a value.
     mutating func upload(_ key: Int) {
         if uploading[key] {
             uploading[key] = false
@@ -100,14 +100,14 @@ extension RandomWalk {
         }
     }
 
-    /// Lease and ownership are judged when the queue is run.
+    /// Runs a key's queued commands; the lease and ownership are checked at this point.
     private mutating func runQueue(_ hash: KeyHash) {
         let queue = bug == nil ? rounds.takeQueue(hash, at: now) : rounds.endRound(hash)
         guard mayServe, !queue.isEmpty else { return }
         for key in 0..<2 where Self.keys[key] == hash { apply(key) }
     }
 
-    // MARK: Leases and lives
+    // MARK: Leases and restarts
 
     mutating func stepOwner() {
         let before = rounds.suspensions
@@ -144,7 +144,7 @@ extension RandomWalk {
         serveUntil = now + milliseconds(2_000)
     }
 
-    /// All copies are to end before somebody else owns the keys.
+    /// Recalls all copies before another node takes over the keys.
     mutating func handOff() {
         guard mayServe else { return }
         isRecalling = true

@@ -1,26 +1,26 @@
-// One owner, two holders with clocks of their own, and a bag of messages that loses and reorders
-// them: a walk of random steps, after each of which nobody may serve what is not current.
+// A random walk over one owner, two holders with their own clocks, and a network that loses and
+// reorders messages. After each step, no node may serve a stale value.
 import Primitives
 
 @testable import Coherence
 
-/// A bug that a walk is made with: a walk that finds none proves nothing.
+/// A bug planted in a walk to prove that the walk can detect it.
 enum PlantedBug: CaseIterable, Sendable {
-    /// The queue is run before the holders have obeyed.
+    /// The queue is run before the holders have acknowledged.
     case roundEndsBeforeAcks
-    /// The round ends when one of its holders has obeyed.
+    /// The round ends when just one of its holders has acknowledged.
     case oneAckEndsTheRound
     /// A holder serves copies of its session after its lease has ended.
     case leaseEndIsIgnored
     /// A holder serves copies of any session.
     case sessionIsIgnored
-    /// A holder counts its lease from the answer instead of its question.
+    /// A holder counts its lease from the response instead of its request.
     case leaseCountsFromTheAnswer
-    /// A copy is kept that the owner has answered during a round.
+    /// A holder keeps a copy that the owner sent during a round.
     case keptDuringARound
-    /// A copy is kept that the owner has answered while a value was being received.
+    /// A holder keeps a copy that the owner sent while it was receiving a new value.
     case keptDuringAnUpload
-    /// An order leaves fetches under way registered.
+    /// An invalidation does not cancel the fetches in flight.
     case orderSparesFetches
     /// An answer is kept that came after its fetch was forgotten.
     case answersNeedNoFetch
@@ -28,7 +28,7 @@ enum PlantedBug: CaseIterable, Sendable {
     case suspensionEndsTheRound
     /// Arcs are handed off before the recall is done.
     case handOffWaitsForNobody
-    /// The next life of an owner waits for no lease of the one before.
+    /// A restarted owner does not wait for the leases granted by its previous process.
     case nextLifeWaitsForNobody
     /// Read leases are given for longer than the serve lease lasts.
     case readLeaseOutlivesServeLease
@@ -64,7 +64,7 @@ struct WalkCounts {
 /// A clock that began at some time and is a little fast or slow.
 struct DriftingClock {
     var offset: Int64
-    /// Parts of a thousand.
+    /// The clock's rate, in thousandths.
     var rate: Int64
 
     /// Returns the clock's reading at `time`, a whole number of microseconds.
@@ -111,7 +111,7 @@ struct RandomWalk {
     /// True while it waits for the leases of its earlier process to end.
     var isNew = false
     var uploading: [Bool] = [false, false]
-    /// The newest value of each key that anybody may have read.
+    /// The newest value of each key that a client may have read.
     var current: [Int] = [1, 1]
     var nextValue = 2
 
@@ -144,7 +144,7 @@ struct RandomWalk {
 
     // MARK: The walk
 
-    /// Walks; stops where somebody serves an old value.
+    /// Runs the walk, and stops early if a node serves a stale value.
     mutating func run(steps: Int) {
         for _ in 0..<steps {
             step()
@@ -180,7 +180,7 @@ struct RandomWalk {
         time += Int64(milliseconds * 1_000 + microseconds) * 1_000
     }
 
-    /// Nobody may serve a value after a newer one was applied.
+    /// Checks that no node serves a value after a newer one was applied.
     private mutating func check() {
         for holder in holders {
             let now = holder.clock.show(time)
@@ -208,7 +208,7 @@ struct RandomWalk {
     // MARK: Messages
 
     mutating func send(_ body: CoherenceMessage.Body, from sender: NodeID, to receiver: NodeID) {
-        // One in sixteen is lost at once; others are when the bag is shaken.
+        // One message in sixteen is lost here; others are lost later, from the bag.
         guard roll(16) > 0, bag.count < 64 else { return }
         bag.append((receiver, CoherenceMessage(sender: sender, body: body)))
     }

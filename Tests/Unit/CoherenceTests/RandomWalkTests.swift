@@ -1,4 +1,4 @@
-// Random walks over owner and holders: nobody serves an old value, and walks with a planted bug do.
+// Random walks over an owner and holders: a stale value is served only if a bug is planted.
 import Primitives
 import Testing
 
@@ -19,7 +19,7 @@ import Testing
             #expect(walk.violation == nil, "seed \(seed)")
             counts.add(walk.counts)
         }
-        // A part comes by everything.
+        // Each batch of walks must reach every case.
         #expect(counts.served > 1_000, "\(counts)")
         #expect(counts.changes > 1_000 && counts.suspensions > 100, "\(counts)")
         #expect(counts.handOffs > 50 && counts.takeovers > 50, "\(counts)")

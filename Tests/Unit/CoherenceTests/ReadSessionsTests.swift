@@ -63,7 +63,7 @@ import Testing
         let served = lease.end.nanoseconds - start.nanoseconds
         let end = sessions.end(of: lease.session, ann, at: start) ?? start
         let counted = end.nanoseconds - start.nanoseconds
-        // In real time: one hundredth of it more, and one less.
+        // Convert to real time, with one clock 1 % slow and the other 1 % fast.
         #expect(Double(served) / 0.99 <= Double(counted) / 1.01 + 1)
         #expect(served <= given && counted > given)
     }

@@ -1,4 +1,4 @@
-// Ending all copies at once: before a hand-off, and after an earlier life.
+// Invalidating all copies at once: before a hand-off, and after a restart.
 import Primitives
 import Testing
 

@@ -1,4 +1,4 @@
-// The holder's copies: made by its own fetches only, and ended by orders and sessions.
+// A holder's copies: only its own fetches create them; invalidations and session ends remove them.
 import Primitives
 import Synchronization
 import Testing
@@ -314,7 +314,7 @@ import Testing
         #expect(
             remoteCopies.sweep(at: at(1_000) + -1) { _, _ in false }.isEmpty
                 && remoteCopies.count == 4)
-        // No copy of them lies in storage.
+        // Storage holds no copy of these keys.
         #expect(remoteCopies.sweep(at: at(1_001)) { _, _ in false }.isEmpty)
         #expect(remoteCopies.count == 2 && remoteCopies.byteCount == 10)
         #expect(remoteCopies.session(key, apple) == 7)

@@ -11,7 +11,7 @@ struct HeldWorld {
     var effects: [InvalidationRounds.Effect] = []
     let annSession: UInt64
     let bobSession: UInt64
-    /// The latest moment that the world was told of.
+    /// The latest time passed to this fixture.
     private var now = at(0)
 
     init() {
@@ -30,7 +30,7 @@ struct HeldWorld {
         return rounds.enqueue(command(ticket), key, at: now, effects: &effects)
     }
 
-    /// A holder obeys the last order it was given for a key; whether that ended the round.
+    /// Acknowledges a holder's last invalidation of a key; returns true if that ended the round.
     mutating func obey(_ id: NodeID, _ key: KeyHash = apple) -> Bool {
         guard let (session, order) = lastOrder(id, key) else { return false }
         return rounds.acknowledge(key, id: order, by: id, session: session)
@@ -43,7 +43,7 @@ struct HeldWorld {
         return nil
     }
 
-    /// Looks at the rounds, as has been done before since the last change.
+    /// Checks the rounds, which have already been checked once since the last change.
     mutating func step(at now: Instant) -> [KeyHash] {
         if now > self.now { _ = rounds.step(&sessions, at: self.now + 1) }
         self.now = now
@@ -152,7 +152,7 @@ struct HeldWorld {
         }
         #expect(world.rounds.holderCount(apple) == 2)
         _ = (world.obey(ann), world.obey(bob), world.tickets())
-        // The next round's order is another one: an ack that comes again is not one for it.
+        // The next round sends a new invalidation, which a duplicate ack must not confirm.
         _ = world.rounds.keep(apple, by: ann, session: world.annSession)
         world.change(2, at: at(3))
         #expect(
@@ -296,7 +296,7 @@ struct HeldWorld {
     mutating func queueBytesAreLimited() {
         let half = command(1, bytes: 32 << 20)
         #expect(InvalidationRounds.queueBytesLimit == 64 << 20)
-        // The key is remembered for another reason, too: its bytes are counted anew all the same.
+        // The key's bytes are recounted even though it is also tracked for another reason.
         world.rounds.beginUpload(apple)
         #expect(world.rounds.enqueue(half, apple, at: at(1), effects: &world.effects) == true)
         #expect(world.rounds.enqueue(half, apple, at: at(1), effects: &world.effects) == true)

@@ -21,7 +21,7 @@ import Testing
     @Test("holders are not blamed for the time that their owner stood still before it told them")
     mutating func blamesNobodyElse() {
         world.change(1, at: at(100))
-        // The turn began before the change and took 30 ms: they are told at its end.
+        // The turn began before the change and took 30 ms; holders are notified at its end.
         for moment in [99.0, 130] {
             _ = world.rounds.step(&world.sessions, at: at(moment))
             #expect(world.rounds.suspensions == 0, "\(moment) ms")
@@ -193,7 +193,7 @@ import Testing
 
     @Test("a change waits 20 ms and a counted lease at the longest, whatever holders do")
     mutating func isBounded() {
-        // Both go on to ask for leases and obey nothing.
+        // Both holders keep requesting leases but acknowledge no invalidation.
         var now = 100.0
         world.change(1, at: at(now))
         var (first, second) = (world.annSession, world.bobSession)
@@ -209,7 +209,7 @@ import Testing
             }
             if world.step(at: at(now)) == [apple] { ended = now }
         }
-        // Asked for a last time 20 ms after the order, counted 505 ms from there.
+        // The last renewal is 20 ms after the invalidation, and lasts 505 ms.
         #expect(ended.map { (620.0...626).contains($0) } == true, "\(now)")
     }
 }
