@@ -267,6 +267,7 @@ public struct InvalidationRounds: Sendable {
         var ended: [KeyHash] = []
         sessions.observe(now)
         for value in rounds {
+            assert(keys[value]?.round != nil, "a key is listed without a round in progress")
             guard var key = keys[value], var round = key.round else { continue }
             let hash = KeyHash(value: value)
             round.waiting.removeAll { sessions.end(of: $0.session, $0.id, at: now) == nil }
@@ -283,6 +284,11 @@ public struct InvalidationRounds: Sendable {
             {
                 for silent in round.waiting { sessions.ban(silent.session, silent.id, at: now) }
             }
+            assert(
+                round.waiting.allSatisfy {
+                    guard let until = round.suspendedUntil else { return true }
+                    return sessions.end(of: $0.session, $0.id, at: now) ?? until <= until
+                }, "a session was extended after its round was suspended")
             if now > round.began { round.isAwaited = true }
             key.round = round
             if round.isOver(at: now) { ended.append(hash) }
@@ -354,6 +360,7 @@ public struct InvalidationRounds: Sendable {
     private mutating func begin(
         _ key: inout Key, _ hash: KeyHash, at now: Instant, _ effects: inout [Effect]
     ) {
+        assert(key.round == nil, "a key has two rounds at once")
         rounds.append(hash.value)
         roundCount &+= 1
         key.round = Round(id: nextID, waiting: key.holders, began: now)
@@ -366,6 +373,14 @@ public struct InvalidationRounds: Sendable {
     }
 
     private mutating func set(_ key: Key, _ hash: KeyHash) {
+        assert(key.queue.isEmpty || key.round != nil, "commands are queued without a round")
+        assert(!key.queue.isEmpty || key.queuedBytes == 0, "an empty queue has a size")
+        assert(
+            key.round?.waiting.allSatisfy(key.holders.contains) ?? true,
+            "a round waits for a node that holds no copy")
+        assert(
+            key.round.map { !$0.hasLent || $0.suspendedUntil != nil } ?? true,
+            "a copy was lent before its round was suspended")
         let isNeeded =
             !key.holders.isEmpty || key.round != nil || !key.queue.isEmpty || key.uploads > 0
         keys[hash.value] = isNeeded ? key : nil

@@ -21,6 +21,7 @@ public struct LeaseCells: Sendable {
     ///   - count: The number of cells.
     ///   - coversAll: True to serve copies regardless of their lease.
     public init(at address: UInt, count: Int, coversAll: Bool = false) {
+        assert(address.isMultiple(of: 8), "the cells are not aligned for atomic access")
         start = address
         self.coversAll = coversAll
         for slot in 0..<count { set(slot, ReadLease()) }

@@ -53,6 +53,9 @@ public struct ReadLease: Equatable, Sendable {
         let counted = nanoseconds - nanoseconds * ReadSessions.driftPercent / 100
         let end = Instant(nanoseconds: echo.nanoseconds + counted)
         self.end = grant.session == session ? max(self.end, end) : end
+        assert(
+            self.end.nanoseconds <= echo.nanoseconds + ReadSessions.longestLease,
+            "a lease lasts longer than the longest lease, counted from its request")
         first = min(first ?? grant.session, grant.session)
         session = grant.session
     }

@@ -142,6 +142,12 @@ public struct ReadSessions: Sendable {
             nextNumber &+= 1
         }
         let last = holders[place].sessions.count - 1
+        assert(last < Self.sessionLimit, "a holder has \(last + 1) sessions")
+        assert(!holders[place].sessions[last].isClosed, "a closed session is extended")
+        assert(
+            holders[place].sessions[..<last].allSatisfy {
+                $0.isClosed && $0.number < holders[place].sessions[last].number
+            }, "only a holder's newest session may be open")
         let counted = nanoseconds + nanoseconds * Self.driftPercent / 100 + 1
         let end = Instant(nanoseconds: now.nanoseconds + counted)
         holders[place].sessions[last].end = max(holders[place].sessions[last].end, end)
@@ -219,6 +225,8 @@ public struct ReadSessions: Sendable {
             let index = holders[place].sessions.firstIndex(where: { $0.number == session }),
             holders[place].sessions[index].isLate
         else { return }
+        assert(holders[place].sessions[index].isClosed, "a late session is still open")
+        assert(bans.contains(holders[place].ban), "a ban of \(holders[place].ban) ns")
         holders[place].sessions[index].isLate = false
         if holders[place].isForgiven(at: now, bans) { holders[place].ban = bans.lowerBound }
         holders[place].bannedUntil = Instant(
@@ -260,6 +268,9 @@ public struct ReadSessions: Sendable {
     public mutating func isRecallDone(at now: Instant) -> Bool {
         observe(now)
         let left = recalled.filter { end(of: $0.session, $0.holder, at: now) != nil }
+        assert(
+            !left.contains { mayKeep($0.holder, session: $0.session, at: now) },
+            "a recalled session still gets copies")
         recalled = left
         return left.isEmpty && now >= knowsAll
     }

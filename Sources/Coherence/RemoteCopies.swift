@@ -87,6 +87,7 @@ public struct RemoteCopies: Sendable {
 
     private mutating func charge(_ bytes: Int) {
         byteCount += bytes
+        assert(byteCount >= 0, "more bytes were released than charged: \(byteCount)")
         budget?.add(bytes)
     }
 
@@ -196,6 +197,10 @@ public struct RemoteCopies: Sendable {
     public mutating func sweep(
         at now: Instant, _ isOver: (Int32, UInt64) -> Bool
     ) -> [Stored] {
+        assert(copies.count <= Self.copyLimit, "\(copies.count) copies and fetches")
+        assert(
+            byteCount == copies.values.reduce(0) { $0 + ($1.fetch == 0 ? $1.byteCount : 0) },
+            "\(byteCount) bytes are charged, which is not the size of the stored copies")
         guard !copies.isEmpty else { return [] }
         var gone: [Stored] = []
         for hash in copies.keys.sorted() {

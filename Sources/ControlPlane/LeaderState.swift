@@ -188,6 +188,7 @@ struct LeaderState: Sendable {
             sweptFlush: request.sweptFlush, lastGranted: beganAt,
             hasDisk: request.mayVote || request.willVote)
         entries.insert(entry, at: next)
+        assert(zip(entries, entries.dropFirst()).allSatisfy { $0.id < $1.id }, "entries unsorted")
     }
 
     /// Returns true if a node has consistently reported for a short while that it may vote.
@@ -204,6 +205,7 @@ struct LeaderState: Sendable {
 
     /// Records that a node has a lease until `end`.
     mutating func grant(_ id: NodeID, until end: Instant, at now: Instant) {
+        assert(position(id) != nil, "the lease of \(id) would not be recorded")
         guard let position = position(id) else { return }
         entries[position].end = max(entries[position].end, end)
         entries[position].lastGranted = now
@@ -226,6 +228,8 @@ struct LeaderState: Sendable {
         var due = dueFlush ?? latest
         if let next = nextFlush, now >= next.due { (due, nextFlush) = (next.number, nil) }
         if nextFlush == nil, latest > due { nextFlush = (latest, now.advanced(by: patience)) }
+        assert(due >= dueFlush ?? 0, "the flush that a lease requires fell to \(due)")
+        assert(nextFlush.map { $0.number > due } ?? true, "the next flush is already required")
         dueFlush = due
         return known >= due
     }
@@ -264,6 +268,7 @@ struct LeaderState: Sendable {
                 || entries.contains { now < $0.end && $0.installedEpoch < epoch }
         }
         guard let entry = entry(id) else { return now < knowsAll }
+        assert(entry.end >= knowsAll, "\(id) may still have a lease from an earlier leader")
         return now < entry.end && entry.installedEpoch < epoch
     }
 
