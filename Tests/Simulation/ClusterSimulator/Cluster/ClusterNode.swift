@@ -91,6 +91,8 @@ final class ClusterProcess {
     /// Writes that are not on disk yet.
     var writes: [Write] = []
     var isSyncing = false
+    /// True while a drill keeps syncs from completing, or new tables from reaching the loops.
+    var (isDiskHeld, areTablesHeld) = (false, false)
 
     init(_ control: ControlPlaneInstance, _ memory: ClusterMemory, machine: Int, life: UInt64) {
         self.life = life

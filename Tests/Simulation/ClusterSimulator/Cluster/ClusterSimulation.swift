@@ -46,6 +46,8 @@ enum ClusterSimulation {
             try cluster.rejoin()
             try cluster.returnWarm()
             try cluster.interruptDrain()
+            try cluster.flushAheadOfLeader()
+            try cluster.renewLate()
             try cluster.shutDown()
         } catch {
             violation = Violation(

@@ -76,6 +76,7 @@ extension WholeCluster {
         else {
             return
         }
+        guard !process.isDiskHeld else { return world.schedule(action, after: 1_000_000) }
         guard !node.machine.failsNextSync else {
             world.coverage.add(.syncErrors)
             world.note("\(node.name) sync fails")

@@ -23,6 +23,8 @@ struct ClusterSteward {
     var lost: [String] = []
     var nextTicket: UInt64 = 1
     var flushes: [Flush] = []
+    /// The most recent answer.
+    var lastAnswer: (ticket: UInt64, answer: Answer)?
     /// The time until which a node may be leaving; only one voter leaves at a time.
     var leavingUntil: Int64 = 0
 }
@@ -324,6 +326,7 @@ extension WholeCluster {
     ) {
         guard ticket < LockClient.firstTicket else { return lockAnswered(ticket, answer) }
         world.note("\(node.name) answers request \(ticket): \(answer)")
+        steward.lastAnswer = (ticket, answer)
         guard let position = steward.flushes.firstIndex(where: { $0.ticket == ticket }) else {
             return
         }

@@ -12,6 +12,7 @@ extension WholeCluster {
     mutating func install(
         _ news: TableNews, on node: ClusterNode, _ process: ClusterProcess
     ) throws(Finding) {
+        try judgeBounds(of: news.topology, on: node)
         try judge(news.topology, of: node)
         guard let next = process.tables.add(news) else { return world.coverage.add(.tablesQueued) }
         try tellLoops(next, on: node, process)
@@ -54,6 +55,7 @@ extension WholeCluster {
         guard let process = process(address), !postpone(action, for: address.machine) else {
             return
         }
+        guard !process.areTablesHeld else { return world.schedule(action, after: 5_000_000) }
         process.loops[address.loop].nextTable = process.table
         wake(address, after: delays.within(1_000...50_000))
     }

@@ -48,7 +48,9 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case fillsAwaited, fillsEnded
     // Whole nodes: locks.
     case lockGrants, lockWaits, lockRenewals, locksForsaken, lockRetries, locksRefused
-    case fencedWrites, lateWritesRefused, tokensLostWithOwners
+    case fencedWrites, lateWritesRefused, tokensLostWithOwners, locksRenewedLate
+    // Whole nodes: a leader that applies entries after its followers.
+    case readsAtLaggingLeaders
 }
 
 extension CoverageEvent {
@@ -112,5 +114,6 @@ extension CoverageEvent {
         .lateTables, .weightsChanged, .linksStalled, .stragglers, .killsInHandOffs,
         .lockGrants, .lockWaits, .lockRenewals, .locksForsaken, .lockRetries, .locksRefused,
         .fencedWrites, .lateWritesRefused, .tokensLostWithOwners, .leasesOutlived,
+        .locksRenewedLate, .readsAtLaggingLeaders,
     ]
 }

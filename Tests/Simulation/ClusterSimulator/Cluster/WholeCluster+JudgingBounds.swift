@@ -1,0 +1,44 @@
+// Checks that a key's items become invalid when it changes owner without them. The new owner may
+// still store an item from an earlier time, but replies rarely show that.
+
+import Placement
+import Primitives
+
+extension WholeCluster {
+    /// Compares a table that is seen for the first time with the one before it.
+    ///
+    /// Earlier versions of a key may stay valid only if its new owner has the latest one.
+    func judgeBounds(of topology: Topology, on node: ClusterNode) throws(Finding) {
+        guard topologies[topology.epoch] == nil, let previous = topologies[topology.epoch - 1]
+        else { return }
+        let (before, after): (RoutingTable, RoutingTable)
+        do throws(PlacementError) {
+            before = try RoutingTable(previous, for: node.id)
+            after = try RoutingTable(topology, for: node.id)
+        } catch { throw Finding("every topology makes a table", "\(node.name): \(error)") }
+        for key in keys.indices {
+            let bytes = keys[key]
+            let route = after.route(bytes.span.bytes, hashes[key])
+            let owner = topology.members[Int(route.owner)]
+            let loser = previous.members[Int(before.route(bytes.span.bytes, hashes[key]).owner)]
+            guard owner.id != loser.id || owner.incarnation != loser.incarnation,
+                after.minVersion(route) < Version(epoch: topology.epoch, counter: 0)
+            else { continue }
+            let handOff = previous.handOffs.first {
+                ArcSet($0.arcs, on: ring.kind).contains(bytes.span.bytes, hashes[key])
+            }
+            let isHandedOver = topology.handOffs.contains {
+                $0.id == handOff?.id && $0.phase == .switched && $0.target == owner.id
+            }
+            // The target of a switched hand-off may have exited without the final changes.
+            let isInherited =
+                owner.id == loser.id && owner.heirOf == loser.incarnation
+                && handOff?.phase != .switched
+            guard !isHandedOver, !isInherited else { continue }
+            throw Finding(
+                "a key that moves without its item starts empty",
+                "table \(topology.epoch) moves key-\(key) from \(loser.name) to \(owner.name),"
+                    + " and version \(after.minVersion(route).value) stays valid")
+        }
+    }
+}
