@@ -68,7 +68,7 @@ extension MetricList {
         let commands = CommandGroup.allCases.filter { $0 != .indexGrowth }
         add(
             "kiln_command_duration_seconds",
-            "Command latency on this node, from the last receive of a loop's turn to its last"
+            "Command latency on this node, from a loop iteration's last receive to its last"
                 + " send. A forwarded command counts only until it is sent on.",
             histograms: commands.map { group in
                 LatencyCounts(group, .here, shared).samples(labels: [("command", "\(group.word)")])

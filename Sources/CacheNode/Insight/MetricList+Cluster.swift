@@ -19,7 +19,7 @@ extension MetricList {
         counter(
             "kiln_serve_leases_lost_total", "Times the node lost its serve lease.",
             figures.counters.leasesLost)
-        gauge("kiln_epoch", "Epoch of the control thread's routing table.", figures.epoch)
+        gauge("kiln_epoch", "Epoch of this node's newest routing table.", figures.epoch)
         add(
             "kiln_members",
             "Members by state as this node sees them, including itself but not near nodes.",
@@ -38,45 +38,45 @@ extension MetricList {
             [("copying", figures.handOffsCopying), ("switched", figures.handOffsSwitched)])
         add(
             "kiln_handoff_total",
-            "Finished hand-offs in the cluster; the outcome lost means items were lost.", .counter,
+            "Finished hand-offs in the cluster. Those with outcome=lost have lost items.", .counter,
             by: "outcome",
             [
                 ("completed", counts.handOffsCompleted), ("aborted", counts.handOffsAborted),
                 ("lost", counts.handOffsLost),
             ])
         gauge(
-            "kiln_handoff_paused", "Whether rebalancing is paused.",
+            "kiln_handoff_paused", "1 if rebalancing is paused.",
             figures.isRebalancingPaused ? 1 : 0)
-        gauge("kiln_handoff_draining", "Members that are draining.", figures.draining)
+        gauge("kiln_handoff_draining", "Members drained or being drained.", figures.draining)
     }
 
     private mutating func addRaft(_ figures: ClusterFigures) {
-        gauge("kiln_raft_term", "The current term.", figures.term)
+        gauge("kiln_raft_term", "The current Raft term.", figures.term)
         let roles: [RaftInstance.Role.Kind] = [.follower, .preCandidate, .candidate, .leader]
         add(
             "kiln_raft_role", "1 for this node's current Raft role.", .gauge, by: "role",
             roles.map { ($0.rawValue, $0.rawValue == figures.role ? 1 : 0) })
         gauge(
-            "kiln_raft_leader_known", "Whether the node knows the leader.",
+            "kiln_raft_leader_known", "1 if the node knows the leader.",
             figures.leader == nil ? 0 : 1)
         counter(
             "kiln_raft_leader_changes_total", "Leader changes, including losses of the leader.",
             figures.counters.leaderChanges)
         gauge("kiln_raft_voters", "Voting members.", figures.voters.voters)
-        gauge("kiln_raft_commit_index", "The last committed entry.", figures.commitIndex)
-        gauge("kiln_raft_last_index", "The last entry of this node's log.", figures.lastIndex)
+        gauge("kiln_raft_commit_index", "Last committed Raft log index.", figures.commitIndex)
+        gauge("kiln_raft_last_index", "Last index in this node's Raft log.", figures.lastIndex)
         gauge(
-            "kiln_raft_snapshot_index", "The last entry that the snapshot covers.",
+            "kiln_raft_snapshot_index", "Last Raft log index that the snapshot covers.",
             figures.snapshotIndex)
     }
 
     private mutating func addGossip(_ figures: ClusterFigures) {
         let counts = figures.counters
         add(
-            "kiln_gossip_datagrams_total", "Datagrams between nodes.", .counter, by: "direction",
+            "kiln_gossip_datagrams_total", "Gossip datagrams.", .counter, by: "direction",
             [("in", counts.datagramsReceived), ("out", counts.datagramsSent)])
         add(
-            "kiln_gossip_bytes_total", "Bytes of datagrams between nodes.", .counter,
+            "kiln_gossip_bytes_total", "Bytes of gossip datagrams.", .counter,
             by: "direction",
             [("in", counts.datagramBytesReceived), ("out", counts.datagramBytesSent)])
         counter(

@@ -12,7 +12,7 @@ extension MetricList {
             "kiln_build_info", "The version of the build.", .gauge, by: "version",
             [(KilnVersion.current, 1)])
         gauge(
-            "kiln_ready", "Whether the node is serving its keys.",
+            "kiln_ready", "1 if the node is serving its keys.",
             view.reasonNotReady == nil ? 1 : 0)
         addLoops(shared, totals)
         addMemory(totals)
@@ -26,7 +26,7 @@ extension MetricList {
 
     private mutating func addLoops(_ shared: NodeShared, _ totals: NodeTotals) {
         counter("kiln_keys_total", "Keys looked up or changed on this node.", totals[.keys])
-        counter("kiln_loop_turns_total", "Turns of the event loops.", totals[.turns])
+        counter("kiln_loop_turns_total", "Iterations of the event loops.", totals[.turns])
         counter(
             "kiln_protocol_errors_total", "Commands rejected with a protocol error.",
             totals[.protocolErrors])
@@ -60,13 +60,13 @@ extension MetricList {
     private mutating func addMemory(_ totals: NodeTotals) {
         let store = totals.store
         add(
-            "kiln_memory_bytes", "Memory under the limit, by what it is used for.", .gauge,
+            "kiln_memory_bytes", "Memory that counts against the limit, by use.", .gauge,
             by: "kind",
             [
                 ("items", store.liveBytes), ("dead", store.deadBytes), ("index", store.indexBytes),
                 ("uploads", store.pendingBytes), ("buffers", Int(clamping: totals[.bufferBytes])),
             ])
-        counter("kiln_merges_total", "Merges of segments to make room.", store.merges)
+        counter("kiln_merges_total", "Segment merges to free memory.", store.merges)
         counter(
             "kiln_compactions_total", "Merges that only removed dead bytes.", store.compactions)
     }
