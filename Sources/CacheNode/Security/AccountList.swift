@@ -47,7 +47,7 @@ struct AccountList: Sendable {
             else { throw line.problem("this user has a line already") }
             accounts += found
         }
-        guard !accounts.isEmpty else { throw TextProblem(reason: "it names nobody") }
+        guard !accounts.isEmpty else { throw TextProblem(reason: "it lists no users") }
         self.key = key
         self.accounts = accounts
         names = accounts.map { Self.code($0.name, key) }

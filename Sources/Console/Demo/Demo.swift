@@ -47,7 +47,7 @@ public struct Demo {
         try cluster.show(["hotkeys", "-n", "3"], asking: 1)
         if let key = try cluster.hottestKey(asking: 1) {
             try Terminal.write("\n" + readers(of: key).text(styled: Terminal.isStyled))
-            try say("Copies are never stale: a write invalidates them first. Why it has copies:")
+            try say("Writes invalidate copies, so none is stale. Here is why the key was copied:")
             try cluster.show(["why", key.key], asking: 2)
         }
         cluster.interrupt(crowd)

@@ -110,7 +110,7 @@ struct WaitingCause {
         }
         if let open = links.first(where: \.isOpen), failures.isEmpty {
             return "\(open.address) answers, but cannot reach this node at \(own.text), which is"
-                + " what others are told: check --advertise and --peer-listen"
+                + " its advertised address: check --advertise and --peer-listen"
         }
         guard failures.isEmpty else { return failures.joined(separator: "; ") }
         return "no node of --join has answered yet"

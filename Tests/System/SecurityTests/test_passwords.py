@@ -340,7 +340,7 @@ def test_reloads_under_load(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        ("", "names nobody"),
+        ("", "lists no users"),
         ("bob\n", "line 1"),
         ("a:b\nbob:\n", "line 2"),
         ("b c:d\n", "spaces"),
