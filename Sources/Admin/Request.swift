@@ -1,4 +1,4 @@
-// An HTTP request, as far as the admin pages look at it.
+// The parts of an HTTP request that the admin pages use.
 internal import NIOHTTP1
 
 /// The method, path, query and credentials of a request.

@@ -26,8 +26,9 @@ extension ControlPlaneInstance {
             let hurry = settings.unsettledAskMilliseconds * max(4, topology.members.count) / 4
             askAt = now.advanced(by: .milliseconds(min(hurry, settings.leaseAskMilliseconds)))
         }
-        // Never report more as swept than is known: shards may sweep before copies are recalled,
-        // and a flush that the cluster forgot by then would count as missed.
+        // Never report a flush as swept before reporting it as known. Shards may sweep before
+        // copies are recalled, and if the cluster forgot the flush by then, it would count as
+        // missed.
         let request = LeaseRequest(
             clock: now.nanoseconds, life: identity.life, installedEpoch: installedEpoch,
             settledEpoch: settled.epoch, mayVote: hasDisk && !identity.isVoteVoid,

@@ -106,7 +106,7 @@ extension ControlPlaneInstance {
     /// while.
     ///
     /// The delay matters if more nodes start than expected: some may have just founded a cluster,
-    /// and that news must arrive first.
+    /// and this node must learn of it first.
     mutating func foundIfExpected(at now: Instant, _ effects: inout [Effect]) {
         guard case .expect(let count, _, let ring) = start, identity.cluster == 0,
             swim.cluster == 0

@@ -14,11 +14,11 @@ public import SWIM
 
 /// One node's control plane as a pure value.
 ///
-/// The shell feeds it an ``Input`` and the time, with an ``Input/tick`` about every 10 ms. It
-/// appends ``Effect`` values, which the shell carries out in order and without delay. Effects that
+/// The caller feeds it an ``Input`` and the time, with an ``Input/tick`` about every 10 ms. It
+/// appends ``Effect`` values, which the caller carries out in order and without delay. Effects that
 /// depend on a disk write are held back here until ``Input/persisted``.
 public struct ControlPlaneInstance: Sendable {
-    /// Reports and requests of the shell to the instance.
+    /// Reports and requests of the caller to the instance.
     public enum Input: Sendable {
         /// Time has passed.
         case tick
@@ -58,7 +58,7 @@ public struct ControlPlaneInstance: Sendable {
         case leave
     }
 
-    /// Actions that the instance asks the shell to carry out.
+    /// Actions that the instance asks the caller to carry out.
     public enum Effect: Sendable {
         /// Write this durably, then report ``Input/persisted``; no write is retried after a
         /// failure.

@@ -39,7 +39,7 @@ public enum Event: Equatable, Sendable {
     case voteGivenUp
     /// A key was pinned or unpinned.
     case pinChanged(Command)
-    /// An operator changed an override of rebalancing.
+    /// An operator changed a drain, a weight or the pause of rebalancing.
     case steered(OperatorOverrides.Change)
     /// The items under these prefixes were invalidated.
     case flushed([[UInt8]])

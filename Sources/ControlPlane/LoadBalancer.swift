@@ -204,7 +204,8 @@ extension LoadBalancer {
         return pieces
     }
 
-    /// Returns the bounds on a member's ring share within which rebalancing will not undo a move.
+    /// Returns the range of ring shares that a member may have without triggering rebalancing,
+    /// which would undo a load-balancing move.
     private static func bounds(_ part: Double, margin: Double = 0) -> ClosedRange<Double> {
         let least = (Double(Rebalancing.trigger.floorPercent) + margin) / 100
         let most = (Double(Rebalancing.trigger.capPercent) - margin) / 100

@@ -44,7 +44,7 @@ public struct Message: Equatable, Sendable {
 
     /// True if a lease or lock timer starts when the message is received.
     ///
-    /// The shell must read the clock after such a message arrives, or the timer could expire too
+    /// The caller must read the clock after such a message arrives, or the timer could expire too
     /// early.
     public var isTimed: Bool {
         switch body {

@@ -7,7 +7,7 @@ package import Primitives
 public struct Pin: Equatable, Sendable {
     /// The allowed number of copies, limited to what status reports can list.
     public static let copiesRange = 1...64
-    /// Bytes of a key, at most: memcached's limit.
+    /// The maximum key length, which is memcached's limit.
     static let keyBytes = 250
 
     /// The key.

@@ -10,11 +10,11 @@ extension ControlPlaneInstance {
         public var swim = SWIMInstance.Settings()
         /// The Raft settings.
         public var raft = RaftInstance.Settings()
-        /// The number of voters; 0 chooses 1 for fewer than 3 nodes, 3 for fewer than 7, and else
-        /// 5.
+        /// The number of voters; 0 chooses 1 for fewer than 3 nodes, 3 for fewer than 7, and 5
+        /// otherwise.
         public var voters = 0
 
-        /// Milliseconds between two requests for the serve lease: four fit into a lease.
+        /// The interval between serve lease requests, chosen so that four fit in one lease.
         public var leaseAskMilliseconds = 400
         /// Milliseconds between lease requests while an ownership change is unsettled, scaled up
         /// for clusters of more than four nodes.
@@ -33,13 +33,13 @@ extension ControlPlaneInstance {
         public var comebackLimitMilliseconds = 300_000
         /// Milliseconds that a voter must be dead before another one takes its place.
         public var voterPatienceMilliseconds = 30_000
-        /// Milliseconds that the third node with a disk stays out of the table, at most, until it
-        /// can become a voter, which takes about 0.2 s unless a disk is slow.
+        /// The longest time that the third node with a disk is kept out of the table while it
+        /// becomes a voter, which takes about 0.2 s unless a disk is slow.
         public var thirdVoterMilliseconds = 2_000
         /// Milliseconds that a leader's disk may stall before another server should take over.
         public var diskPatienceMilliseconds = 1_000
-        /// Milliseconds for which a new leader stays despite a slow disk, because elections need
-        /// disks too.
+        /// The time for which a new leader stays in office despite a slow disk, because an election
+        /// also needs disk writes.
         public var diskTrialMilliseconds = 15_000
         /// Milliseconds between member removals, which limits the damage of a wrong decision.
         public var removalMilliseconds = 50
@@ -48,20 +48,20 @@ extension ControlPlaneInstance {
         /// True if arcs move with their items by hand-off; otherwise new members take over empty
         /// arcs.
         public var movesItems = false
-        /// Milliseconds allowed for news of an existing cluster to reach a node about to found one.
+        /// The time that a node waits before founding a cluster, in case one already exists.
         public var newsMilliseconds = 1_000
-        /// Milliseconds in which founding nodes get their shares without hand-offs; items stored
-        /// meanwhile may be lost.
+        /// The period after founding in which nodes get their shares without hand-offs; items
+        /// stored during it may be lost.
         public var foundingMilliseconds = 10_000
         /// The maximum backoff after a failed hand-off, in milliseconds; it doubles from one
         /// second.
         public var handOffPauseLimitMilliseconds = 60_000
         /// Milliseconds that rebalancing waits for a lost member, which may return with its items.
         public var returnMilliseconds = 30_000
-        /// Milliseconds in which a node must learn of a prefix flush to keep getting leases; longer
-        /// than recalling copies can take.
+        /// The time that a node has to acknowledge a prefix flush before the leader stops renewing
+        /// its lease; it must exceed the time needed to invalidate copies.
         public var flushPatienceMilliseconds = 600
-        /// The minimum milliseconds for which the latest prefix flushes are remembered.
+        /// The minimum time for which the latest prefix flushes are remembered.
         public var flushMemoryMilliseconds = 10_000
         /// The newest peer protocol version that this node supports.
         public var protocolVersion: UInt16 = 1

@@ -35,7 +35,7 @@ public struct TableInstaller: Sendable {
     /// The epoch in which all shards issue versions.
     public private(set) var adoptedEpoch: UInt64 = 0
 
-    /// Creates the installer of a node whose loops have no table.
+    /// Creates an installer for a node whose event loops have no routing table yet.
     public init() {}
 
     /// True while a table is being installed.

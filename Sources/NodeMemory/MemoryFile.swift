@@ -218,7 +218,7 @@ package final class MemoryFile: Sendable {
         markInUse()
     }
 
-    /// Marks the file so that a copy made from now on can be told from the original.
+    /// Marks the file so that a copy made from now on can be distinguished from the original.
     private func markInUse() {
         guard let descriptor, path != ServiceManager.name else {
             header.isMarked = false

@@ -1,5 +1,5 @@
-// The members of a cluster. They change one at a time: any majority before and any after then share
-// a server, so no two leaders can be elected apart (dissertation section 4.1). The only voter may
+// The members of a cluster. Members change one at a time, so any old majority overlaps any new one
+// and two leaders cannot be elected independently (dissertation section 4.1). The only voter may
 // also promote two learners at once; RaftInstance+Membership.swift explains why that is safe.
 
 public import Primitives
@@ -30,10 +30,10 @@ extension RaftInstance {
         /// All members, voters first.
         public var members: [NodeID] { voters + learners }
 
-        /// The number of voters that decide.
+        /// The number of voters that make a majority.
         public var quorum: Int { voters.count / 2 + 1 }
 
-        /// Returns true if a majority of the voters is among `nodes`; never without voters.
+        /// Returns true if a majority of the voters is among `nodes`; false if there are no voters.
         public func isQuorum(_ nodes: [NodeID]) -> Bool {
             voters.count { nodes.contains($0) } >= quorum
         }

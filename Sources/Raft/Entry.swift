@@ -13,7 +13,7 @@ extension RaftInstance {
     public struct Entry: Equatable, Sendable {
         /// The content of an entry.
         public enum Payload: Equatable, Sendable {
-            /// Nothing: a new leader's first entry, which commits those of earlier terms (5.4.2).
+            /// A no-op: a new leader's first entry, which commits those of earlier terms (5.4.2).
             case noOperation
             /// A state machine command, opaque to this module.
             case command([UInt8])
@@ -35,8 +35,8 @@ extension RaftInstance {
             self.payload = payload
         }
 
-        /// The approximate size of the entry in memory and in a message: its bytes and 16 for the
-        /// rest.
+        /// The approximate size of the entry in memory and in a message: its payload plus 16 bytes
+        /// of overhead.
         var weight: Int {
             switch payload {
             case .noOperation: 16

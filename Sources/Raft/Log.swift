@@ -84,7 +84,7 @@ extension RaftInstance {
             entries.suffix(Int(lastIndex - index)).reduce(0) { $0 + $1.weight }
         }
 
-        /// The last index at most `limit` whose term is at most `term`.
+        /// The highest index up to `limit` whose term is at most `term`.
         ///
         /// A follower whose log has an entry of `term` at `limit` may agree with this log up to
         /// there.
@@ -94,7 +94,7 @@ extension RaftInstance {
             return index
         }
 
-        /// The first entry of the term that the entry at `index` has, as far as the log reaches.
+        /// The first entry still in the log that has the same term as the entry at `index`.
         func firstIndex(ofTermAt index: LogIndex) -> LogIndex {
             guard let term = term(at: index) else { return baseIndex + 1 }
             var first = index

@@ -29,8 +29,8 @@ extension RaftInstance {
         /// - Parameters:
         ///   - bytes: The segment's bytes.
         ///   - isLast: True if no segment follows: only the last one may end in a torn record.
-        /// - Returns: The number of valid bytes. It is below the segment's length where the last
-        ///   record is torn: the file is to be cut there. It is 0 where not even the segment's
+        /// - Returns: The number of valid bytes. It is below the segment's length if the last
+        ///   record is torn: the file must be truncated there. It is 0 if not even the segment's
         ///   beginning was written.
         /// - Throws: ``RaftError`` if a record that was safely on disk is damaged or missing.
         public mutating func read(
@@ -116,7 +116,7 @@ extension RaftInstance.LogRecord {
 
     /// Reads a record's content.
     ///
-    /// - Throws: ``ProtobufError`` if the bytes are no record.
+    /// - Throws: ``ProtobufError`` if the bytes are not a record.
     public init(protobuf bytes: [UInt8]) throws(ProtobufError) {
         var reader = ProtobufReader(bytes)
         var record: Self?

@@ -16,12 +16,12 @@ extension RaftInstance {
     /// Returns true if this server is the leader or heard from it within the minimum election
     /// timeout.
     ///
-    /// A loyal server refuses to vote for other candidates.
+    /// During that time, the server refuses to vote for other candidates.
     func isLoyal(at now: Instant) -> Bool {
         role == .leader || now < loyalUntil
     }
 
-    /// True if this server may stand for election.
+    /// True if this server may start an election.
     ///
     /// That includes a voter that an uncommitted change removes. It "might still be needed"
     /// (dissertation 4.2.2): if only its log has the change, no other server can win its vote.

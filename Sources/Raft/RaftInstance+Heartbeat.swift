@@ -35,7 +35,7 @@ extension RaftInstance {
         var peer = leading.peers[position]
         peer.lastContact = now
         peer.round = max(peer.round, round)
-        // A message may have been lost, or its content forgotten by the follower: send again.
+        // Resend, because a message may have been lost or the follower may have lost its entries.
         if case .probing = peer.mode { peer.mode = .probing(isWaiting: false) }
         leadership?.peers[position] = peer
         resendChunk(toPeerAt: position, at: now, &effects)
@@ -72,8 +72,9 @@ extension RaftInstance {
 
     /// The end of the leader's lease; nil if it has none or does not lead.
     ///
-    /// It counts from the sending of a round that a majority answered: each of these voters is
-    /// loyal for the shortest election timeout from then on, by its own clock (dissertation 6.4.1).
+    /// The lease starts when the leader sent a heartbeat round that a majority answered. Each of
+    /// those voters then refuses other candidates for the minimum election timeout, measured on its
+    /// own clock (dissertation 6.4.1).
     public var leaseEnd: Instant? {
         guard let leading = leadership, !leading.isLeaseVoid,
             let start = leading.start(of: confirmedRound)

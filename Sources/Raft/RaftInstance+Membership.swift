@@ -26,8 +26,8 @@ extension RaftInstance {
     /// Goes from one voter to three in one entry, so that the cluster never depends on two.
     ///
     /// This is the one exception to changing one server at a time. The two new voters are a
-    /// majority without the old one, and yet the old and the new configuration cannot decide apart:
-    /// 1. Only this server can decide anything under the old configuration.
+    /// majority without the old one, but the old and new configurations still cannot make
+    /// conflicting decisions: 1. Only this server can decide anything under the old configuration.
     /// 2. It uses the new one from now on, and its disk has the entry before any other server does.
     /// 3. No later leader removes the entry: a server needs it in its log to be elected.
     mutating func promoteTwo(
@@ -60,7 +60,7 @@ extension RaftInstance {
     /// Forgets removed members once the change is committed.
     ///
     /// A leader that is removed steps down (4.2.2), and tells the voter with the longest log to
-    /// stand for election.
+    /// start an election.
     mutating func leaveIfRemoved(at now: Instant, _ effects: inout [Effect]) {
         guard leadership != nil, log.configurationIndex <= commitIndex else { return }
         let members = configuration.members

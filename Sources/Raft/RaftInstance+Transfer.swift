@@ -13,7 +13,7 @@ extension RaftInstance {
         continueTransfer(with: target, &effects)
     }
 
-    /// Tells the target to stand for election once it has the whole log.
+    /// Tells the target to start an election once it has the whole log.
     mutating func continueTransfer(with node: NodeID, _ effects: inout [Effect]) {
         guard let leading = leadership, let transfer = leading.transfer,
             transfer.target == node, !transfer.isTold, let position = leading.position(of: node),

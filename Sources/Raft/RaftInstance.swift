@@ -7,18 +7,18 @@ public import Primitives
 
 /// One Raft server as a pure value (Ongaro & Ousterhout, Figure 2).
 ///
-/// It reads no clock, disk or socket. The shell feeds it an ``Input`` and the time, a
-/// ``Input/tick`` at least every 10 ms; it appends ``Effect`` values, which the shell carries out
-/// in order. **All effects after a ``Effect/persist(_:)`` wait until that is on disk**, across
-/// steps, too; only ``Effect/sendAtOnce(_:to:)`` may overtake. So the shell keeps one queue of
-/// effects, and the instance never waits: it may be stepped on while the disk works.
+/// It reads no clock, disk or socket. The caller feeds it an ``Input`` and the time, a
+/// ``Input/tick`` at least every 10 ms; it appends ``Effect`` values, which the caller carries out
+/// in order. **All effects after a ``Effect/persist(_:)`` wait until that is on disk**, even in
+/// later steps; only ``Effect/sendAtOnce(_:to:)`` may skip the queue. So the caller keeps one queue
+/// of effects, and the instance never waits: it can take further inputs during a disk write.
 public struct RaftInstance: Sendable {
-    /// An event that the shell reports to the instance.
+    /// An event that the caller reports to the instance.
     public enum Input: Equatable, Sendable {
         /// Time has passed.
         case tick
         /// Time has passed while the disk was busy with this server's writes. The server can
-        /// neither vote nor stand for election meanwhile, so its election timer does not run.
+        /// neither vote nor start an election meanwhile, so its election timer does not run.
         case busy
         /// A message has come from another server.
         case received(Message, from: NodeID)
@@ -45,7 +45,7 @@ public struct RaftInstance: Sendable {
         case restarted(NodeID)
     }
 
-    /// An action that the instance asks the shell to carry out.
+    /// An action that the instance asks the caller to carry out.
     public enum Effect: Equatable, Sendable {
         /// Write this to disk before carrying out later effects. A failure is final: stop the node.
         case persist(Persistence)
@@ -54,7 +54,7 @@ public struct RaftInstance: Sendable {
         /// Send a message now, ahead of effects that wait for the disk, because it promises nothing
         /// about the disk.
         case sendAtOnce(Message, to: NodeID)
-        /// Apply these committed entries, in order; each index comes once, rising by one.
+        /// Apply these committed entries, in order; each index is delivered exactly once.
         case apply([Entry])
         /// Replace the state machine's state; the snapshot contains all entries before its end.
         case restore(Snapshot)
@@ -66,7 +66,7 @@ public struct RaftInstance: Sendable {
         /// machine needs to detect that.
         case proposalAnswered(ticket: UInt64, ProposalOutcome)
         /// Answer the read from the state machine as it is now: it has all entries up to `index`,
-        /// and so all that were committed when the read was asked for.
+        /// and so all that were committed when the read was requested.
         case readReady(ticket: UInt64, index: LogIndex)
         /// The read cannot be answered.
         case readFailed(ticket: UInt64, Rejection)
@@ -101,7 +101,7 @@ public struct RaftInstance: Sendable {
         }
     }
 
-    /// The state that is reported to the shell whenever it changes.
+    /// The state that is reported to the caller whenever it changes.
     public struct Status: Equatable, Sendable {
         /// The current term.
         public var term: Term
@@ -119,10 +119,10 @@ public struct RaftInstance: Sendable {
     var random: SeededGenerator
     /// Term and vote (Figure 2, "Persistent state").
     public internal(set) var hardState: HardState
-    /// The servers that have voted for this one in the term of ``hardState``, since it stood for
-    /// election.
+    /// The servers that have voted for this one in the term of ``hardState``, since it became a
+    /// candidate.
     ///
-    /// With slow disks, votes may come after it has begun to ask for the next term. They still
+    /// With slow disks, votes may arrive after the pre-vote for the next term has begun. They still
     /// count.
     var ballots: [NodeID] = []
     /// The role of this server in the term of ``hardState``.
@@ -157,7 +157,7 @@ public struct RaftInstance: Sendable {
     var nextSequence: UInt64 = 1
     /// Reads that wait until the entry at their index is applied.
     var ripeningReads: [RipeningRead] = []
-    /// The applied index at which a snapshot was last asked for.
+    /// The applied index at which a snapshot was last requested.
     var snapshotAskedAt: LogIndex
 
     var lastInstant: Instant
@@ -171,7 +171,7 @@ public struct RaftInstance: Sendable {
     ///   - state: The state read from disk, or ``PersistedState/founding(voters:data:)``. The
     ///     state machine must be in the state of its snapshot.
     ///   - settings: Times and limits.
-    ///   - seed: For election timeouts and the names of requests; another one at each start.
+    ///   - seed: Seeds election timeouts and request IDs; it must differ at each start.
     ///   - now: The time.
     /// - Throws: ``RaftError`` when the log has gaps or the settings contradict each other.
     public init(
@@ -257,7 +257,7 @@ public struct RaftInstance: Sendable {
     }
 }
 
-// State for the shell, for invariants and for operators.
+// State for the caller, for invariants and for operators.
 extension RaftInstance {
     /// The current term.
     public var term: Term { hardState.term }

@@ -1,5 +1,5 @@
-// Times and limits. Each limit is there so that one slow or hostile server costs the others bounded
-// memory and time.
+// Timeouts and limits. The limits bound the memory and time that one slow or hostile server can
+// cost the others.
 
 import Primitives
 
@@ -15,64 +15,65 @@ extension RaftInstance {
         /// A follower starts an election if it has not heard from a leader for this long. The
         /// timeout is randomized each time, so that servers rarely start at once (section 5.2).
         ///
-        /// The lower bound also sets how long voters stay loyal to a leader, how long a leader
-        /// remains without a majority, and the length of the leader's lease.
+        /// The lower bound also sets how long a voter refuses other candidates after hearing from
+        /// the leader, how long a leader stays in office without a majority, and the length of its
+        /// lease.
         public var electionMilliseconds = 300...600
 
         /// The maximum clock drift, in thousandths.
         public var clockDriftPerMille = 10
 
-        /// True if the leader answers reads by its lease, without asking a majority.
+        /// True if the leader may answer reads while its lease is valid, without asking a majority.
         ///
-        /// Off by default: it is safe only while clocks keep to ``clockDriftPerMille``.
+        /// This is off by default, because it is safe only if clock drift stays within
+        /// ``clockDriftPerMille``.
         public var readsByLease = false
 
-        /// True if this server may vote and stand for election.
+        /// True if this server may vote and start an election.
         ///
         /// A server without a disk must not, unless it is the only one.
         public var mayVote = true
 
-        /// Bytes of a command, at most; longer ones are refused.
+        /// The maximum size of a command; longer commands are refused.
         public var payloadLimitBytes = 1 << 20
 
-        /// Bytes of appended but uncommitted commands, at most; proposals beyond it are `busy`.
+        /// The maximum total size of uncommitted commands; further proposals fail with `busy`.
         public var uncommittedLimitBytes = 8 << 20
 
-        /// Bytes of entries in one append message, at most; a larger single entry goes alone.
+        /// The maximum bytes of entries per append message; a larger entry is sent by itself.
         public var appendLimitBytes = 64 << 10
-        /// Entries in one append message, at most.
+        /// The maximum number of entries in one append message.
         public var appendLimitEntries = 256
 
-        /// Append messages in flight to one follower, at most.
+        /// The maximum number of append messages in flight to one follower.
         public var inFlightLimitMessages = 32
-        /// Bytes of append messages in flight to one follower, at most.
+        /// The maximum total size of the append messages in flight to one follower.
         public var inFlightLimitBytes = 1 << 20
 
-        /// Bytes of a snapshot in one message.
+        /// The size of the chunks in which a snapshot is sent.
         public var chunkBytes = 64 << 10
-        /// Bytes of a snapshot accepted from a leader, at most.
+        /// The size of the largest snapshot accepted from a leader.
         public var snapshotLimitBytes = 256 << 20
 
-        /// Entries since the last snapshot after which a new one is asked for.
+        /// The number of new entries that triggers a snapshot.
         public var snapshotThresholdEntries = 10_000
-        /// Bytes of entries since the last snapshot after which a new one is asked for.
+        /// The total size of new entries that triggers a snapshot.
         public var snapshotThresholdBytes = 16 << 20
 
-        /// Entries that stay in memory after they are in a snapshot, for followers that are a
-        /// little behind.
+        /// The number of entries kept in memory after a snapshot, for followers that lag slightly.
         public var keptEntries = 1_000
-        /// Bytes of entries that stay in memory after they are in a snapshot.
+        /// The total size of the entries kept in memory after a snapshot.
         public var keptBytes = 4 << 20
 
-        /// Reads that may wait for confirmation; further ones are `busy`.
+        /// The maximum number of reads awaiting confirmation; further reads fail with `busy`.
         public var readLimit = 4_096
-        /// Requests in flight to the leader, at most; further ones are `busy`.
+        /// The maximum number of requests in flight to the leader; more fail with `busy`.
         public var forwardLimit = 1_024
         /// Milliseconds after which a request to the leader counts as lost.
         public var forwardMilliseconds = 1_000
 
-        /// Entries that a learner may lack when it is promoted (dissertation 4.2.1: a slow new
-        /// voter must not hold up commits).
+        /// The maximum number of entries by which a learner may lag when it is promoted, so that a
+        /// new voter does not delay commits (dissertation 4.2.1).
         public var promotionLagEntries = 128
 
         /// Creates the default settings.
@@ -118,12 +119,13 @@ extension RaftInstance {
         /// The time after hearing from a leader during which a voter refuses other candidates.
         var loyalty: Duration { .milliseconds(electionMilliseconds.lowerBound) }
 
-        /// The duration of a leader's lease, from the sending of heartbeats that a majority
-        /// answered.
+        /// The duration of a leader's lease, measured from when it sent the heartbeats that a
+        /// majority answered.
         ///
-        /// Voters stay loyal from the time of receipt, which is later. The worst case is that their
-        /// clocks run fast and the leader's runs slow, each by the drift bound. The extra 5 ms
-        /// cover the time between reading the clock and answering.
+        /// A voter refuses other candidates for ``loyalty`` after it receives such a heartbeat, so
+        /// its period starts later than the lease. In the worst case, the voters' clocks run fast
+        /// and the leader's runs slow, each by the drift bound. The extra 5 ms cover the time
+        /// between reading the clock and answering.
         var lease: Duration {
             let nanoseconds =
                 loyalty.wholeNanoseconds / Int64(1_000 + clockDriftPerMille)

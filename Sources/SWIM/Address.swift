@@ -1,4 +1,4 @@
-// The address of a member. This module treats it as opaque and passes it back to the shell
+// The address of a member. This module treats it as opaque and passes it back to the caller
 // unchanged.
 
 extension SWIMInstance {

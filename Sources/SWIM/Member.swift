@@ -19,7 +19,8 @@ extension SWIMInstance {
         public internal(set) var metadata: Metadata {
             didSet { textBytes = metadata.textBytes }
         }
-        /// The amount of data that the member last reported storing, in a unit chosen by the shell.
+        /// The amount of data that the member last reported storing, in a unit chosen by the
+        /// caller.
         ///
         /// It is carried in every message but is not gossiped, because gossiping a constantly
         /// changing number would create traffic in proportion to the cluster's size.

@@ -14,7 +14,7 @@ extension SWIMInstance {
         public var life: UInt64
         /// The sender's cluster ID, or 0 if the sender does not know it yet.
         public var cluster: UInt64
-        /// The amount of data that the sender stores, in a unit chosen by the shell.
+        /// The amount of data that the sender stores, in a unit chosen by the caller.
         public var stored: UInt32
         /// The content.
         public var body: Body

@@ -3,10 +3,10 @@
 public import Primitives
 
 extension SWIMInstance {
-    /// The next time at which a tick will have an effect, or the distant future once the instance
-    /// is silent.
+    /// The next time at which a tick will have an effect, or the distant future if the instance has
+    /// stopped sending.
     ///
-    /// A shell that ticks every 10 ms does not need this.
+    /// A caller that ticks every 10 ms does not need this.
     public var nextDeadline: Instant {
         guard phase != .silent else { return .distantFuture }
         var next = min(probeAt, pushPullAt, housekeepingAt)

@@ -8,13 +8,13 @@ public import Primitives
 
 /// One member's view of the cluster, implementing SWIM with Lifeguard as a pure state machine.
 ///
-/// It uses no clock, socket or random device. The shell (the code that does the I/O) passes in each
-/// ``Input`` with the current time, including an ``Input/tick`` at least every 10 ms or at
-/// ``nextDeadline``. The instance appends ``Effect`` values, which the shell executes in order.
-/// After a stall, the shell should deliver pending messages before the tick. If it does not,
+/// It uses no clock, socket or random device. The caller does the I/O and passes in each ``Input``
+/// with the current time, including an ``Input/tick`` at least every 10 ms or at ``nextDeadline``.
+/// The instance appends ``Effect`` values, which the caller executes in order. After a stall, the
+/// caller should deliver pending messages before the tick. If it does not,
 /// ``Settings/oversleepMilliseconds`` provides a grace period.
 public struct SWIMInstance: Sendable {
-    /// An event that the shell reports to the instance.
+    /// An event that the caller reports to the instance.
     public enum Input: Equatable, Sendable {
         /// Time has passed.
         case tick
@@ -31,7 +31,7 @@ public struct SWIMInstance: Sendable {
         ///
         /// It is a programming error to pass metadata that fails ``Metadata/validate()``.
         case metadataChanged(Metadata)
-        /// The amount of data that this member stores has changed; the shell chooses the unit.
+        /// The amount of data that this member stores has changed; the caller chooses the unit.
         case storedChanged(UInt32)
         /// The node has started or stopped serving clients.
         ///
@@ -44,7 +44,7 @@ public struct SWIMInstance: Sendable {
         case leave
     }
 
-    /// An action that the instance asks the shell to carry out.
+    /// An action that the instance asks the caller to carry out.
     public enum Effect: Equatable, Sendable {
         /// Sends a datagram, which may be lost; it fits in ``Settings/datagramLimitBytes`` with
         /// room for the encryption envelope.
@@ -56,7 +56,7 @@ public struct SWIMInstance: Sendable {
         case memberChanged(Member)
         /// A member that died or left long ago was removed.
         case memberForgotten(NodeID)
-        /// This member's incarnation has increased; the shell should persist it and start the next
+        /// This member's incarnation has increased; the caller should persist it and start the next
         /// process with a higher one.
         ///
         /// The protocol does not wait for the write. A process that starts with too low an
@@ -259,7 +259,7 @@ public struct SWIMInstance: Sendable {
     }
 }
 
-// State exposed to the shell, to invariant checks and to operators.
+// State exposed to the caller, to invariant checks and to operators.
 extension SWIMInstance {
     /// This member's ID.
     public var id: NodeID { myself.id }

@@ -2,7 +2,7 @@
 // simple enough to trust.
 import Synchronization
 
-/// Runs one closure per client, each in its own thread, until the time is over or a signal arrives.
+/// Runs one closure per client, each in its own thread, until time runs out or a signal arrives.
 enum ScenarioThreads {
     /// The maximum number of clients in such a scenario, as each needs a thread.
     static let clientLimit = 1_000

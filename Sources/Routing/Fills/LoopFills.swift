@@ -216,7 +216,8 @@ struct LoopFills {
 
     // MARK: Waiting
 
-    /// Checks timeouts, dispatches ended leases and retries waiting reads at the end of a turn.
+    /// Finishes an event loop iteration: checks timeouts, notifies the loops and nodes that wait
+    /// for fill leases that have ended, and retries waiting reads.
     ///
     /// Reads are retried only as fast as clients consume the replies: one per turn if `hasRoom` is
     /// false.
