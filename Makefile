@@ -84,7 +84,7 @@ simulate:  ## a few hundred seeds of each simulated cluster; ARGS="--seeds 1-200
 soak:  ## 10,000 seeds of each simulated cluster and all planted bugs: for a night
 	scripts/soak
 
-mutants:  ## plant bugs in copies of the pure rooms; the simulator must find each
+mutants:  ## plant bugs in copies of the pure modules; the simulator must find each
 	scripts/mutants $(ARGS)
 
 test-asan: asan

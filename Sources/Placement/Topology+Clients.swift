@@ -121,7 +121,7 @@ extension Topology {
     /// The highest list number, since many clients parse it as a signed 32-bit integer.
     static let clientListLimit = UInt64(Int32.max)
 
-    /// The list number for the most recent start of any member; boot IDs are start times.
+    /// The time of the latest member start, as a list number; a boot ID is a start time.
     private var latestStart: UInt64 {
         Self.listNumber(atUnixMilliseconds: members.map(\.incarnation).max() ?? 0)
     }

@@ -162,7 +162,7 @@ extension NodeAnswer {
         case .refused(let reason): self = .refused(reason)
         case .unavailable(let reason), .failed(let reason): self = .unavailable(reason)
         case .flushed, .flushIncomplete, .statistics, .lock, .badLock:
-            preconditionFailure("no verb is answered by \(answer)")
+            preconditionFailure("unexpected answer to a verb: \(answer)")
         }
     }
 }

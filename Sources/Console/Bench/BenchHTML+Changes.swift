@@ -10,7 +10,7 @@ extension BenchHTML {
         // 100.
         return wholeSeconds(
             "Miss ratio over time", "percent",
-            "The share of keys read that missed, per second."
+            "The percentage of lookups that missed in each second."
         ) { $0.hitRatio.map { (1 - $0) * 100 } }
             + wholeSeconds(
                 "Origin load over time", "misses a second",

@@ -22,8 +22,8 @@ public struct ProgressSnapshot: Equatable, Sendable {
     public var meanNanoseconds: UInt64?
     /// The number of errors so far.
     public var errors: UInt64 = 0
-    /// The number of keys stored so far, while keys are loaded.
+    /// The number of keys stored so far during the loading phase.
     public var loadedKeys: UInt64 = 0
-    /// The number of keys to store, while keys are loaded; nil in every other part.
+    /// The total number of keys to store during the loading phase; nil in other phases.
     public var keysToLoad: UInt64?
 }

@@ -99,7 +99,7 @@ final class HitMerge {
     /// The number of bytes buffered.
     var keptBytes: Int { kept.count }
 
-    /// Creates a merge of `order`, whose owners are added by ``ask(_:_:)``.
+    /// Prepares to merge hits in `order`; call ``ask(_:_:)`` to add each owner.
     init(_ order: borrowing GatheredOrder, ownHits: [UInt8]) {
         runs = Array(order.runs)
         kept = ownHits
