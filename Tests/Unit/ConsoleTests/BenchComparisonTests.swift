@@ -56,8 +56,8 @@ import Testing
         #expect(wide.lowerBound <= 0.8 && wide.upperBound >= 1.3)
     }
 
-    /// Drawing order statistics gives what drawing every latency again would: the p90 of 10,000
-    /// evenly spread values scatters by sqrt(n p (1 - p)) ranks.
+    /// Sampling order statistics matches resampling every latency: the p90 of 10,000 evenly spread
+    /// values has a standard deviation of sqrt(n p (1 - p)) ranks.
     @Test func percentilesScatterAsDrawnSamplesDo() {
         let latency = LatencyHistogram(
             recorded: (1...10_000).map { (nanoseconds: UInt64($0) * 1_000, count: UInt64(1)) })

@@ -14,7 +14,7 @@ import Testing
         let text = BenchJSON(report: report).json.description
         let restored = try BenchJSON.report(from: Array(text.utf8), name: "x")
         #expect(BenchJSON(report: restored).json.description == text)
-        // Figures that the JSON repeats for readers come from the restored counts again.
+        // Derived values in the JSON are recomputed from the restored counts.
         #expect(restored.runs.map(\.rate) == report.runs.map(\.rate))
         #expect(
             BenchTable(report: restored).text(styled: false)

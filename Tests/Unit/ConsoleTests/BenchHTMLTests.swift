@@ -4,7 +4,7 @@ import Testing
 @testable import Console
 
 @Suite struct BenchHTMLTests {
-    /// The names of the elements of `page` that are open at its end, and what was wrong before.
+    /// Returns the nesting errors in `page` and the names of the elements that it leaves open.
     private func check(_ page: String) -> [String] {
         var problems: [String] = []
         var open: [Substring] = []

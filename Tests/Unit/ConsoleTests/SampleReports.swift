@@ -1,8 +1,8 @@
 @testable import LoadGenerator
 
-/// Reports whose every figure is known.
+/// Reports with known values.
 enum SampleReports {
-    /// Their names: short arguments for tests.
+    /// The names of the reports, used as short test arguments.
     enum Kind: String, CaseIterable, Sendable {
         case closedLoop, openLoop, hotspot, killedNode, repeated
 
@@ -86,7 +86,7 @@ enum SampleReports {
         return report("hotspot", phases)
     }
 
-    /// A node that was killed: a tenth of the reads missed before, half of them then.
+    /// A run in which a node is killed: the miss rate rises from a tenth to a half.
     static func killedNode() -> BenchReport {
         let phases = ["before", "killed", "restarted"].map { phase in
             var run = run(factor: phase == "killed" ? 10 : 1)

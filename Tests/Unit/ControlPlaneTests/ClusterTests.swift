@@ -67,13 +67,13 @@ import Testing
         var cluster = try formed(["a", "b"])
         cluster.nodes["b"]?.installs = false
         try cluster.start("c", .join(["a:21211"]))
-        // b hears of the table, and its loops go on with the one before.
+        // b receives the new table, but its loops keep using the previous one.
         cluster.run(milliseconds: 600)
         let epoch = try #require(cluster["c"].instance.topology?.epoch)
         #expect(cluster.members("c") == Self.names)
         #expect(!cluster.mayServe("c", since: epoch), "b may still serve what c owns now")
         #expect(cluster.mayServe("b", since: 1), "under its last lease")
-        // That runs out, for b does not ask under the newest table: then c serves.
+        // b's lease expires because b does not renew it under the newest table; then c serves.
         cluster.run(milliseconds: 1_700)
         #expect(cluster.mayServe("c", since: epoch))
         #expect(!cluster.mayServe("b", since: 1))
@@ -160,7 +160,7 @@ import Testing
         #expect(!cluster.mayServe("c", since: 1))
     }
 
-    /// Clients that store something next wait for it, some of them no longer than 100 ms.
+    /// A client's next write waits for this, and some clients time out after 100 ms.
     @Test(arguments: names)
     func aFlushWaitsForNoHeartbeat(name: String) throws {
         var cluster = try formed()
@@ -224,7 +224,8 @@ import Testing
         #expect(cluster["b"].answers[13] == .unknown)
         #expect(cluster["a"].installed?.epoch == epoch && cluster["b"].installed?.epoch == epoch)
         #expect(cluster.mayServe("a", since: 1) && cluster.mayServe("b", since: 1))
-        // It starts anew, the disk is as full, and has that flush after all: the other serves on.
+        // The node restarts with the disk still full and has the flush after all; the other node
+        // keeps serving.
         cluster.writesLater = true
         try cluster.start("a", .join([SWIMInstance.Address("b:21211")]), life: 2)
         cluster.step(.diskFailed, on: "a")
@@ -233,7 +234,7 @@ import Testing
         #expect(cluster.mayServe("b", since: 1))
     }
 
-    /// It may be noticed when a dead member is to be taken out, which then comes back.
+    /// The full disk may be noticed during the removal of a dead member that later returns.
     @Test func aFullDiskKeepsNobodyWhoIsBackFromServing() throws {
         var cluster = TestNodes()
         try cluster.start("a", .found(RingSettings()))
@@ -248,7 +249,7 @@ import Testing
         #expect(cluster.mayServe("b", since: 1))
     }
 
-    /// With a full disk it sends learners only what it believes to have written.
+    /// A leader with a full disk sends learners only the entries that it counts as written.
     @Test func aSnapshotLeavesLaterEntriesCountedAsWritten() throws {
         var cluster = TestNodes()
         cluster.settings.raft.snapshotThresholdEntries = 4
@@ -275,7 +276,7 @@ import Testing
         #expect(cluster.mayServe("a", since: 1))
     }
 
-    /// A full disk costs the node its vote, and nobody the service.
+    /// A node with a full disk loses its vote, but every node keeps serving.
     @Test func aNodeWhoseDiskIsFullGoesOnAsALearner() throws {
         var cluster = try formed(["a", "b", "c", "d"])
         let leader = try #require(cluster.leader)

@@ -10,7 +10,7 @@ import Testing
 @Suite struct EmptiedDiskTests {
     private static let names = ["a", "b", "c"]
 
-    /// Counts what a node says in consensus.
+    /// Counts the Raft messages that a node sends.
     private final class Words {
         var count = 0
     }
@@ -22,7 +22,7 @@ import Testing
         return cluster
     }
 
-    /// Starts a voter that does not lead with an empty disk; no leader tells it anything.
+    /// Restarts a follower with an empty disk, and keeps the leader's messages from it.
     private func emptied(_ words: Words) throws -> (cluster: TestNodes, victim: String) {
         var cluster = try formed()
         let leader = try #require(cluster.leader)
@@ -57,7 +57,7 @@ import Testing
         #expect(cluster.mayServe(victim, since: epoch))
     }
 
-    /// Others count on a vote as soon as they hear of it: the next start must not find it void.
+    /// Other nodes rely on a vote as soon as they receive it, so it must survive a restart.
     @Test func itsVoteCountsOnceTheDiskKnowsThat() throws {
         var cluster = try formed()
         let leader = try #require(cluster.leader)
@@ -100,13 +100,13 @@ import Testing
         try cluster.start(others[0], .join([SWIMInstance.Address("\(others[1]):21211")]), life: 2)
         cluster.run(milliseconds: 5_000)
         #expect(cluster.leader == nil)
-        // With the one that knows what it promised there is a quorum again.
+        // The node that kept its disk restores the quorum.
         cluster.isolated = []
         cluster.run(milliseconds: 20_000)
         for name in Self.names { #expect(cluster.members(name) == Self.names) }
     }
 
-    /// The log that the founder gets again begins with itself as the only voter.
+    /// The log that the founder receives again starts with the founder as the only voter.
     @Test func aLogOfTheTimeWhenItVotedAloneMakesItNoLeader() throws {
         var cluster = try formed()
         let id = Member.id(ofName: "a")
@@ -129,7 +129,7 @@ import Testing
         #expect(!cluster["a"].instance.isLeader)
         cluster.isolated = []
         cluster.drops = { _ in false }
-        // It has died twice lately: it comes back on trial.
+        // The node has died twice recently, so it rejoins on probation.
         cluster.run(milliseconds: 60_000)
         for name in Self.names {
             #expect(cluster.members(name) == Self.names)
@@ -186,7 +186,7 @@ import Testing
         #expect(!cluster["a"].instance.identity.isVoteVoid)
     }
 
-    /// A sole voter drops what its full disk did not take; these entries are others' decisions.
+    /// A sole voter drops entries that its full disk rejected, but other nodes committed these.
     @Test func aDiskThatFillsWhileItCatchesUpLosesNoEntry() throws {
         var cluster = try founderOnASlowDisk(inFlight: 1)
         var failuresAsOnlyVoter = 0
@@ -205,7 +205,7 @@ import Testing
         #expect(failuresAsOnlyVoter > 3)
     }
 
-    /// Its data directory would be of no use for ever.
+    /// Otherwise the founder's data directory would be unusable forever.
     @Test func aFounderThatEndedWhileItFoundedGoesOn() throws {
         var cluster = try TestNodes.cluster(["a"])
         cluster.run(milliseconds: 1_000)
@@ -218,7 +218,7 @@ import Testing
         #expect(cluster["a"].lease.end > cluster.now)
     }
 
-    /// A node would wait for its leader for ever if it joined a cluster that is on no disk.
+    /// A node that joined a cluster stored on no disk could wait for its leader forever.
     @Test func nobodyHearsOfAClusterBeforeItIsOnDisk() throws {
         var cluster = TestNodes()
         cluster.writesLater = true

@@ -1,4 +1,4 @@
-// Flushes of prefixes as the cluster remembers them: which, for how long, and how many.
+// The cluster's record of prefix flushes: its contents, retention and size limit.
 import Placement
 import Primitives
 import Testing
@@ -26,7 +26,7 @@ import Testing
             topology ?? self.topology)
     }
 
-    /// A later flush stands for those of longer prefixes; an earlier one stays beside it.
+    /// A later flush replaces the flushes of longer prefixes; an earlier flush does not.
     @Test func overlaps() {
         var longer = FlushMemory()
         add(["a:b:", "c:"], 2, to: &longer)
@@ -75,7 +75,7 @@ import Testing
         add(["a:"], 2, to: &memory)
         let former = memory
         #expect(!lost.formerOwners.isEmpty && !memory.hasSwept(through: 9, lost))
-        // Not for ever: before the memory is full, what that member has becomes void.
+        // The wait is bounded: before the record is full, that member's items are invalidated.
         for number in 0...UInt64(PrefixFlush.limit / 128) {
             let prefixes = (0..<64).map { "\(number)/\($0)/" }
             #expect(add(prefixes, 10 + number, sweptThrough: 9 + number, lost, to: &memory))
@@ -84,7 +84,7 @@ import Testing
         #expect(memory.hasGap(after: former, known: 2, applied: 2))
         #expect(memory.hasGap(after: former, known: 1, applied: 900), "it was told, and too late")
         #expect(!memory.hasGap(after: former, known: 2, applied: 900))
-        // A process that has begun anew, with the items of the one before.
+        // A restarted process that kept the items of the previous process.
         let (none, forgotten) = (FlushMemory(), memory.forgotten)
         #expect(memory.hasGap(after: none, known: forgotten - 1, applied: 0))
         #expect(!memory.hasGap(after: none, known: forgotten, applied: 0))
@@ -108,12 +108,12 @@ import Testing
         #expect(memory.flushes.isEmpty)
     }
 
-    /// Nobody knows what was flushed before a former release wrote the snapshot.
+    /// A snapshot written by an older release has no record of earlier flushes.
     @Test func aFormerReleaseRemembersNothing() throws {
         var state = try CoordinatorState(founding: 2, member("a"), RingSettings())
         #expect(state.flush([[97]], sweptThrough: 0, at: 7) == .changed(epoch: 1))
         #expect(try CoordinatorState(snapshot: state.protobuf, at: 9) == state)
-        // It is the last field, which a former release leaves out.
+        // The record is the last field, which an older release omits.
         var fields = ProtobufWriter()
         fields.part(state.flushes, field: 65)
         let former = Array(state.protobuf.dropLast(fields.bytes.count))

@@ -1,4 +1,4 @@
-// A leader goes on governing whatever one member, or its own disk, does.
+// A leader keeps managing the cluster despite any one faulty member or its own faulty disk.
 import ControlPlane
 import Placement
 import Primitives
@@ -17,7 +17,7 @@ import Testing
         return cluster
     }
 
-    /// Runs for a while; whether those nodes could serve all the time.
+    /// Runs for a while and returns true if the given nodes could serve the whole time.
     private func servesThroughout(
         _ cluster: inout TestNodes, _ names: [String], milliseconds: Int
     ) -> Bool {
@@ -147,7 +147,7 @@ import Testing
         try cluster.start("c", .join(seeds), life: 2, heirOf: 1)
         cluster.run(milliseconds: 4_000)
         #expect(cluster.members("a") == Self.names && heritage() == 1)
-        // One of a former release would see no change if it ended, and the others would.
+        // If it ended, a node of an older release would see no change, while the others would.
         cluster.settings.protocolVersion = 0
         try cluster.start("d", .join(seeds), hasDisk: false)
         cluster.run(milliseconds: 6_000)
@@ -198,7 +198,7 @@ import Testing
                 try cluster.start(name, .expect(3, seeds, RingSettings()))
             }
             cluster.run(milliseconds: delay)
-            // It would found the cluster, and is none of those that the others look for.
+            // This node would found the cluster, but it is not among the other nodes' seeds.
             try cluster.start(names[0], .expect(3, seeds, RingSettings()))
             cluster.run(milliseconds: 6_000)
             let clusters = Set(names.map { cluster[$0].instance.identity.cluster })

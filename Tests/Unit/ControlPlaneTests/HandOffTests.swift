@@ -1,4 +1,4 @@
-// Hand-offs through consensus: what source and target report, and what the leader makes of it.
+// Hand-offs through consensus: the reports of source and target, and the leader's decisions.
 import ControlPlane
 import Placement
 import Primitives
@@ -63,7 +63,7 @@ import Testing
             #expect(cluster.members(name) == names)
             #expect(cluster[name].installed?.owns(Member.id(ofName: name)) == true)
         }
-        // None was said to be over: none was needed.
+        // No hand-off was reported as finished, because none was needed.
         #expect(try #require(cluster["a"].installed).handOffs.allSatisfy { $0.phase == .copying })
         try cluster.start("f", .join(seeds))
         cluster.run(milliseconds: 1_000)

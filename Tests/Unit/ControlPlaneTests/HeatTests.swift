@@ -1,4 +1,4 @@
-// Arcs follow the load: that it gets even, within its budget, and then stands still.
+// Load-based rebalancing: it evens out the load, stays within its budget, and then stops.
 import Placement
 import Primitives
 import Testing
@@ -10,7 +10,7 @@ import Testing
     struct Case: CustomTestStringConvertible, Sendable {
         var testDescription: String
         var weights = [1, 1, 1, 1, 1]
-        /// Each with its part of all operations, the rank of its arc's size, and its owner.
+        /// Each crowd's share of all operations, the size rank of its arc, and its owner.
         var crowds: [(share: Double, rank: Double, owner: Int?)]
         var seeds: Range<UInt64> = 0..<4
     }
@@ -51,7 +51,7 @@ import Testing
             try world.run(seconds: 300)
             #expect(world.moves.count == count, "seed \(seed): no ping-pong")
             #expect(world.ratio() <= 1.25)
-            // The ring itself does not want any of it back.
+            // Share-based rebalancing does not undo any of these moves.
             #expect(world.moves.allSatisfy { $0.reason != .balance })
             checkCalm(world)
         }
@@ -78,7 +78,7 @@ import Testing
     }
 
     @Test func oneKeyIsNotChasedAround() throws {
-        // It would be too much for any node: only copies could help.
+        // This load would overload any node, so only copies could help.
         var world = try HeatWorld(seed: 3)
         world.crowd(1, share: 0.6)
         try world.run(seconds: 300)
@@ -126,7 +126,7 @@ import Testing
         world.crowd(200, share: 0.5)
         try world.run(seconds: 60)
         #expect(!world.moves.isEmpty)
-        // Now all is asked for where it came from.
+        // Now all the load shifts to the nodes that gave the arcs away.
         for move in world.moves {
             for arc in move.arcs {
                 #expect(!world.balancer.memory.allows(arc, to: move.from))

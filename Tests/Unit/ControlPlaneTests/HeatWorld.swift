@@ -1,12 +1,12 @@
-// A cluster that is asked for keys, for tests of how arcs follow the load.
+// A model of a cluster under load, for tests of load-based rebalancing.
 import Placement
 import Primitives
 import Testing
 
 @testable import ControlPlane
 
-/// Keys that are asked for, nodes that count, and a leader that moves arcs: for the ring's own
-/// balance first, then for the load, as a control plane does.
+/// A model of requests, nodes that count them, and a leader that moves arcs, first to balance
+/// shares and then to balance load.
 struct HeatWorld {
     /// One hand-off that was made.
     struct Move {
@@ -19,7 +19,7 @@ struct HeatWorld {
         var share: Double { arcs.reduce(0) { $0 + $1.share } }
     }
 
-    /// Keys of one arc that are asked for together, with a part of all operations.
+    /// Keys of one arc that together receive a share of all operations.
     struct Crowd {
         var positions: [UInt64]
         var share: Double
@@ -29,17 +29,17 @@ struct HeatWorld {
     static let operations = 20_000.0
 
     private(set) var topology: Topology
-    /// Of the topology: making one takes long.
+    /// The topology's routing table, cached because it is slow to build.
     private var table: RoutingTable { didSet { counts = nil } }
-    /// Keys that all are asked for alike.
+    /// Keys that all receive the same load.
     private var others: [UInt64] = []
     var crowds: [Crowd] = [] { didSet { counts = nil } }
-    /// For each member the arcs that are asked for, with all operations and those on one key.
+    /// For each member, its loaded arcs with their total operations and those of the hottest key.
     private var counts: [[(arc: Int, sum: Double, largest: Double)]]?
     var balancer = LoadBalancer()
     var handOffs = HandOffScheduler()
     var random: SeededGenerator
-    /// From the moment at which an even load began.
+    /// The time since the even load began.
     private(set) var second = 0.0
     private(set) var moves: [Move] = []
     private var running: (id: UInt64, until: Double)?
@@ -104,7 +104,7 @@ struct HeatWorld {
         }
     }
 
-    /// The busiest node for its weight over the mean.
+    /// Returns the busiest node's load per unit of weight, divided by the mean.
     mutating func ratio() -> Double {
         let loads = count().map { $0.reduce(0) { $0 + $1.sum } }
         let weights = topology.members.map { Double($0.weight) }
@@ -132,7 +132,7 @@ struct HeatWorld {
         return loads
     }
 
-    /// Every node says what it has done, with a few percent of noise.
+    /// Has every node report its load, with a few percent of noise.
     private mutating func report() {
         for (index, load) in count().enumerated() {
             var (all, listed) = (0.0, [HeatReport.Arc]())

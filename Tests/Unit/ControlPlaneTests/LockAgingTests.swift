@@ -4,7 +4,7 @@ import Testing
 
 @testable import ControlPlane
 
-/// Locks whose holder has gone, and one whose holder lives, while leaders change.
+/// Tests abandoned locks and a renewed lock across leader changes.
 @Suite struct LockAgingTests {
     private static let names = ["a", "b", "c"]
     private static let name: [UInt8] = Array("jobs".utf8)
@@ -52,7 +52,7 @@ import Testing
         cluster.run(milliseconds: 100)
         let token = try #require(try lock(cluster)?.token)
         for round in 2..<14 as Range<UInt64> {
-            // Now and then the next leader knows what was left before the renewal.
+            // Sometimes the next leader knows only the time that remained before the renewal.
             try changeLeader(&cluster, for: round % 2 == 0 ? 1_200 : 2_200)
             let node = try #require(cluster.leader)
             let action = LockRequest.Action.renew(token: token, seconds: 6)

@@ -126,7 +126,7 @@ import Testing
             log.apply(Self.acquire(Self.caller(2, session: 7), opaque: "x"))
                 == .granted(token: 11))
         #expect(log.lock?.stamp == 13, "its time begins anew")
-        // Somebody else's counter may be the same; a name of 16 bytes is nobody else's.
+        // Another caller may use the same counter, but a 16-byte name is unique.
         #expect(log.apply(Self.acquire(Self.caller(3, session: 8), opaque: "x")) == .queued)
         #expect(log.apply(Self.acquire(Self.caller(4, session: 7), opaque: "y")) == .queued)
         let unique = "0123456789abcdef"
@@ -142,8 +142,7 @@ import Testing
         #expect(log.apply(Self.acquire(first, opaque: unique)) == .granted(token: 11))
         #expect(log.apply(Self.acquire(second, opaque: unique)) == .granted(token: 11))
         #expect(log.apply(.withdraw(Self.name, first)) == .notFound, "it has come back since")
-        // It is unknown which of the two the client has heard of, as entries may have changed
-        // places.
+        // Entries may have been reordered, so it is unknown which of the two the client has seen.
         #expect(log.apply(.withdraw(Self.name, second)) == .notFound)
         #expect(log.lock?.token == 11)
         log.apply(.release(Self.name, token: 11, second))
@@ -167,7 +166,7 @@ import Testing
         #expect(log.state.locks.waiterCount == 1)
         log.apply(.expire([EndedLock(name: Self.name, stamp: held)]))
         #expect(log.lock?.holder.caller.request == 3)
-        // Another life of a node knows nothing of the clients of the one before.
+        // A restarted node knows nothing about the clients of its previous process.
         log.apply(Self.acquire(Self.caller(4)))
         _ = log.state.apply(.join(member("a", life: 2)))
         #expect(log.lock?.waiters.isEmpty == true)
@@ -214,7 +213,7 @@ import Testing
         #expect(log.state.locks.locks.count == LockTable.lockLimit)
         #expect(log.apply(Self.acquire(Self.caller(9), name: [1])) == .tooMany)
         #expect(try CoordinatorState(snapshot: log.state.protobuf) == log.state)
-        // One that goes makes room.
+        // Removing one lock makes room.
         log.apply(.seize(Array("lock 7".utf8), Self.caller(9)))
         #expect(log.apply(Self.acquire(Self.caller(9), name: [1])) == .granted(token: log.index))
     }
@@ -241,8 +240,7 @@ import Testing
         #expect(log.lock?.left == nil, "the next one has its whole time")
     }
 
-    /// The former release knows neither field, and no command that it does not know may be in the
-    /// log.
+    /// The previous release knows neither field, and the log must hold only commands that it knows.
     @Test func nodesOfTheFormerReleaseReadThatNothingHasEnded() throws {
         let command = Command.lock(
             .age([AgedLock(name: Self.name, stamp: 9, milliseconds: 1_500)], term: 3))

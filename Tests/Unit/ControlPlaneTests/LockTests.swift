@@ -4,7 +4,7 @@ import Testing
 
 @testable import ControlPlane
 
-/// Locks asked of the nodes of a cluster: what clients are told, and when.
+/// Tests the content and timing of a cluster's replies to lock requests.
 @Suite struct LockTests {
     private static let names = ["a", "b", "c"]
     private static let name: [UInt8] = Array("jobs".utf8)
@@ -24,7 +24,7 @@ import Testing
             others = LockTests.names.filter { $0 != leading }
         }
 
-        /// Asks for something; a client's number is its request's and its connection's.
+        /// Sends a request, using the client's number as both request ID and connection ID.
         mutating func ask(_ client: UInt64, _ action: LockRequest.Action, at node: String) {
             let request = LockRequest(name: LockTests.name, session: client, action: action)
             cluster.step(.request(.lock(request), ticket: client), on: node)
@@ -61,7 +61,7 @@ import Testing
         clients.cluster.run(milliseconds: 100)
         #expect(clients.answer(2, at: b) == nil)
         clients.ask(4, .release(token: first), at: a)
-        // To the leader, to a quorum and back, and the word that it is committed.
+        // Allow for the trip to the leader, the round trip to a quorum, and the commit notice.
         clients.cluster.run(milliseconds: 4)
         let second = try #require(clients.token(2, at: b))
         #expect(second > first)
@@ -178,7 +178,8 @@ import Testing
         clients.cluster.run(milliseconds: 10)
         clients.acquire(3, at: b, seconds: 60)
         clients.cluster.run(milliseconds: 10)
-        // The release is on its way when the next one goes: it is given the lock and gives it back.
+        // The next waiter disconnects while the release is in flight, so it gets the lock and
+        // releases it.
         clients.ask(4, .release(token: token), at: clients.leader)
         clients.cluster.step(.abandoned(ticket: 2), on: a)
         clients.cluster.run(milliseconds: 20)

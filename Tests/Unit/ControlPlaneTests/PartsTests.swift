@@ -60,7 +60,7 @@ import Testing
         let (start, patience) = (Instant(nanoseconds: 0), Duration.milliseconds(600))
         var leaderState = LeaderState(at: start, earlierLeases: .zero)
         let late = start.advanced(by: patience)
-        // Later ones than the first may take their time.
+        // Only the first request is urgent; later ones may wait.
         let asked: [(known: UInt64, latest: UInt64, at: Instant)] = [
             (4, 5, start), (5, 5, start), (5, 6, start), (5, 6, late),
         ]
@@ -97,7 +97,7 @@ import Testing
         func request(_ mayVote: Bool) -> LeaseRequest {
             LeaseRequest(clock: 0, life: 1, installedEpoch: 4, settledEpoch: 0, mayVote: mayVote)
         }
-        // Held up since before its disk was full.
+        // These were delayed since before the node's disk filled up.
         for mayVote in [true, true, true, false] {
             leaderState.note(request(mayVote), from: Self.a, isNamed: true, at: now)
             #expect(!leaderState.isFitToVote(Self.a, at: now))
@@ -110,7 +110,7 @@ import Testing
         now = now.advanced(by: .milliseconds(200))
         leaderState.note(request(true), from: Self.a, isNamed: true, at: now)
         #expect(leaderState.isFitToVote(Self.a, at: now))
-        // A link that has stood still brings what was said before.
+        // A stalled link delivers old messages late.
         now = now.advanced(by: .seconds(5))
         leaderState.note(request(true), from: Self.a, isNamed: true, at: now)
         #expect(!leaderState.isFitToVote(Self.a, at: now))
@@ -136,7 +136,7 @@ import Testing
         leaderState.grant(Self.a, until: granted.advanced(by: .seconds(2)), at: granted)
         #expect(leaderState.mayServePast(nil, 5, at: granted.advanced(by: .seconds(1))))
         #expect(!leaderState.mayServePast(nil, 5, at: granted.advanced(by: .seconds(2))))
-        // Another life knows nothing of the table that the one before had.
+        // A restarted process knows nothing about the previous process's table.
         var later = request
         later.life = 2
         later.installedEpoch = 0
@@ -145,7 +145,7 @@ import Testing
             leaderState.entry(Self.a)?.installedEpoch == 0 && leaderState.entry(Self.a)?.life == 2)
         leaderState.note(request, from: Self.a, isNamed: true, at: granted)
         #expect(leaderState.entry(Self.a)?.life == 2, "what an earlier life said comes too late")
-        // The process that goes on sending is alive; the later one was a rival for its name.
+        // The process that keeps sending is alive; the later process was a rival for its name.
         let next = granted.advanced(by: .seconds(1))
         leaderState.note(request, from: Self.a, isNamed: true, at: next)
         #expect(
@@ -204,14 +204,15 @@ import Testing
         near.isNear = true
         var present = try CoordinatorState(founding: 2, member("a"), RingSettings())
         var former = present
-        // A leader of the former release has taken it in, and one of this release follows.
+        // A leader of the previous release admitted the node, and a leader of this release took
+        // over.
         for told in [member("b", weight: 0), near, member("b", weight: 0)] {
             var known = told
             known.isNear = false
             #expect(present.apply(.admit(told)) == former.apply(.admit(known)))
         }
         #expect(present.topology?.epoch == 2)
-        // With its next life all is told anew.
+        // After a restart, the member reports all its properties again.
         near.incarnation = 2
         #expect(present.apply(.admit(near)) == .changed(epoch: 3))
         #expect(present.topology?.members.last?.isNear == true)
@@ -265,7 +266,7 @@ import Testing
             return writer.bytes
         }
         let command = Command.beginHandOff([arc], from: Self.a, to: NodeID(5), .balance)
-        // An earlier one knows no reasons, a later one may know more.
+        // An older release knows no reasons, and a newer one may know more.
         #expect(command.protobuf == bytes(nil))
         for reason in [UInt64?.none, 99] {
             #expect(try Command(protobuf: bytes(reason)) == command)
@@ -326,7 +327,7 @@ import Testing
         #expect(Identity(framed: []) == nil)
     }
 
-    /// Another node may want a learner's name and be refused: it must not be believed for ever.
+    /// A rejected node may have claimed a learner's name, so that claim must expire.
     @Test func whoSpeaksOnIsTheLearner() {
         let start = Instant(nanoseconds: 0)
         var leaderState = LeaderState(at: start, earlierLeases: .seconds(2))

@@ -5,7 +5,7 @@ import Testing
 
 @testable import ControlPlane
 
-/// Keys that are to have copies: agreed on by all, in every snapshot, and bounded.
+/// Tests pinned keys: all nodes agree on them, snapshots include them, and their number is limited.
 @Suite struct PinTests {
     private static func founded() throws -> CoordinatorState {
         try CoordinatorState(founding: 9, member("a"), RingSettings())

@@ -1,5 +1,5 @@
-// Flushes of prefixes on their way through a cluster: when they are done, who can't carry them out,
-// when they are forgotten, and that they change nothing else.
+// Prefix flushes in a cluster: completion, members that do not support them, removal from the
+// record, and the absence of side effects.
 import Placement
 import Primitives
 import Raft
@@ -57,7 +57,8 @@ import Testing
         for name in Self.names { #expect(cluster.mayServe(name, since: 1), "\(name)") }
     }
 
-    /// No table tells of flushes: who has had no lease for a while must learn of them first.
+    /// Tables do not carry flushes, so a node whose lease has lapsed must learn them before it
+    /// serves.
     @Test func whoComesBackKnowsWhatWasFlushed() throws {
         var cluster = try formed()
         let epoch = try #require(cluster["a"].installed?.epoch)
@@ -85,7 +86,7 @@ import Testing
         #expect(cluster["c"].installed?.epoch == epoch && cluster.mayServe("c", since: 1))
     }
 
-    /// All that goes by epochs and owners goes on: ranges are cut, arcs keep their replicas.
+    /// Work that depends on epochs and owners continues: ranges split and arcs keep their replicas.
     @Test func flushingAllTheTimeChangesNothingElse() throws {
         var cluster = TestNodes()
         try cluster.start("a", .found(RingSettings(.range)))
@@ -114,7 +115,7 @@ import Testing
             })
         #expect(cluster["a"].installed == before && cluster["a"].installations == tables)
         #expect(before.overrides.contains { $0.mark == mark && $0.replicas == [replica] })
-        // What owners have counted by a table is still of that table when the leader hears it.
+        // Flushes do not invalidate the counts that owners report under a table.
         let keys = (0..<1_000).map { Array("user/\(1_000 + $0)".utf8) }
         for name in Self.names {
             flush("x", 900, on: name, &cluster)
@@ -144,7 +145,7 @@ import Testing
         #expect(after - before == 1 + 4 && flushes(cluster).count == 200)
     }
 
-    /// It would go on serving what the others have forgotten.
+    /// A member of an older release would keep serving the flushed items.
     @Test func aMemberOfAFormerReleaseIsNamed() throws {
         var cluster = try formed(protocolVersion: 0)
         for name in Self.names {
@@ -161,7 +162,7 @@ import Testing
         }
     }
 
-    /// It can't say what it knows, and needs to know nothing: it comes with no items.
+    /// An older release cannot report its flushes, but needs none because it joins without items.
     @Test func aFormerReleaseThatComesAfterAFlushServes() throws {
         var cluster = try TestNodes.cluster(["a", "b"])
         cluster.run(milliseconds: 2_000)
@@ -173,7 +174,7 @@ import Testing
         try cluster.start("c", .join(["a:21211"]))
         cluster.run(milliseconds: 3_000)
         #expect(cluster.members("a") == Self.names && cluster.mayServe("c", since: 1))
-        // Nor does the memory wait for it.
+        // The flush record does not wait for that member either.
         let number = cluster["a"].flushes.newest
         for name in ["a", "b"] { cluster.step(.flushesSwept(through: number), on: name) }
         cluster.run(milliseconds: 12_000)
@@ -193,7 +194,7 @@ import Testing
         #expect(!answers.contains(.refused(.formerRelease)))
     }
 
-    /// A member may come back in a former release after the others have agreed.
+    /// A member may restart with an older release after the others have agreed.
     @Test func whatAMemberMayHaveMissedIsNotCalledDone() throws {
         var cluster = try formed()
         cluster.installMilliseconds = 300
@@ -222,7 +223,7 @@ import Testing
         cluster.step(.flushesSwept(through: number), on: "c")
         cluster.run(milliseconds: 15_000)
         #expect(flushes(cluster).isEmpty && cluster["a"].flushes.newest == number)
-        // While others come, they take along what is over.
+        // New flushes also remove the completed ones from the record.
         flush("b:", 2, on: "b", &cluster)
         cluster.run(milliseconds: 100)
         let next = cluster["a"].flushes.newest
@@ -269,9 +270,9 @@ import Testing
         #expect(flushes(cluster) == ["one more"])
     }
 
-    // MARK: Former releases
+    // MARK: Older releases
 
-    /// To them a flush says something that changes nothing.
+    /// An older release reads a flush as a command that changes nothing.
     @Test func aFormerReleaseGoesOnWithTheSameTable() throws {
         let command = Command.flushPrefixes([[97]], sweptThrough: 3)
         let known = Command.unpin([]).protobuf
@@ -281,8 +282,8 @@ import Testing
         #expect(former.apply(.unpin([])) == .unchanged(.outdated) && former == before)
     }
 
-    /// Its leader gives leases without a word on flushes, and its snapshot has none: what a member
-    /// has kept may be older than one.
+    /// An older leader's leases and snapshots carry no flushes, so a member's items may predate a
+    /// flush.
     @Test func whatAFormerLeaderHasForgottenIsVoid() throws {
         var cluster = try formed()
         let known = try #require(cluster["c"].installed)
@@ -296,10 +297,10 @@ import Testing
             snapshot: Array(snapshot.protobuf.dropLast(fields.bytes.count)), at: applied + 50)
         c.noteFlushGap(before: former.flushes)
         #expect(c.flushGaps == 1 && c.knownFlushes.gaps == 1)
-        // Where it has applied all that the snapshot stands for, it has missed nothing.
+        // A node that has applied every entry covered by the snapshot has missed nothing.
         c.noteFlushGap(before: FlushMemory(forgottenThrough: applied))
         #expect(c.flushGaps == 1)
-        // A lease from it counts once everything is applied that was decided by then.
+        // A lease from that leader is valid once all entries committed before it have been applied.
         cluster.isolated = ["c"]
         cluster.run(milliseconds: 2_500)
         var effects: [ControlPlaneInstance.Effect] = []

@@ -6,7 +6,7 @@ import Testing
 
 @testable import ControlPlane
 
-/// Google's compiler reads what we write by proto/control.proto, and we read what it writes.
+/// Checks our encoding and decoding against protoc and proto/control.proto.
 @Suite struct ProtocTests {
     private let schema: SchemaCheck
 
@@ -22,7 +22,7 @@ import Testing
         .age([AgedLock(name: [7], stamp: 8, milliseconds: 9)], term: 3),
     ]
 
-    /// A state with everything that there may be.
+    /// Returns a state with every field set.
     private static func state() throws -> CoordinatorState {
         var state = try CoordinatorState(founding: 2, member("a"), RingSettings())
         for command in [

@@ -5,7 +5,7 @@ import Testing
 
 @testable import ControlPlane
 
-/// Owners count what is in their ranges, the leader cuts and spreads them.
+/// Owners count the items in their ranges, and the leader splits and distributes the ranges.
 @Suite struct RangeTests {
     private static let names = ["a", "b", "c"]
 
@@ -23,7 +23,7 @@ import Testing
 
     private static let keys = (0..<1_000).map { Array("user/\(1_000 + $0)".utf8) }
 
-    /// Every node counts as if `held` said which keys it holds of those it owns.
+    /// Has every node report counts as if it stored those keys of `held` that it owns.
     private func count(_ cluster: inout TestNodes, each items: UInt64) throws {
         for name in Self.names {
             let topology = try #require(cluster[name].instance.topology)
@@ -134,13 +134,13 @@ import Testing
         #expect(items(&reports, first, at: later) == nil, "of another table")
     }
 
-    /// While a change is open, a node that gained by it asks for news ten times as often.
+    /// Until a change is settled, a node that gained keys polls for updates ten times as often.
     @Test func aChangeIsSettledSoon() throws {
         var cluster = try formed()
         let leader = try #require(cluster.leader)
         var slowest = 0
         for round in 0..<8 {
-            // At another moment between two requests each time.
+            // Each round starts at a different point between two lease requests.
             cluster.run(milliseconds: 400 + 51 * round)
             let cuts = [[UInt8(40 + round)]]
             let topology = try #require(cluster[leader].instance.topology)

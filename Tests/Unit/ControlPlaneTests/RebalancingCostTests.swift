@@ -48,7 +48,7 @@ import Testing
         #expect(abs(Double(cost.total.bytes) / fair - 1) < 0.08, "\(cost) of \(fair)")
         #expect(cost.leastBytes <= cost.total.bytes)
         #expect(Double(cost.total.bytes) <= 1.1 * Double(cost.leastBytes), "\(cost)")
-        // It takes in one hand-off at a time.
+        // The new member receives one hand-off at a time.
         let sum = cost.transfers.reduce(0) { $0 + $1.seconds }
         #expect(abs(cost.total.seconds - sum) < 0.001)
     }
@@ -84,16 +84,16 @@ import Testing
         #expect(guess > 1 && guess < 60)
         for id in 0..<40 as Range<UInt64> {
             pace.begin(id, bytes: 1e9, at: second(Int64(id) * 100))
-            // One in two is called off, which says nothing of the time it would have taken.
+            // Every second hand-off is aborted, and so gives no information about durations.
             let isWhole = id % 2 == 0
             pace.change(id, at: second(Int64(id) * 100 + (isWhole ? 18 : 1)))
             pace.end(id, isComplete: isWhole, at: second(Int64(id) * 100 + (isWhole ? 20 : 1)))
         }
         let learnt = pace.seconds(moving: 1_000_000_000, share: 0.1)
         #expect(abs(learnt - 20) < 0.5, "\(learnt)")
-        // Nobody serves what moves for two seconds: a tenth of the keys, or less, are misses then.
+        // Moving keys are unserved for two seconds, so at most a tenth of the keys miss then.
         #expect(abs(pace.dip(moving: 0.1) - 0.1) < 0.001 && pace.dip(moving: 0) == 0)
-        // Without items it takes as long as tables do, for each hand-off of many.
+        // Without items, each of the many hand-offs takes as long as its table changes.
         #expect(pace.seconds(moving: 0, share: 1) > 4 * pace.seconds(moving: 0, share: 0.1))
     }
 

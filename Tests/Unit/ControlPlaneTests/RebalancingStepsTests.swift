@@ -1,4 +1,4 @@
-// How many hand-offs it takes until everybody has its share.
+// The number of hand-offs needed until every member has its share.
 import Placement
 import Primitives
 import Testing
@@ -42,7 +42,7 @@ import Testing
             }
             var topology = try Topology(founding: [members[0]], ring: ring)
             for next in members.dropFirst() {
-                // Whoever owns something keeps it, as where a node joins.
+                // Members keep the arcs that they own, as when a node joins.
                 topology = try topology.changing(
                     members: topology.members + [next],
                     overrides: OverridePlan(topology, members: topology.members + [next]).overrides)

@@ -1,4 +1,4 @@
-// Plans of hand-offs, carried out one after the other: that they end, and how much they move.
+// Hand-off plans, executed in order: they must terminate, and move only a limited amount.
 import Placement
 import Primitives
 import Raft
@@ -48,7 +48,7 @@ private struct Mover {
         Issue.record("\(limit) hand-offs, and still there is something to move")
     }
 
-    /// Members change, and everybody keeps what it owns.
+    /// Changes the membership without moving any arcs.
     mutating func change(_ members: [Member]) throws {
         let plan = try OverridePlan(topology, members: members)
         topology = try topology.changing(members: members, overrides: plan.overrides)

@@ -3,7 +3,7 @@ import Placement
 import Primitives
 import Testing
 
-/// The way of tables to a node's loops and shards.
+/// Tests the installation of tables on a node's loops and shards.
 @Suite struct TableInstallerTests {
     private let own = Member.id(ofName: "one")
     private let tables: [TableNews]

@@ -39,7 +39,7 @@ struct TestNode {
 
 /// Nodes, a clock and the messages between them.
 struct TestNodes: CustomTestStringConvertible {
-    /// Failures need not show all that all nodes know.
+    /// Keeps failure messages short by omitting the nodes' state.
     var testDescription: String { "\(nodes.keys.sorted()) at \(now.nanoseconds / 1_000_000) ms" }
 
     private(set) var now = Instant(nanoseconds: 1_000_000_000)
@@ -59,7 +59,7 @@ struct TestNodes: CustomTestStringConvertible {
     /// The time that loops take to install a new table.
     var installMilliseconds = 0
     private var installations: [(due: Instant, name: String, TableNews)] = []
-    /// Nodes that ask for leases as the release before flushes of prefixes does.
+    /// Nodes that request leases in the format that predates prefix flushes.
     var formers: Set<String> = []
     /// The contents of the disks; a node that starts without a disk has none.
     private var disks: [String: RaftInstance.PersistedState] = [:]
@@ -94,14 +94,14 @@ struct TestNodes: CustomTestStringConvertible {
         identities[name] = nil
     }
 
-    /// Lets a node's disk be done with everything.
+    /// Completes all pending writes of a node's disk.
     mutating func finishWrites(on name: String) {
         nodes[name]?.persists = true
         for _ in 0..<self[name].waitingWrites { step(.persisted, on: name) }
         nodes[name]?.waitingWrites = 0
     }
 
-    /// Lets a node's disk be done with its oldest write, if there is one.
+    /// Completes the oldest pending write of a node's disk, if there is one.
     mutating func finishOneWrite(on name: String) {
         guard self[name].waitingWrites > 0 else { return }
         nodes[name]?.waitingWrites -= 1
@@ -202,7 +202,7 @@ struct TestNodes: CustomTestStringConvertible {
         step(.installed(epoch: news.topology.epoch, flush: news.flushes.newest), on: name)
     }
 
-    // MARK: Looking
+    // MARK: Inspection
 
     subscript(name: String) -> TestNode {
         guard let node = nodes[name] else { preconditionFailure("no node \(name)") }
@@ -226,7 +226,7 @@ struct TestNodes: CustomTestStringConvertible {
 }
 
 extension Message {
-    /// The message as the release before flushes of prefixes writes it.
+    /// The message in the format that predates prefix flushes.
     fileprivate var formerProtobuf: [UInt8] {
         guard case .leaseRequest(let request) = body else { return protobuf }
         var writer = ProtobufWriter(capacity: 64)

@@ -26,8 +26,8 @@ import Testing
         for name in names { cluster.nodes[name] = nil }
     }
 
-    /// Forms a cluster of three, one of which has been dead for so long; `other` lives beside the
-    /// leader.
+    /// Forms a cluster of three in which one node has been dead for the given time, and `other` is
+    /// the live follower.
     private func threeBesideADeath(
         milliseconds: Int
     ) throws -> (cluster: TestNodes, leader: String, other: String) {
@@ -40,7 +40,7 @@ import Testing
         return (cluster, leader, others[1])
     }
 
-    /// Six members need three voters, seven have five: those that go must not be the living.
+    /// Six members need three voters and seven need five; the demoted voters must be the dead ones.
     @Test func aClusterThatShrinksByDeathsKeepsItsQuorum() throws {
         let names = ["a", "b", "c", "d", "e", "f", "g"]
         let formed = try formed(names)
@@ -61,7 +61,7 @@ import Testing
         }
     }
 
-    /// Membership does not know yet that one of three is dead when another one says good-bye.
+    /// One of three nodes is dead, but not yet detected, when another announces that it is leaving.
     @Test(arguments: [10, 100, 400, 800, 1_600])
     func aGoodbyeBesideADeathLeavesAQuorum(milliseconds: Int) throws {
         let (three, leader, other) = try threeBesideADeath(milliseconds: milliseconds)
@@ -76,8 +76,8 @@ import Testing
         #expect(cluster.mayServe(leader, since: 1))
     }
 
-    /// A voter that has missed a heartbeat may have died: a change that needs it would never be
-    /// agreed on, and two of three would be one too few for ever.
+    /// A voter that missed a heartbeat may be dead: a change that needs its vote would never
+    /// commit, and the two remaining nodes would lack a quorum forever.
     @Test(arguments: [110, 160, 220])
     func noVoterIsTakenOutBesideAFreshDeath(milliseconds: Int) throws {
         let (three, leader, other) = try threeBesideADeath(milliseconds: milliseconds)
@@ -87,10 +87,10 @@ import Testing
         #expect(cluster[leader].instance.raft.configuration.voters.count == 3)
     }
 
-    /// Keeps a voter that acknowledges what it is sent, whatever membership says of it.
+    /// Keeps a voter that acknowledges entries, whatever its status in the membership.
     ///
-    /// One that has said good-bye may be gone: its acknowledgement must not be needed to let the
-    /// other one go.
+    /// A voter that has announced its departure may be gone, so removing the other voter must not
+    /// need its acknowledgement.
     @Test func aVoterThatAnswersIsNotTakenForDead() throws {
         let names = ["a", "b", "c", "d", "e"]
         var cluster = try formed(names)
@@ -131,7 +131,8 @@ import Testing
         #expect(cluster.members(try #require(cluster.leader)) == ["b1", "b2", "c1", "c2"])
     }
 
-    /// With two voters the loss of either stops all, with one that of a single node.
+    /// With two voters, losing either stops the cluster; with one voter, only losing that node
+    /// does.
     @Test func twoOfThreeAreNotLeftToVote() throws {
         var cluster = try formed(["a", "b", "c"])
         try cluster.start("d", .join([SWIMInstance.Address("a:21211")]), hasDisk: false)
@@ -145,7 +146,7 @@ import Testing
         #expect(try voters(cluster, ["a", "b", "c", "d"]) == [leader])
     }
 
-    /// A founder without a disk would take the cluster with it.
+    /// If the only voter had no disk, its restart would destroy the cluster.
     @Test func ofTwoTheOneWithADiskVotes() throws {
         var cluster = TestNodes()
         try cluster.start("a", .found(RingSettings()), hasDisk: false)
@@ -159,7 +160,7 @@ import Testing
         #expect(cluster.members("b") == ["b", "c"])
     }
 
-    /// Somebody on the way may lead a connection to another node than it was opened to.
+    /// A proxy may route a connection to a different node than the intended one.
     @Test func whatIsMeantForAnotherNodeIsNotHeard() throws {
         let names = ["a", "b", "c"]
         var cluster = try formed(names)
@@ -181,8 +182,8 @@ import Testing
         }
     }
 
-    /// A voter whose disk fails while it votes for a newer term says nothing that counts any more;
-    /// but that there is a newer term it must say, or the leader could never reach it again.
+    /// A voter whose disk fails while it votes in a newer term can no longer vote, but it must
+    /// still report that term, or the leader could never reach it again.
     @Test func aVoterThatLosesItsDiskInANewerTermIsReachedAgain() throws {
         let names = ["a", "b", "c", "d"]
         var cluster = try formed(names)
@@ -192,7 +193,7 @@ import Testing
         let candidate = try #require(voters.last { $0 != victim })
         let raft = cluster[leader].instance.raft
         cluster.nodes[victim]?.persists = false
-        // A request that it grants in memory, and no disk keeps.
+        // The voter grants this request in memory, but cannot persist the vote.
         let request = RaftInstance.VoteRequest(
             lastIndex: raft.commitIndex + 100, lastTerm: raft.term, isTransfer: true)
         let message = Message(

@@ -1,4 +1,4 @@
-// Copies between shards: what an owner gives, and what a holder makes of it.
+// Copies between shards: the owner's responses and the holder's handling of them.
 import Coherence
 import DataPlane
 import MemcacheProtocol
@@ -53,7 +53,7 @@ import Testing
         harness.advance(seconds: 2)
         let (sessions, session) = harness.sessions()
         #expect(harness.answerFetch("k", sessions, session: session) == nil)
-        // A node that gets nothing is not noted.
+        // A node that gets no copy is not recorded as a holder.
         #expect(!harness.shard.rounds.isKept(hash("k")) && !harness.shard.rounds.isActive)
     }
 
@@ -111,7 +111,7 @@ import Testing
 
     @Test("a copy ends earlier than its item by what clocks may drift, counted from the question")
     func shortensTheTimeToLive() {
-        // The rest of 99.07 s, in tenths: 99.0 s from the question on, 99.1 s from the answer.
+        // 99.07 s remain, in tenths: 99.0 s from the request, or 99.1 s from the response.
         for (seconds, isThere) in [(98.95, true), (99.05, false)] {
             let holder = ShardHarness()
             #expect(

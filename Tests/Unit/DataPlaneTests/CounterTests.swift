@@ -3,8 +3,7 @@ import Testing
 @testable import DataPlane
 
 @Suite struct CounterTests {
-    /// One command after the set-up, and what it adds to the counters; all as memcached 1.6.18
-    /// counts.
+    /// A command and the counter increments that it causes after setup, as in memcached 1.6.18.
     struct Case: CustomTestStringConvertible {
         typealias Counter = any WritableKeyPath<ShardCounters, UInt64> & Sendable
 

@@ -2,7 +2,7 @@ import Testing
 
 @testable import DataPlane
 
-/// `ms ... G<token>`: a write that comes after its writer's lock has gone to somebody else.
+/// Tests `ms ... G<token>`, for writes that arrive after the writer has lost its lock.
 struct FencedWriteTests {
     @Test func aLowerTokenIsRefusedAndChangesNothing() {
         let harness = ShardHarness()
@@ -51,8 +51,8 @@ struct FencedWriteTests {
         #expect(memory.highest(last, isOnItem: false) == last)
     }
 
-    /// The memory forgets the lower half of its tokens; an item that was written without one since
-    /// does not know its key's.
+    /// The table drops the lower half of its tokens, and an item since written without a token has
+    /// no record of its key's token.
     @Test func aForgottenTokenCountsForWhatWasWrittenWithoutOne() {
         let harness = ShardHarness()
         #expect(harness.run("ms k 1 G7\r\na\r\nms mine 1 G9\r\na\r\n") == "HD\r\nHD\r\n")

@@ -100,7 +100,7 @@ import Testing
         let harness = ShardHarness()
         #expect(harness.run("mg a N30 c\r\n") == "HD c1 W\r\n")
         let answer = harness.run(command + "\r\n")
-        // `ma` sees an item, and one that is no number.
+        // `ma` finds an item whose value is not a number.
         if !command.hasPrefix("ma") { #expect(answer == reply + "\r\n") }
         let late = harness.run("ms a 3 C1\r\nold\r\n")
         let isVoid = !command.hasPrefix("touch") && !command.hasPrefix("ma")
@@ -194,7 +194,7 @@ import Testing
         let endings = leases.takeEndings()
         #expect(endings == [.init(hash: hash, loops: 8)])
         #expect(!leases.hasNews)
-        // The next winner is given no longer than the first: nobody was slow.
+        // The next winner gets no more time than the first, because no filler was slow.
         leases.grant(hash, token: 9, milliseconds: 0, until: .never, at: later(11))
         #expect(!leases.isOver(hash, token: 9, at: later(2_010)))
         #expect(leases.isOver(hash, token: 9, at: later(2_011)))
@@ -226,7 +226,7 @@ import Testing
         }
         let longAfter = later(100_000)
         #expect(leases.isOver(KeyHash(value: 1), token: 1, at: longAfter))
-        // The first to end has been forgotten, and counts as over.
+        // The lease that expires first has been dropped, and counts as expired.
         #expect(leases.isOver(KeyHash(value: 0), token: 1, at: start))
         #expect(!leases.isOver(KeyHash(value: 1), token: 1, at: start))
     }
@@ -261,11 +261,11 @@ import Testing
         var begun = [1, 2, 3].map { begin($0, new, at: start) }
         #expect(begun == [true, true, false])
         #expect(leases.statistics.shielded == 1)
-        // One is filled, and then one has hung for too long.
+        // One key is filled, and later one fill has been pending for too long.
         leases.end(KeyHash(value: 1))
         begun = [
             begin(3, new, at: later(1_000)), begin(4, new, at: later(1_999)),
-            // The origin may still be busy with what nobody waits for any more.
+            // The origin may still be working on requests that clients have abandoned.
             begin(4, new, at: later(2_000)), begin(2, new, at: later(9_999)),
             begin(4, new, at: later(10_000)),
         ]
@@ -275,7 +275,7 @@ import Testing
         leases.release(KeyHash(value: 4), by: .init(connection: 4), at: later(10_001))
         begun = [begin(5, new, at: later(10_001)), begin(6, new, at: later(10_002))]
         #expect(begun == [true, false])
-        // After half a minute the arc is like any other, and the one that came later is not.
+        // After half a minute this arc is treated normally, but the arc that arrived later is not.
         let newer = Version(epoch: 6, counter: 0)
         begun = [5, 6, 7].map { begin($0, new, at: later(30_000)) }
         #expect(begun == [true, true, true])
@@ -285,7 +285,7 @@ import Testing
         #expect(begun == [true])
     }
 
-    /// Keys that the origin has not either: nobody ever fills them, or waits for them.
+    /// Keys that are missing at the origin too are never filled or waited for.
     @Test func leasesThatNobodyFillsMakeRoomForOthersAllAtOnce() {
         let harness = ShardHarness()
         for number in 0..<FillLeases.limit {

@@ -1,4 +1,4 @@
-// Keys that are no text go to their next owner as what they are.
+// Binary keys reach their next owner unchanged.
 import MemcacheProtocol
 import Placement
 import Primitives

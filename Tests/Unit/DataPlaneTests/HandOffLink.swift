@@ -19,7 +19,7 @@ final class HandOffLink {
     private(set) var messageCount = 0
     private(set) var bytes = 0
     private let isShort: Bool
-    /// False if the target is of a release that carries out no flushes of prefixes.
+    /// False if the target's release does not support prefix flushes.
     var tellsFlushes = true
     private var warmReturn = WarmReturn([], on: .xxh3)
 
@@ -32,7 +32,8 @@ final class HandOffLink {
         target = ShardHarness(slots: slots)
     }
 
-    /// Begins; the target owned `returning` before, and adopts the hand-off's epoch, or will later.
+    /// Starts the hand-off to a target that previously owned `returning` and adopts the epoch now
+    /// or later.
     func begin(returning: [ReturningArcs] = [], adopts: Bool = true) {
         if adopts, target.shard.epoch < Self.id { target.shard.adopt(epoch: Self.id) }
         source.shard.beginHandOff(
@@ -41,7 +42,7 @@ final class HandOffLink {
         warmReturn = WarmReturn(returning, on: .xxh3)
     }
 
-    /// Lets the source say one thing; whether it did.
+    /// Lets the source send one message and returns true if it did.
     @discardableResult
     func send() -> Bool {
         var writer = ByteWriter(capacity: 64)
@@ -99,7 +100,7 @@ final class HandOffLink {
         }
     }
 
-    /// The link breaks: what is under way never comes, or comes later by itself.
+    /// Breaks the link, so that messages in flight are lost or delivered late.
     @discardableResult
     func cut() -> [[UInt8]] {
         defer { underWay = [] }
@@ -107,7 +108,7 @@ final class HandOffLink {
         return underWay
     }
 
-    /// Goes on until the source has nothing to say.
+    /// Runs until the source has nothing to send.
     func settle() {
         for _ in 0..<100_000 {
             _ = target.shard.stepPurge(at: target.now.instant)

@@ -14,7 +14,7 @@ import Testing
         return HandOffLink.arcs.contains(bytes.span.bytes, KeyHash(of: bytes.span.bytes))
     }
 
-    /// The first keys of a name that go.
+    /// Returns the first keys with this name that are in the moving arcs.
     private func moving(_ name: String, _ count: Int) -> [String] {
         Array((0..<count * 10 + 100).map { "\(name)\($0)" }.filter(isMoving).prefix(count))
     }
@@ -32,7 +32,7 @@ import Testing
             guard let picture else { continue }
             #expect(picture.value == Array("abc".utf8))
             #expect(picture.attributes.flags == 5)
-            // The source's end, to a tenth of a second, and not later.
+            // The expiry matches the source's to a tenth of a second, and is never later.
             let left = picture.attributes.expiry.nanosecondsLeft(at: link.target.now.instant) ?? 0
             #expect((98_000_000_000...100_000_000_000).contains(left))
         }
@@ -162,7 +162,7 @@ import Testing
         link.target.shard.adopt(epoch: HandOffLink.id + 1)
         #expect(link.target.run("mg \(keys[0]) N60\r\n") == "HD Z\r\n")
         link.advance(seconds: 1)
-        // Two seconds after it was given the right ends, here as there.
+        // The fill lease expires two seconds after it was granted, on the target as on the source.
         #expect(link.target.run("mg \(keys[0]) N60\r\n") == "HD W\r\n")
         #expect(link.target.run("ms \(keys[0]) 1 C1\r\nb\r\n") == "EX\r\n")
         #expect(link.target.run("ms \(keys[1]) 1 G8\r\nb\r\n") == "EX\r\n")
@@ -224,7 +224,7 @@ import Testing
         #expect(isFallingBehind(keys[0]))
         #expect(!isFallingBehind((0...9).map { "x\($0)" }.first { !isMoving($0) } ?? ""))
         #expect(link.source.shard.handOff(HandOffLink.id)?.isCaughtUp == false)
-        // One message is not enough: at the limit it would go on for ever.
+        // One message is not enough, because at the limit the transfer would never finish.
         _ = link.send()
         #expect(isFallingBehind(keys[0]))
         link.settle()
@@ -253,7 +253,7 @@ import Testing
         link.finish()
     }
 
-    /// Its clients would be slowed down for reading.
+    /// Otherwise clients would be throttled for reads.
     @Test func aMetaGetThatMayFillChangesNothingWhereTheItemIsThere() {
         let link = HandOffLink()
         let keys = moving("k", 10)
@@ -271,7 +271,7 @@ import Testing
         link.finish()
     }
 
-    /// Few keys, but changed faster than they are sent: the arcs would stay for ever.
+    /// A few keys change faster than they can be sent, so without throttling the arcs never move.
     @Test func whoeverChangesLargeValuesAllTheTimeIsSlowedDownAtLast() {
         let link = HandOffLink(slots: 1_100)
         let keys = moving("k", 200)
@@ -293,7 +293,7 @@ import Testing
         link.finish()
     }
 
-    /// The source has the table by which the arcs have their new owner some tables before it.
+    /// The source installs the table with the new owner while the target is several tables behind.
     @Test func whatWasDeliveredStaysThoughALateTableSaysThatItIsOnItsWay() {
         let link = HandOffLink()
         let keys = moving("k", 100)
@@ -308,7 +308,7 @@ import Testing
         #expect(keys.allSatisfy { link.target.picture(of: $0) != nil })
     }
 
-    /// A broken link's late messages are skipped, and so its last word must be, too.
+    /// Late messages from a broken link are skipped, including its final message.
     @Test func theLastWordOfAnEarlierAttemptDoesNotCount() {
         let link = HandOffLink()
         let key = moving("k", 1)[0]

@@ -1,4 +1,4 @@
-// An owner's shard whose keys other nodes hold: what waits, what does not, and what runs then.
+// Commands on an owner's shard that must wait, or need not, because other nodes hold copies.
 import Coherence
 import DataPlane
 import MemcacheProtocol
@@ -7,7 +7,7 @@ import Storage
 import Testing
 
 @Suite struct HeldKeyTests {
-    /// A shard in which `there` lies, for 100 s, and `away` does not; both are held.
+    /// Returns a shard that stores `there` for 100 s and lacks `away`; both keys have holders.
     private static func held() -> (harness: ShardHarness, sessions: ReadSessions, cas: String) {
         let harness = ShardHarness()
         _ = harness.run("set there 0 100 1\r\n5\r\nset away 0 0 1\r\n1\r\n")
@@ -95,7 +95,7 @@ import Testing
     @Test("a stub is held like any item: who would fill it waits, and a meta read of it, too")
     func waitsForStubs() {
         let (harness, sessions, _) = Self.held()
-        // A win that was decided before the key was held.
+        // The fill lease is granted before the key has holders.
         _ = harness.run("mg away v N30\r\n")
         #expect(harness.waits("add away 0 0 1\r\nx\r\n", sessions) == true)
         #expect(harness.waits("mg away v\r\n", sessions) == true)

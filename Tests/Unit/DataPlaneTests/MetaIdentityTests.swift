@@ -1,4 +1,4 @@
-// Items as meta commands describe them: key, its CAS, and all of it in one line.
+// Item metadata in meta commands: the key, the CAS value, and the one-line summary.
 import Testing
 
 @Suite struct MetaIdentityTests {

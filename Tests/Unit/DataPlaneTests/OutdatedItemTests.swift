@@ -4,7 +4,7 @@ import Testing
 @testable import DataPlane
 
 @Suite struct OutdatedItemTests {
-    /// Two loops may use different tables for a moment: what one of them misses the other finds.
+    /// Two loops may briefly use different tables, so one can find an item that the other misses.
     @Test(arguments: ["delete k", "md k"])
     func whatIsDeletedUnderTheNewerTableIsGoneUnderTheOlder(command: String) {
         let harness = ShardHarness()

@@ -1,4 +1,4 @@
-// Flushes of prefixes in a shard: alone, as a part of a cluster, and where items come from others.
+// Prefix flushes in a shard: standalone, in a cluster, and with items received from other nodes.
 import Coherence
 import MemcacheProtocol
 import Placement
@@ -15,7 +15,7 @@ import Testing
         PrefixFlush(bytes(prefix), number: number, epoch: 1)
     }
 
-    /// Tells whether others may have copies of items that they end.
+    /// Applies flushes and returns true if other nodes may hold copies of the flushed items.
     private func learn(
         _ flushes: [PrefixFlush], upTo newest: UInt64? = nil, gaps: UInt64 = 0,
         _ harness: ShardHarness
@@ -41,7 +41,7 @@ import Testing
         #expect(harness.shard.store.flushCount == 0)
     }
 
-    /// A client that won the right to fill a key before the flush would bring back an old value.
+    /// A client that won a fill lease before the flush would bring back a stale value.
     @Test("a fill that began before a flush is refused")
     func fills() {
         let harness = ShardHarness()
@@ -64,7 +64,8 @@ import Testing
         sweep(harness)
         #expect(harness.run("get a:1\r\n") == "VALUE a:1 0 1\r\ny\r\nEND\r\n")
         #expect(harness.shard.sweptFlush == 12 && harness.shard.knownFlush == 12)
-        // It is told again with the next table, and once more when it is forgotten.
+        // The flush is delivered again with the next table, and once more when the cluster drops
+        // it.
         #expect(!learn([flush("a:", 12)], harness) && !learn([], upTo: 12, harness))
         #expect(harness.run("get a:1\r\n") == "VALUE a:1 0 1\r\ny\r\nEND\r\n")
         #expect(harness.shard.store.flushCount == 0)
@@ -83,7 +84,7 @@ import Testing
         #expect(harness.shard.sweptFlush == 200 && harness.statistics.items == 0)
     }
 
-    /// Nobody remembers what was flushed while the node was away.
+    /// The cluster no longer has a record of the flushes that the node missed.
     @Test("what may be older than a forgotten flush is void, and nothing that comes later")
     func gaps() {
         let harness = ShardHarness()
@@ -120,7 +121,7 @@ import Testing
         HandOffLink.arcs.contains(Array(key.utf8).span.bytes, hash(key))
     }
 
-    /// A link by which the target has got some items, and learns of a flush before the source does.
+    /// Returns a link whose target has received some items and learns of a flush before the source.
     private func interrupted(isShort: Bool) -> HandOffLink {
         let link = HandOffLink(isShort: isShort)
         for side in [link.source, link.target] { side.shard.adopt(epoch: 1) }
@@ -150,12 +151,13 @@ import Testing
         for key in Self.keys {
             #expect((link.target.picture(of: key) == nil) == key.hasPrefix("a"), "\(key)")
         }
-        // The cluster forgets the flush: nothing is left that it has ended.
+        // The cluster drops the flush from its record, because no flushed item remains.
         _ = learn([], upTo: 8, link.target)
         #expect(Self.keys.allSatisfy { $0.hasPrefix("b") || link.target.picture(of: $0) == nil })
     }
 
-    /// The target's versions are far ahead of the source's: by them alone all would look old.
+    /// The target's versions are far ahead of the source's, so by version all items would look
+    /// stale.
     @Test("what the source stored after a flush arrives, and the next flush ends it")
     func handOffsBringWhatIsNewer() throws {
         let link = interrupted(isShort: true)
@@ -217,7 +219,7 @@ import Testing
         }
     }
 
-    /// An item that gets a new version there would be below the lowest that counts.
+    /// An item that got a new version on the target would be below the lowest valid version.
     @Test("nothing comes before the target counts in the hand-off's epoch")
     func handOffsWaitForTheirEpoch() {
         let link = HandOffLink()
@@ -248,12 +250,12 @@ import Testing
         #expect(!learn([a], harness), "others have copies of another key alone")
         #expect(learn([a, b], harness))
         #expect(harness.answerFetch("b:1", sessions, session: session) == nil)
-        // An item that storage has let go may be of any prefix.
+        // An item that storage has dropped may have had any prefix.
         sweep(harness)
         #expect(learn([a, b, flush("c:", 4)], harness))
     }
 
-    /// Owner and holder count for themselves, and either may be far ahead.
+    /// Owner and holder have independent version counters, and either may be far ahead.
     @Test("a copy of what was stored after a flush is kept", arguments: [0, 1_000])
     func copiesOfWhatIsNewer(ahead: UInt64) throws {
         let (owner, holder) = (ShardHarness(), ShardHarness())
@@ -270,7 +272,7 @@ import Testing
         #expect(holder.statistics.items == 0)
     }
 
-    /// Its owner recalls it, and only then says that it knows the flush.
+    /// The owner recalls the copy before it acknowledges the flush.
     @Test("a copy that was under way when its key was flushed is not kept")
     func copiesUnderWay() {
         let harness = ShardHarness()

@@ -9,17 +9,16 @@ import Storage
     import Testing
 #endif
 
-/// The memory that all inputs share, one after the other: new memory for each would take longer
-/// than most inputs do.
+/// Memory that is reused for all inputs, because allocating it takes longer than most inputs do.
 ///
-/// Items of six different times to live fill it.
+/// Items with six different TTLs fill it.
 private let memory = ShardMemory(slots: 6, indexBytes: 1 << 14)
 private let itemSizeLimit = 20_000
 
 /// Called by libFuzzer.
 ///
-/// Between commands a byte 0xFF lets a second pass, and 0xFE an hour; at 0xFD the store looks for
-/// what has ended, which takes longer than ten commands.
+/// Between commands, a byte 0xFF advances the clock by a second and 0xFE by an hour. 0xFD runs an
+/// expiry sweep, which takes longer than ten commands.
 func fuzzShard(_ start: UnsafePointer<UInt8>, _ count: Int) -> CInt {
     guard count > 0 else { return 0 }
     memory.clear()

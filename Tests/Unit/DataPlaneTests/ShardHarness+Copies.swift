@@ -11,7 +11,7 @@ func hash(_ key: String) -> KeyHash { KeyHash(of: Array(key.utf8).span.bytes) }
 extension ShardHarness {
     static let holder = NodeID(9)
 
-    /// Sessions in which the holder has the first one, from the harness's moment.
+    /// Returns sessions in which the holder has the first session, starting at the harness's time.
     func sessions() -> (sessions: ReadSessions, session: UInt64) {
         var sessions = ReadSessions(life: 1, at: Instant(nanoseconds: 0))
         let grant = sessions.renew(
@@ -66,7 +66,7 @@ extension ShardHarness {
         return effects
     }
 
-    /// All holders obey; runs what waited, and gives what is answered.
+    /// Acknowledges for all holders, runs the queued commands and returns their replies.
     func endRound(_ key: String, _ effects: [InvalidationRounds.Effect]) -> String {
         for case .invalidate(let holder, let session, let order, let hash) in effects {
             _ = shard.rounds.acknowledge(hash, id: order, by: holder, session: session)
@@ -85,7 +85,7 @@ extension ShardHarness {
         return flat(&reply)
     }
 
-    /// A holder's fetch is answered with `item`; whether a copy is there then.
+    /// Answers a holder's fetch with `item` and returns true if a copy was stored.
     func store(
         _ item: CoherenceMessage.Item?, key: String, session: UInt64 = 7,
         answeredAfter nanoseconds: Int64 = 0

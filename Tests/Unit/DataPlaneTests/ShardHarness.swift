@@ -12,8 +12,8 @@ final class ShardMemory: Sendable {
 
     fileprivate let slots: Int
     private let indexBytes: Int
-    /// Segments, their infos, the index, its overflow and its geometry, as numbers; last the
-    /// shard's record, if the items outlive their store.
+    /// The addresses of the segments, their infos, the index, its overflow and its geometry,
+    /// followed by the shard's record if the items outlive their store.
     private let parts: [(address: UInt, bytes: Int)]
 
     init(slots: Int, indexBytes: Int, isLasting: Bool = false) {
@@ -45,7 +45,7 @@ final class ShardMemory: Sendable {
     /// Makes it ready for another store.
     func clear() { clear(parts.dropFirst()) }
 
-    /// Leaves what outlives a process that is killed.
+    /// Clears the memory that would not survive a killed process.
     fileprivate func loseIndex() { clear(parts[2..<5]) }
 
     private func clear(_ parts: ArraySlice<(address: UInt, bytes: Int)>) {
@@ -55,8 +55,8 @@ final class ShardMemory: Sendable {
         }
     }
 
-    /// Soils slots that are handed out: nodes use segments again as they are, and what a store does
-    /// must not depend on who had them before.
+    /// Fills newly allocated slots with garbage, because nodes reuse segments without clearing
+    /// them.
     fileprivate func soil(_ first: UInt32, count: Int) {
         let address = parts[0].address + UInt(first) * UInt(Self.segmentBytes)
         guard let start = UnsafeMutableRawPointer(bitPattern: address) else { return }
@@ -77,7 +77,7 @@ private final class TestPool: Sendable {
                 segmentBytes: ShardMemory.segmentBytes, slotCount: memory.slots, shardCount: 1))
     }
 
-    /// Opens what a former store has left.
+    /// Opens the memory left by a previous store.
     func reopen() -> Remains {
         let (infos, end) = (memory.addresses.infos, memory.slots + 1)
         return pool.withLock { $0.reopen(infos: infos, slotEnd: end)[0] }
@@ -104,14 +104,14 @@ private final class TestPool: Sendable {
 final class ShardHarness {
     var shard: ShardInstance
     var now = ClockReading(instant: Instant(nanoseconds: 5_000_000_000), unixSeconds: 1_800_000_000)
-    /// The lowest version that counts.
+    /// The lowest valid version.
     var notBefore = Version.lowest
     var moment: Moment { Moment(now, notBefore: notBefore) }
     /// The result of the last command.
     private(set) var result = CommandResult.miss
     private var reply = ReplyBuffer(capacity: 64)
     private var parser: RequestParser
-    /// True if commands may be such as nodes send each other.
+    /// True if node-to-node commands are accepted.
     var takesLinesOfNodes: Bool {
         get { parser.limits.areOfNodes }
         set { parser.limits.areOfNodes = newValue }
@@ -137,7 +137,7 @@ final class ShardHarness {
         parser = RequestParser(limits: ProtocolLimits(valueBytes: itemSizeLimit))
     }
 
-    /// A shard that goes on with the items of one whose process was killed.
+    /// Creates a shard that reopens the items of a killed process.
     init(reopening memory: ShardMemory, itemSizeLimit: Int = 1 << 20) {
         memory.loseIndex()
         let pool = TestPool(memory)
@@ -283,7 +283,8 @@ final class ShardHarness {
         return (sent(), true)
     }
 
-    /// Takes the reply as a connection would: bytes and spliced values in order, pins given back.
+    /// Returns the reply as a connection would send it, with spliced values in order, and releases
+    /// the pins.
     func sent() -> String { String(decoding: take(), as: UTF8.self) }
 
     private func take() -> [UInt8] {

@@ -1,4 +1,4 @@
-// Commands that stand for binary ones: an item that nobody has filled yet is none to them.
+// Text equivalents of binary commands treat an unfilled stub as a missing item.
 import DataPlane
 import MemcacheProtocol
 import Testing

@@ -1,4 +1,4 @@
-// A node comes back to arcs that another one has taken over: what it may keep, and what it may not.
+// The items that a node may keep when it gets back arcs that another node had taken over.
 import Placement
 import Primitives
 import Storage
@@ -7,7 +7,7 @@ import Testing
 @testable import DataPlane
 
 @Suite struct WarmReturnTests {
-    /// All arcs of the link, lost in epoch 5 by who had them since epoch 2.
+    /// All arcs of the link, which the target owned from epoch 2 and lost in epoch 5.
     private static let returning = [
         ReturningArcs(
             arcs: [.positions(after: .max, through: .max / 2)],
@@ -58,14 +58,14 @@ import Testing
         }
         link.begin(returning: Self.returning)
         link.settle()
-        // While its items come, too.
+        // Keys also change while the items are being transferred.
         _ = link.source.run("delete \(Self.keys[3])\r\n")
         _ = link.source.run("add \(Self.keys[4]) 0 0 3\r\nnew\r\n")
         (expected[3], expected[4]) = (nil, "new")
         link.finish()
         let found = values(link)
         for (index, value) in found.enumerated() where value != expected[index] {
-            // A key may look like a changed one.
+            // An unchanged key may be mistaken for a changed one.
             #expect(value == nil && expected[index] == "old", "\(Self.keys[index])")
         }
         let missing = zip(found, expected).count { $0 != $1 }
@@ -87,8 +87,8 @@ import Testing
         #expect(values(link).allSatisfy { $0 == nil })
     }
 
-    /// All that it had of the prefix is older than the flush, also what counts again with the
-    /// version of its loss.
+    /// All of the target's items with the prefix predate the flush, including those revalidated
+    /// with the version at which it lost the arcs.
     @Test(arguments: [true, false])
     func whatWasFlushedMeanwhileIsNotKept(isLate: Bool) {
         let link = link()
@@ -103,7 +103,7 @@ import Testing
         #expect(values(link) == expected)
     }
 
-    /// A node of a former release does not learn what was flushed while it was away.
+    /// A node of an older release does not learn the flushes that it missed.
     @Test(arguments: [true, false])
     func aFormerReleaseKeepsNothingThatMayBeFlushed(isAnyFlushed: Bool) {
         let link = link()
@@ -111,7 +111,7 @@ import Testing
         if isAnyFlushed {
             let flush = PrefixFlush(Array("key1".utf8), number: 9, epoch: 6)
             _ = link.source.shard.learn(ClusterFlushes([flush], newest: 9))
-            // It may be forgotten by now.
+            // The cluster may have dropped the flush from its record by now.
             _ = link.source.shard.learn(ClusterFlushes(newest: 9))
         }
         link.begin(returning: Self.returning)
@@ -120,8 +120,8 @@ import Testing
         #expect((link.target.shard.keptItems == 0) == isAnyFlushed)
     }
 
-    /// An item that stays has the version of its loss: a flush could not end it as long as the
-    /// shard's own are lower.
+    /// A kept item gets the version at which the arcs were lost, so a flush could not invalidate it
+    /// while the shard's own versions are lower.
     @Test func nothingIsKeptBeforeItsEpoch() {
         let link = HandOffLink()
         link.target.shard.adopt(epoch: 3)
@@ -141,8 +141,8 @@ import Testing
         #expect(link.target.shard.keptItems > UInt64(Self.keys.count / 2))
     }
 
-    /// The source may have restarted, or have so many changes that it stopped noting them; or it is
-    /// of a release that does not.
+    /// The source may lack a record of changes: it restarted, had too many, or runs an older
+    /// release.
     @Test(arguments: [(UInt64(6), true), (5, false)])
     func whereChangesAreNotKnownNothingIsKept(since epoch: UInt64, isShort: Bool) {
         let link = link(isShort: isShort)
@@ -164,7 +164,7 @@ import Testing
         memory.note(KeyHash(value: 1))
         #expect(memory.keys(since: 8) == nil, "it knows nothing of what was before")
         #expect(memory.keys(since: 9)?.contains(KeyHash(value: 1)) == true)
-        // Another node is lost: what is known stays known.
+        // Losing another node keeps the changes recorded so far.
         memory.begin(since: 12)
         #expect(memory.keys(since: 9)?.count == 1)
         for value in 0..<600 as Range<UInt64> {

@@ -2,7 +2,7 @@ import Testing
 
 @testable import HotKeys
 
-/// A policy that is shown one arc's load, sub-window by sub-window; what it decides is done.
+/// Feeds one arc's load to a policy, one sub-window at a time, and applies its decisions.
 private struct ArcHarness {
     var policy = ArcPolicy<Int>()
     var decisions: [ArcPolicy<Int>.Decision] = []
@@ -44,7 +44,8 @@ struct ArcPolicyTests {
         harness.show(share: 0.06)
         #expect(harness.decisions.isEmpty)
         harness.show(share: 0.1)
-        // Heat 0.4, of which 0.2 is its share: one for the excess begun, and one for the way there.
+        // The heat is 0.4 and the fair share 0.2: one copy covers the excess, and one the
+        // forwarding.
         #expect(harness.decisions.map(\.copies) == [3])
         let reason = "above its share by 20 % of a node's load, 10000 ops/s, writes 0 %"
         #expect(harness.decisions[0].reason == reason)
@@ -68,11 +69,11 @@ struct ArcPolicyTests {
             (0.25, 0.06, 0, 0, 100_000, 4),
             // Copies of single keys carry it already.
             (0.25, 0, 0.1, 0, 100_000, 4),
-            // One key explains it: that one is copied.
+            // A single key causes the load, so that key is copied instead.
             (0.25, 0, 0, 0.06, 100_000, 4),
-            // Hardly anybody asks.
+            // The load is too low.
             (0.25, 0, 0, 0, 5_000, 4),
-            // There is nobody else.
+            // There is no other node.
             (0.25, 0, 0, 0, 100_000, 1),
         ])
     func holdsBack(
@@ -95,7 +96,7 @@ struct ArcPolicyTests {
         #expect(harness.copies == 4)
         harness.show(seconds: 2, share: 0.05)
         #expect(harness.decisions.map(\.copies) == [4, 1])
-        // Replicated for long, it is given ten seconds.
+        // An arc that has been replicated for a long time gets ten seconds.
         harness = ArcHarness()
         harness.show(seconds: 60, share: 0.5)
         harness.show(seconds: 9, share: 0.05)

@@ -8,7 +8,7 @@ struct ZipfStream {
     private let cumulative: [Double]
     private var random: SeededGenerator
 
-    /// Only exponents whose powers need no library: the sum is built by `weight`.
+    /// Creates a stream whose weights come from `weight`, which avoids the need for a math library.
     init(keys: Int, seed: UInt64, weight: (Int) -> Double) {
         var sum = 0.0
         cumulative = (1...keys).map { rank in

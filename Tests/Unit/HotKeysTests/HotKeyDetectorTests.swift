@@ -202,7 +202,7 @@ struct HotKeyDetectorTests {
             detector.record(sample, key: [1, 2].span.bytes)
         }
         for number in 0..<1_000 { request(number, arc: number % 10 == 0 ? 3 : 1) }
-        // An arc out of range, of a table that has just changed, harms nobody.
+        // An out-of-range arc, which can occur just after a table change, is harmless.
         request(1, arc: 9)
         let report = detector.endSubWindow(at: Instant(nanoseconds: 250_000_000))
         #expect(report.tableEpoch == 7)

@@ -50,10 +50,10 @@ import Testing
         #expect(harness.decisions.last?.copies == 1 && harness.policy.hotKeys.isEmpty)
         let reason = harness.decisions.last?.reason
         #expect(reason?.hasPrefix("never copied, by the policy for k*: heat 360.0 %") == true)
-        // It cools without a word: nothing ends.
+        // The key cools down without any decision, so its copies remain.
         harness.show(seconds: 12, share: 0)
         #expect(harness.actions == [.holdBack] && harness.policy.count == 0)
-        // Writes are no matter here.
+        // Writes do not matter here.
         harness.show(seconds: 1, share: 0.9, writes: 0.5)
         #expect(harness.actions == [.holdBack, .holdBack] && harness.state == .never)
     }

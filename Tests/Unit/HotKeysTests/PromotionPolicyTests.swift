@@ -2,13 +2,13 @@ import Testing
 
 @testable import HotKeys
 
-/// A policy that is shown one key's rates, sub-window by sub-window.
+/// Feeds one key's rates to a policy, one sub-window at a time.
 struct PolicyHarness {
     var policy: PromotionPolicy
     var decisions: [PromotionPolicy.Decision] = []
     private var now: Int64 = 1_000_000_000
 
-    /// Copies that save hops are left out where `savesHops` is not said.
+    /// Creates a harness that makes hop-saving copies only if `savesHops` is set.
     init(nodes: Int = 4, tracked: Int = 512, savesHops: Bool = false) {
         var settings = PromotionSettings()
         settings.nodes = nodes
@@ -197,7 +197,7 @@ struct PromotionPolicyTests {
         harness.show(seconds: 1, share: 0.1)
         harness.show(seconds: 60, share: 0.025)
         #expect(harness.actions == [.promote] && harness.state == .hot)
-        // A moment above the lower threshold begins the ten seconds anew.
+        // A moment above the lower threshold restarts the ten seconds.
         harness.show(seconds: 9, share: 0.001)
         harness.show(share: 0.025)
         harness.show(seconds: 9, share: 0.001)
@@ -253,13 +253,13 @@ struct PromotionPolicyTests {
         var harness = PolicyHarness(nodes: 4)
         harness.show(seconds: 10, share: 0.1, writes: 0.045)
         #expect(harness.actions == [.promote])
-        // One sub-window of 7.5 percent among such of 4.5.
+        // One sub-window has 7.5 % writes, while the others have 4.5 %.
         harness.show(share: 0.1, writes: 0.075)
         harness.show(seconds: 10, share: 0.1, writes: 0.045)
         #expect(harness.actions == [.promote])
         harness.show(share: 0.1, writes: 0.2)
         #expect(harness.actions == [.promote, .holdBack])
-        // 600 operations a second: 5.5 percent may be five, 12 can't be.
+        // At 600 operations a second, 5.5 % is within the sampling error of 5 %, but 12 % is not.
         harness = PolicyHarness(nodes: 4)
         for _ in 0..<80 { harness.show(share: 0.1, total: 6_000, writes: 0.055) }
         #expect(harness.actions == [.promote])

@@ -8,7 +8,7 @@ import TextFiles
 @testable import kiln
 
 @Suite struct CommandLineTests {
-    /// The lines of the manual pages' examples, without what they mean.
+    /// The example command lines of the manual pages, without their descriptions.
     private static let examples: [[String]] = {
         let root = #filePath.split(separator: "/").dropLast(4).joined(separator: "/")
         guard let file = try? TextFile(path: "/\(root)/packaging/examples", limitBytes: 1 << 20)
@@ -19,7 +19,7 @@ import TextFiles
             let words = String(decoding: line.bytes, as: UTF8.self).split(separator: " ").prefix {
                 $0 != "#"
             }.map { word in
-                // A shell leaves that of it.
+                // Strip the quotes, as a shell would.
                 word.hasPrefix("'") ? String(word.dropFirst().dropLast()) : String(word)
             }
             return words.first == "kiln" ? Array(words.dropFirst()) : nil

@@ -8,7 +8,7 @@ import Testing
 @testable import LoadGenerator
 @testable import kiln
 
-/// Every file that people write for Kiln, saved again as people, Windows and spreadsheets do.
+/// Tests every user-written file in the formats that editors, Windows and spreadsheets save.
 @Suite struct SavedFilesTests {
     /// A way to save a text.
     enum Form: CaseIterable {
@@ -40,7 +40,7 @@ import Testing
     struct Sample: CustomTestStringConvertible {
         let testDescription: String
         let text: String
-        /// A text that shows everything that was understood.
+        /// Parses a file and describes everything that was read.
         let read: @Sendable (String) throws -> String
     }
 

@@ -12,13 +12,13 @@ import TextFiles
     @Test func theHelpTellsTrueDefaults() throws {
         var checked = 0
         for option in ServeOption.all {
-            // Several words describe a default that depends on something.
+            // A default of several words is a description, not a value.
             guard let text = option.defaultText, !text.contains(" ") else { continue }
             let company = Self.company[option.name] ?? []
             let untouched = try ServeCommand.parse(company).nodeConfiguration(cores: 2)
             var node = try ServeCommand.parse(company + ["--\(option.name)=\(text)"])
                 .nodeConfiguration(cores: 2)
-            // Any option of a cluster asks for one, with defaults of its own.
+            // Any cluster option enables cluster mode, which has its own defaults.
             if untouched.cluster == nil, node.cluster == ClusterConfiguration() {
                 node.cluster = nil
             }

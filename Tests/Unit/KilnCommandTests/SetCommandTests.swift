@@ -3,7 +3,8 @@ import Testing
 @testable import kiln
 
 @Suite struct SetCommandTests {
-    /// Above 30 days the protocol takes a number for a date: a year would be one in 1971.
+    /// The protocol reads a TTL above 30 days as a Unix time, so one year would mean a date in
+    /// 1971.
     @Test(arguments: [
         (0, 0), (2_592_000, 2_592_000), (2_592_001, 1_802_592_001), (31_536_000, 1_831_536_000),
         (1_800_000_001, 1_800_000_001), (-1, -1),

@@ -15,7 +15,7 @@ import ToyRegion
             try #require(toy_serve(region, path) == 1)
         }
 
-        // Its thread goes on, so the region stays.
+        // The region stays mapped, because its thread keeps running.
         deinit { unlink(path) }
 
         func put(_ key: String, _ value: [UInt8]) {

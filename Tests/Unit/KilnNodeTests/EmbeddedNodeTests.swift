@@ -29,7 +29,7 @@ import Testing
     @Test func givesBackWhatItTook() async {
         await #expect(processExitsWith: .success) {
             func descriptors() -> Int { (0..<1024).count { fcntl($0, F_GETFD) >= 0 } }
-            /// The words of a small file of the system's.
+            /// Returns the words of a small system file.
             func words(_ path: String) throws -> [String] {
                 let file = try #require(fopen(path, "r"))
                 defer { fclose(file) }
@@ -42,13 +42,13 @@ import Testing
             func pages() throws -> [Int] {
                 try words("/proc/self/statm").prefix(2).compactMap { Int($0) }
             }
-            /// The signals that this thread does not take.
+            /// Returns the signals that this thread blocks.
             func blocked() throws -> String? {
                 let words = try words("/proc/thread-self/status")
                 return words.firstIndex(of: "SigBlk:").map { words[$0 + 1] }
             }
             func run() throws {
-                // Dropped, it stops by itself.
+                // The node stops when its last reference is released.
                 let node = try EmbeddedNode.start()
                 try withExtendedLifetime(node) {
                     let answer = ask("set a 0 0 1\r\nx\r\n", port: node.port)
@@ -61,7 +61,7 @@ import Testing
             let (files, before) = (descriptors(), try pages())
             for _ in 0..<20 { try run() }
             let end = try pages()
-            // Threads' heaps may take some. Each node has gigabytes of addresses and 4 MiB ready.
+            // Thread heaps may grow a little. Each node reserves gigabytes and preallocates 4 MiB.
             try #require((end[0] - before[0]) >> 18 < 4 && (end[1] - before[1]) >> 8 < 32)
             try #require(descriptors() == files)
             let after = try blocked()
@@ -70,7 +70,7 @@ import Testing
     }
 }
 
-/// The answer to a request on a connection of its own; nil where nobody listens.
+/// Sends a request on a new connection and returns the reply, or nil if the port is closed.
 func ask(_ request: String, port: Int) -> String? {
     let client = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
     defer { close(client) }

@@ -37,7 +37,8 @@ import Testing
     @Test func poissonGapsAreExponential() {
         let times = times(.poisson, rate: 1e6, count: 200_001)
         var counts = [UInt64](repeating: 0, count: 20)
-        // Gaps by twentieths of the exponential law: all cells alike if it is right.
+        // Bin the gaps into 20 quantiles of the exponential distribution, which should be equally
+        // full.
         for index in 1..<times.count {
             let gap = Double(times[index] - times[index - 1]) + 0.5
             let share = 1 - exponential(gap / 1_000)
@@ -49,7 +50,7 @@ import Testing
     }
 
     private func exponential(_ gap: Double) -> Double {
-        // exp(-gap) by its series around halves: no import for one function.
+        // Compute exp(-gap) with a series and repeated halving, to avoid importing a math library.
         var result = 1.0
         var term = 1.0
         let small = gap / 64

@@ -42,7 +42,7 @@ import Testing
         #expect(read(second, at: 50) == nil)
     }
 
-    /// A read that was under way when a write was acknowledged may still return the old value.
+    /// A read that was in flight when a write was acknowledged may still return the old value.
     @Test mutating func aReadUnderWayMayReturnTheOldValue() {
         let first = write(0, 10)
         let floor = history.floor

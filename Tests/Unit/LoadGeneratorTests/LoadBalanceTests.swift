@@ -79,7 +79,7 @@ private struct Counts {
         var lost = counts
         lost.add(until: 4, factor: 4, missing: 2)
         #expect(lost.balance.verdict == .unknown)
-        // It answers again, after the crowd has gone: what was in its last second is not known.
+        // The server answers again after the crowd has gone, so the crowd's last second is unknown.
         counts.rows.append((0..<4).map { HitCount(at: 3_500_000_000 + Int64($0), hits: 1 << 40) })
         #expect(counts.balance.verdict == .unknown)
         var balanced = Counts()

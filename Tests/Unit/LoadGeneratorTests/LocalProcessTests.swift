@@ -20,7 +20,7 @@ import Testing
         #expect(LocalProcess.listeningSockets(in: "", port: 11_211) == [])
     }
 
-    /// This process listens, so it is found; for a moment, so may be one that another test starts.
+    /// This process listens, so it is found; another test's child process may briefly be found too.
     @Test func theProcessThatListensIsFound() throws {
         let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
         defer { close(descriptor) }

@@ -3,8 +3,8 @@ import Testing
 @testable import LoadGenerator
 
 @Suite struct MaximumSearchTests {
-    /// Walks against a server that keeps the objective up to `capacity`; gives the highest rate
-    /// that met it and the number of steps.
+    /// Searches against a server that meets the objective up to `capacity`, and returns the best
+    /// rate and the number of steps.
     private func walk(first: Double, capacity: Double) -> (best: Double, steps: Int) {
         var walk = RateWalk(first: first)
         var best = 0.0

@@ -19,7 +19,7 @@ import Testing
         var missed = MissedKeys()
         for key in 0..<(MissedKeys.limit + 5) { missed.append(UInt64(key), due: Int64(key)) }
         #expect(missed.count == MissedKeys.limit)
-        // Room that was taken and left again is used again.
+        // Freed space is reused.
         for round in 0..<(2 * MissedKeys.limit) {
             #expect(missed.popFirst(at: .max) != nil)
             missed.append(UInt64(round), due: 0)

@@ -38,7 +38,7 @@ final class MissingCache: Sendable {
         }
     }
 
-    /// Takes no more connections, and waits for the end of those there are.
+    /// Stops accepting connections and waits for the open ones to close.
     func stop() {
         shutdown(descriptor, Int32(SHUT_RDWR))
         while let thread = threads.withLock({ $0.popLast() }) { thread.join() }
@@ -64,7 +64,7 @@ final class MissingCache: Sendable {
         close(client)
     }
 
-    /// The answer to the first request in `pending`, which is taken away; nil if it is not whole.
+    /// Removes the first request from `pending` and returns its reply, or nil if it is incomplete.
     private func takeRequest(_ pending: inout [UInt8]) -> [UInt8]? {
         pending.first == 0x80 ? takeFrame(&pending) : takeCommand(&pending).map { Array($0.utf8) }
     }

@@ -53,7 +53,7 @@ import Testing
         let late: (inout RunResult) -> Void = { $0.generator.lagP99Nanoseconds = 1_100_000 }
         #expect(verdict(late).isValid, "closed loop has no schedule")
         #expect(!verdict(isOpenLoop: true, late).isValid)
-        // A lag far below the latency is not what made it.
+        // A lag far below the latency cannot be its cause.
         let lost = verdict(isOpenLoop: true) { result in
             late(&result)
             for _ in 0..<100 { result.operations[0].latency.record(500_000_000, count: 1) }
