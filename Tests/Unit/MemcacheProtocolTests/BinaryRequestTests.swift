@@ -1,4 +1,4 @@
-// Requests of the binary protocol: what each becomes, and which lengths are refused.
+// Parsing of binary requests: the resulting commands and the rejected lengths.
 
 import MemcacheProtocol
 import Primitives
@@ -128,12 +128,12 @@ struct BinaryRequestTests {
         #expect(parsed.text == text)
         #expect(parsed.command.lineCount + parsed.command.valueCount == request.bytes.count)
         #expect(!parsed.head.isQuiet && parsed.head.opaque == 0x0102_FEFF)
-        // A node reads it as the same command, and a client may not say so.
+        // Another node parses the text as the same command, but clients may not send that text.
         var limits = ProtocolLimits()
         limits.areOfNodes = true
         #expect(Parsed(text, limits: limits).status == .complete)
         #expect((Parsed(text).status == .complete) == text.starts(with: "g"))
-        // Former releases know the rest.
+        // Older releases support the other commands.
         let former = Array(text.utf8).withUnsafeBytes { Command.withoutStubFlag($0) }
         #expect(Parsed(former).status == .complete)
         #expect(former.count == text.utf8.count - (text.starts(with: "m") ? 2 : 0))
@@ -175,8 +175,7 @@ struct BinaryRequestTests {
         #expect(parsed.status == .complete && parsed.command.exptime == 30)
     }
 
-    /// Each command with each length that is not its own: an error and a close, before the body has
-    /// come.
+    /// A wrong length for any command causes an error and a close before the body arrives.
     @Test(arguments: [
         RequestBytes(code: 0x00), RequestBytes(code: 0x00, key: key, extras: [0, 0, 0, 0]),
         RequestBytes(code: 0x00, key: key, value: [1]), RequestBytes(code: 0x04),

@@ -3,7 +3,7 @@
 import MemcacheProtocol
 import Testing
 
-/// A line and how it is refused.
+/// A line and the error that it must produce.
 struct Refusal: Sendable, CustomTestStringConvertible {
     let line: String
     let reason: ProtocolError.Reason
@@ -82,7 +82,7 @@ struct ClassicCommandTests {
     }
 
     @Test(arguments: [
-        // Nobody knows how long the block is.
+        // The length of the data block is unknown.
         Refusal("set\r\n", .badFormat, .close), Refusal("set k\r\n", .badFormat, .close),
         Refusal("set k 0 9\r\n", .badFormat, .close),
         Refusal("set k 0 0 noreply\r\n", .badFormat, .close),
@@ -95,7 +95,7 @@ struct ClassicCommandTests {
         Refusal("cas k 0 0 5\r\n", .badNumber, .close),
         Refusal("cas k 0 0 5 noreply\r\n", .badNumber, .close, silent: true),
         Refusal("set k x 0 50 5\r\n", .badNumber, .close),
-        // The last number is the length behind a key with a space in it.
+        // If the key contains a space, the last number is the length.
         Refusal("set a b 0 0 5\r\n", .badFormat, .skipValue),
         Refusal("set a 7 0 0 5\r\n", .badFormat, .skipValue),
         Refusal("set k with space 0 0 5\r\n", .badFormat, .skipValue),
@@ -104,7 +104,7 @@ struct ClassicCommandTests {
         Refusal("cas a b 0 0 5 1\r\n", .badFormat, .skipValue),
         Refusal("cas a b 0 0 5 1 noreply\r\n", .unknownCommand, .skipValue),
         Refusal("set a b 5 5 5\r\n", .badNumber, .skipValue),
-        // The length stands where it should.
+        // The length is in the right position.
         Refusal("set k abc 0 5\r\n", .badNumber, .skipValue),
         Refusal("set k 0 abc 5\r\n", .badNumber, .skipValue),
         Refusal("set k -1 0 5\r\n", .badNumber, .skipValue),
@@ -118,7 +118,7 @@ struct ClassicCommandTests {
         Refusal("set \(longKey) 0 0 5 noreply\r\n", .keyTooLong, .skipValue, silent: true),
         Refusal("set k 0 0 1048577\r\n", .valueTooLarge, .skipValue),
         Refusal("append k 0 0 2147483645 noreply\r\n", .valueTooLarge, .skipValue, silent: true),
-        // A value follows a verb that is none as well.
+        // The value after an unknown verb is skipped too.
         Refusal("SET k 0 0 5\r\n", .unknownCommand, .skipValue),
         Refusal("Cas k 0 0 5 1 noreply\r\n", .unknownCommand, .skipValue),
         Refusal("MS k 5 T0\r\n", .unknownCommand, .skipValue),

@@ -106,7 +106,7 @@ struct MetaCommandTests {
         Refusal("mg k Tx Fx\r\n", .badFlagNumber), Refusal("mg k Tx v v\r\n", .duplicateFlag),
         Refusal("mg k Tx z\r\n", .invalidFlag), Refusal("mg k \(longOpaque)\r\n", .opaqueTooLong),
         Refusal("mg k \(longOpaque) Tx\r\n", .badFlagNumber),
-        // A quiet command hears of its errors.
+        // Errors are reported even for quiet commands.
         Refusal("mg k q \(longOpaque)\r\n", .opaqueTooLong),
         Refusal("ma k q \(longOpaque)\r\n", .opaqueTooLong),
         Refusal("md k q z\r\n", .invalidFlag), Refusal("mg k q Tx\r\n", .badFlagNumber),
@@ -155,7 +155,7 @@ struct MetaCommandTests {
         Refusal("ms k 5 b\r\n", .keyNotBase64, .skipValue),
         Refusal("ms k 5 \(times(18, "v "))\r\n", .tooManyFlags, .skipValue),
         Refusal("ms k 5 \(times(17, "v "))\r\n", .duplicateFlag, .skipValue),
-        // Behind a key with a space in it a larger number is the length.
+        // If the key contains a space, the larger number is taken as the length.
         Refusal("ms k 5 5\r\n", .invalidFlag, .skipValue),
         Refusal("ms k 5 6\r\n", .invalidFlag, .close),
         Refusal("ms k 5 more 6 T0\r\n", .invalidFlag, .close),

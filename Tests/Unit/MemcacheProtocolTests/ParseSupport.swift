@@ -1,4 +1,4 @@
-// Helpers for this room's tests: parsing a whole array, and reading the result as text.
+// Helpers for this module's tests: parsing a whole array, and reading the result as text.
 
 import MemcacheProtocol
 

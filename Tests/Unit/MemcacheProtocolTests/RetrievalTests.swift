@@ -103,7 +103,7 @@ struct RetrievalTests {
             let (found, end, calls) = collect(bytes)
             #expect(found == keys)
             #expect(end == bytes.count - 9)
-            // Each call reads one window; what it hands out is at least the window less one key.
+            // Each call reads one window and consumes at least the window minus one key.
             let least = ProtocolLimits.retrievalWindowBytes - ProtocolLimits.keyBytes - 1
             #expect(calls <= bytes.count / least + 1)
         }

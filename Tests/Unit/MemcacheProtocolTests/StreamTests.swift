@@ -1,10 +1,11 @@
-// Properties of whole streams: cuts do not matter, prefixes wait, nothing traps, nothing is slow.
+// Properties of whole streams: splits do not matter, partial commands wait, and no input traps or
+// is slow.
 
 import MemcacheProtocol
 import Primitives
 import Testing
 
-/// A connection without a socket: collects what a stream means, however it is cut.
+/// A connection without a socket that records the parsed contents of a stream.
 private struct Session {
     private let parser = RequestParser()
     private var buffer: [UInt8] = []
@@ -49,7 +50,7 @@ private struct Session {
             let text = [copy.key, copy.arguments].map {
                 String(decoding: buffer[$0], as: UTF8.self)
             }
-            // Offsets depend on the cuts, what is there does not.
+            // Offsets depend on how the stream is split, but the contents do not.
             (copy.key, copy.arguments) = (0..<0, 0..<0)
             events.append("\(copy) \(text)")
             switch command.verb {

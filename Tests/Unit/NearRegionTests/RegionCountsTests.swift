@@ -30,7 +30,7 @@ import Testing
         #expect(taken == [99_998, 99_999, 100_000])
     }
 
-    /// Programs may write anything: what is made of it stays within bounds.
+    /// Programs may write any value, so the derived counts must stay within bounds.
     @Test(arguments: [0, 1, 5, 1 << 40, .max] as [UInt64])
     func rubbishIsBounded(tail: UInt64) {
         let region = TestRegion()

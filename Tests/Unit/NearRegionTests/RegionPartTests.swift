@@ -31,7 +31,7 @@ import Testing
         for number in 0..<20 { #expect(region.publish("k\(number)", longest)) }
         #expect(region.read("k19")?.value == longest)
         #expect(!region.publish("k19", longest + [1]))
-        // What is refused changes nothing.
+        // A rejected write changes nothing.
         #expect(region.read("k19")?.value == longest)
     }
 
@@ -56,7 +56,7 @@ import Testing
         #expect(region.part(of: "k").count == kept + 60 + 1)
     }
 
-    /// The word that was read least goes, and of equals the oldest.
+    /// The least-read entry is evicted, and the oldest breaks a tie.
     @Test func aFullBucketGivesUpOne() {
         let region = TestRegion()
         let wanted = bucket(of: "k0", in: region)
@@ -80,8 +80,8 @@ import Testing
         return near_bucket_of(mixed, region.word(at: Int(NEAR_AT_BUCKETS)))
     }
 
-    /// Random operations beside a dictionary, read after every step of the writer: a reader finds
-    /// what is there, or what was before the step's operation, or nothing.
+    /// Compares random operations with a dictionary: after each writer step, a reader must find the
+    /// current value, the value before the operation, or nothing.
     @Test(arguments: 1...6 as ClosedRange<UInt64>)
     func readersFindWhatWasPublishedLast(seed: UInt64) {
         var random = SeededGenerator(seed: seed)

@@ -12,7 +12,7 @@ final class TestRegion {
     var header: RegionHeader
     var parts: [Part]
 
-    /// One part at an address of its own: an array takes no value that can't be copied.
+    /// Boxes one part, because an array cannot hold noncopyable values.
     final class Part {
         var part: RegionPart
         init(_ part: consuming RegionPart) { self.part = part }
@@ -69,7 +69,7 @@ final class TestRegion {
 
     // MARK: The reader
 
-    /// A copy as far as the layout tells: no lease is looked at.
+    /// A copy as found in the layout, without any lease check.
     struct Found: Equatable {
         var value: [UInt8]
         var session: UInt64

@@ -51,10 +51,10 @@ final class LogFolder: Sendable {
     var files: [(name: String, bytes: [UInt8])] { names.map { ($0, read($0)) } }
 }
 
-/// Lets a process do so much to a disk and no more: a byte written is a step, and so is each other
-/// call.
+/// Limits the disk operations of a process, counting each written byte and each other call as a
+/// step.
 ///
-/// Nothing is really synced, which is as good for a process that is killed.
+/// Syncs are skipped, which makes no difference to a killed process.
 final class StepBudget: Sendable {
     private let left: Synchronization.Mutex<Int>
 

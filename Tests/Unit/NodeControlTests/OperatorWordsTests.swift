@@ -1,4 +1,4 @@
-// What a node says to the people who run it.
+// A node's messages to its operators.
 import Placement
 import Primitives
 import Testing

@@ -2,7 +2,7 @@ import Testing
 
 @testable import NodeControl
 
-/// The choice among the addresses of its name that a node tells.
+/// Tests which of its host name's addresses a node advertises.
 @Suite struct OwnAddressTests {
     struct Case: CustomTestStringConvertible {
         var found: [String]

@@ -19,7 +19,7 @@ import Testing
         }
     }
 
-    /// Everything that a server's disk goes through in its life, in small.
+    /// A short script with every kind of write that a server makes.
     static let script: [Persistence] = {
         let founding = PersistedState.founding(voters: voters, data: [1, 2, 3])
         let members = RaftInstance.Configuration(voters: voters, learners: [NodeID(9)])
@@ -29,13 +29,13 @@ import Testing
             Persistence(entries: [Entry(term: 2, index: 2, payload: .noOperation)]),
             Persistence(entries: entries(3...6, term: 2)),
             Persistence(entries: [Entry(term: 2, index: 7, payload: .configuration(members))]),
-            // A new leader takes back 5 to 7, across segments.
+            // A new leader overwrites entries 5 to 7, across segments.
             Persistence(hardState: .init(term: 4), entries: entries(5...5, term: 4)),
             Persistence(entries: entries(6...9, term: 4)),
             Persistence(
                 snapshot: .init(index: 8, term: 4, configuration: members, data: [7, 7])),
             Persistence(entries: entries(10...12, term: 4)),
-            // A leader's snapshot takes the place of a log that parts from its.
+            // A leader's snapshot replaces a log that diverges from the leader's.
             Persistence(
                 hardState: .init(term: 6, vote: NodeID(2)),
                 snapshot: .init(index: 11, term: 5, configuration: members, data: [8]),
@@ -74,9 +74,9 @@ import Testing
             entries: range.map { server.entry(at: $0 + 1) })
     }
 
-    /// Runs the script until its budget ends, and looks at what is left.
+    /// Runs the script until its step budget is used up, and checks the remaining files.
     ///
-    /// - Returns: Whether the script came to its end.
+    /// - Returns: True if the script completed.
     private func runScript(steps: Int, in folder: LogFolder) throws -> Bool {
         let budget = StepBudget(steps)
         var acknowledged = PersistedState()
@@ -129,7 +129,7 @@ import Testing
         #expect(steps > 600, "the script has \(steps) bytes and calls")
     }
 
-    /// A second crash may come while the first one is being mended.
+    /// A second crash may happen during recovery from the first.
     @Test func killedWhileReopeningItReopensToTheSame() throws {
         let folder = LogFolder()
         for steps in stride(from: 0, to: 700, by: 7) {
@@ -153,12 +153,12 @@ import Testing
             var log = try RaftLogFile(path: folder.path, segmentLimit: 100, calls: calls)
             for persistence in script { try log.write(persistence) }
         } catch {
-            return  // Killed: that is the point.
+            return  // The simulated kill is expected.
         }
     }
 
-    /// Every file of a small log, every bit: what is damaged is refused with the file, the place
-    /// and the remedy, and never cut off silently.
+    /// Flipping any bit of a small log gives an error with the file, offset and remedy, and never a
+    /// silent truncation.
     @Test func everyFlippedBitIsRefused() throws {
         let folder = LogFolder()
         Self.runToTheEnd(folder, .system)
@@ -192,7 +192,7 @@ import Testing
         }
     }
 
-    /// The last segment, cut at each byte: what is left is a prefix, and writing goes on behind it.
+    /// Truncating the last segment at any byte leaves a prefix that can be appended to.
     @Test func everyCutOfTheLastSegmentLeavesAPrefix() throws {
         let folder = LogFolder()
         var log = try RaftLogFile(path: folder.path)
@@ -233,7 +233,7 @@ import Testing
         folder.write(name, torn)
         #expect(try RaftLogFile(path: folder.path).state.entries.count == 1)
         #expect(folder.read(name) == good)
-        // The same damage, with a record behind it, cannot come from a crash.
+        // The same damage followed by a valid record cannot come from a crash.
         folder.write(name, torn + RaftInstance.LogRecord.batch(Self.entries(3...3, term: 3)).framed)
         #expect(refusal(folder)?.contains("the record at byte \(good.count) is damaged") == true)
     }
@@ -273,8 +273,8 @@ import Testing
         #expect(try Self.view(state).entries == Self.entries(41...50, term: 3).map { $0 })
     }
 
-    /// A failed sync is final: the kernel may have dropped what it could not write, and say yes
-    /// the next time.
+    /// A failed sync is final, because the kernel may drop the unwritten data and then report
+    /// success.
     @Test func afterAFailedSyncNothingIsWritten() throws {
         let folder = LogFolder()
         let budget = StepBudget(1_000_000)

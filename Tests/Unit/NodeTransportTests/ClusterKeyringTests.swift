@@ -72,7 +72,7 @@ struct ClusterKeyringTests {
         let first = one.seal([1], .datagram, to: "other")
         #expect(!isNewer(first))
         #expect(other.open(first[...], .datagram, from: "one") == [1])
-        // The other's first key is one that this node has not got: in either form it is not read.
+        // This node lacks the peer's first key, so it cannot read either format.
         let unread = other.seal([2], .datagram, to: "one")
         #expect(isNewer(unread) && one.open(unread[...], .datagram, from: "other") == nil)
         let third = try ring("i", Self.old)
@@ -106,7 +106,7 @@ struct ClusterKeyringTests {
         #expect(newer.open(greeting[...], .datagram, from: "k") == [])
         let question = newer.seal([4], .datagram, to: "k")
         #expect(former.open(question[...], .datagram, from: "j") == nil)
-        // It has gone back to the former release, and says something first.
+        // The peer has been downgraded to the previous release, and sends first.
         let back = former.seal([], .datagram, to: "j")
         #expect(newer.open(back[...], .datagram, from: "k") == [])
         let again = newer.seal([5], .datagram, to: "k")

@@ -1,4 +1,4 @@
-// What nodes tell each other of hot arcs, and what an owner makes of it.
+// Hot-arc reports between nodes, and the owner's decisions.
 import Coherence
 import Placement
 import Primitives
@@ -26,8 +26,8 @@ import Testing
     private var ownArc: Int { (0..<table.arcCount).first { table.isOwn(arc: $0) } ?? 0 }
     private var otherArc: Int { (0..<table.arcCount).first { !table.isOwn(arc: $0) } ?? 0 }
 
-    /// A sub-window in which all operations of a cluster, 25,000, are on one arc: so many of them
-    /// answered here, the rest by copies elsewhere.
+    /// Runs a sub-window with all 25,000 operations on one arc, the given number served here and
+    /// the rest by copies.
     private mutating func step(
         _ arc: Int, here: Double, _ table: RoutingTable, epoch: UInt64? = nil
     ) -> ArcHeat.Change? {

@@ -1,4 +1,4 @@
-// What nodes tell each other of hot keys, and what an owner makes of it.
+// Hot-key reports between nodes, and the owner's decisions.
 import Coherence
 import Placement
 import Primitives
@@ -35,7 +35,7 @@ import Testing
         return try #require(keys.dropFirst(number).first)
     }
 
-    /// Returns a loop's report on a sub-window: keys with so many reads.
+    /// Returns a loop's report on a sub-window with these keys and read counts.
     private func report(_ keys: [([UInt8], Double)], total: Double) -> LoopReport {
         let length = HotKeyDetector.subWindowNanoseconds
         var report = LoopReport(start: now.nanoseconds - length, end: now.nanoseconds)
@@ -65,7 +65,7 @@ import Testing
         return heat.merge([(0, report)], loops: 1, table, at: now).latest
     }
 
-    // MARK: The owner judges
+    // MARK: The owner's decisions
 
     @Test("an owner judges its keys by what all nodes have answered for them")
     mutating func addsUp() throws {
@@ -182,7 +182,7 @@ import Testing
     @Test("an idle node sends one empty report, then none, until it has work again")
     mutating func fallsSilent() throws {
         let theirs = try key(of: second)
-        // It has told nobody anything yet.
+        // The node has not reported anything yet.
         #expect(try tell([], total: 0).isEmpty)
         #expect(try tell([(theirs, 40)], total: 40).count == 2)
         let last = try tell([], total: 0)
@@ -198,7 +198,7 @@ import Testing
 
     private var policy = PromotionPolicy(PromotionSettings(nodes: 3))
 
-    /// The policy sees a sub-window in which a key is this hot; its hot keys are announced, or not.
+    /// Shows the policy a sub-window with a key of this heat, and returns the announcement, if any.
     private mutating func announce(
         _ key: [UInt8], share: Double
     ) throws -> [CoherenceMessage.HotKey]? {

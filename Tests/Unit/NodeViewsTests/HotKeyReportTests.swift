@@ -1,4 +1,4 @@
-// What nodes tell of their hot keys, put together; and how long they are waited for.
+// Merging the nodes' hot-key reports, and the timeout for collecting them.
 import Coherence
 import NodeTransport
 import Primitives
@@ -150,7 +150,7 @@ import Testing
         #expect(gatherings.deadline == end.nanoseconds)
         #expect(gatherings.takeFinished(at: start).isEmpty)
         gatherings.take(.init(number: first), of: Self.two)
-        // Of another question, and of a node that was not asked.
+        // Answers to another request, or from a node that was not asked, are ignored.
         gatherings.take(.init(number: 99), of: Self.three)
         gatherings.take(.init(number: first), of: NodeID(77))
         #expect(gatherings.takeFinished(at: start).isEmpty)

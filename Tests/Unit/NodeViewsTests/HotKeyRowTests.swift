@@ -6,7 +6,7 @@ import Primitives
 import Testing
 
 @Suite struct HotKeyRowTests {
-    /// Keys of so many reads, writes and bytes a second, the most operations first.
+    /// Returns a summary of keys with these read, write and byte rates, busiest first.
     private static func summary(
         _ keys: [(name: String, reads: Double, writes: Double, bytes: Double)]
     ) -> HotKeyWindow.Summary {

@@ -1,4 +1,4 @@
-// A crowd that comes and goes: copies must not come and go with it.
+// An intermittent crowd must not make copies flap.
 import Coherence
 import Placement
 import Primitives
@@ -84,7 +84,7 @@ private struct Crowd {
         holders = told
     }
 
-    /// The most changes in any minute: of all, and of those that began or ended copies.
+    /// The most changes in any minute: in total, and counting only promotions and demotions.
     var worstMinute: (all: Int, beginningsAndEnds: Int) {
         func worst(_ times: [Double]) -> Int {
             times.indices.map { first in times[first...].count { $0 < times[first] + 60 } }.max()
@@ -113,14 +113,14 @@ private struct Crowd {
                 let half = seconds / 2 * Double(Self.subWindowsPerSecond)
                 for number in 0..<300 * Self.subWindowsPerSecond {
                     let isOn = Int(Double(number + offset) / half) % 2 == 0
-                    // No crowd is the same in two sub-windows.
+                    // Add noise, because real load varies between sub-windows.
                     let noise = Double.random(in: 0.9...1.1, using: &random)
                     let operations = isOn ? strength * 20_000 * noise : 0
                     try crowd.show(.init(operations: operations))
                 }
                 let worst = crowd.worstMinute
                 #expect(worst.all <= Self.changesPerMinute, "\(nodes) nodes: \(crowd.changes)")
-                // One that is strong enough, and is there for half a second, has copies.
+                // A crowd that is strong enough and lasts half a second gets copies.
                 #expect(strength < 0.2 || !crowd.changes.isEmpty)
             }
         }
@@ -143,7 +143,7 @@ private struct Crowd {
     func anything(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
         var crowd = try Crowd(nodes: 5)
-        // The longest that it stays as it is, in sub-windows: from restless to slow.
+        // The longest steady phase, in sub-windows, from rapidly to slowly changing.
         let longest = [1, 2, 4, 20, 45, 130][Int(seed % 6)]
         var left = 0
         var moment = Crowd.Moment()
@@ -163,8 +163,8 @@ private struct Crowd {
         #expect(!crowd.changes.isEmpty)
     }
 
-    /// The crowd that knows the rules: it goes as soon as it has copies, and comes as soon as they
-    /// are gone; or it writes.
+    /// A worst-case crowd leaves or starts writing as soon as it has copies, and returns when they
+    /// are gone.
     @Test(
         "nor does a crowd that does its worst change more", arguments: [0.0, 0.5])
     func worstCase(writes: Double) throws {
@@ -179,7 +179,8 @@ private struct Crowd {
         }
         let worst = crowd.worstMinute
         #expect((4...Self.beginningsAndEndsPerMinute).contains(worst.beginningsAndEnds))
-        // It is the same over all its life, but the waits grow: 15 minutes have some two dozen.
+        // The crowd never changes its behavior, but the backoff grows: about two dozen changes in
+        // 15 minutes.
         #expect((8...30).contains(crowd.changes.count), "\(crowd.changes)")
     }
 }

@@ -1,4 +1,4 @@
-// Estimates by prefix: made of samples, and right as far as these are.
+// Usage estimates by prefix, which must be as accurate as their samples.
 import Coherence
 import Primitives
 import Storage
@@ -21,7 +21,7 @@ import Testing
         return keys
     }
 
-    /// A look that has seen some of a shard's buckets.
+    /// Returns a sample that covers some of a shard's buckets.
     private static func look(
         _ names: [String], ended: Int = 0, buckets: Int = 1, of allBuckets: Int = 1, items: Int
     ) -> ShardLook {
@@ -65,7 +65,7 @@ import Testing
         #expect(items() == 4 && sample.next == 2)
         sample.take(Self.look(["c", "d"], buckets: 2, of: 4, items: 6), limit: 9, at: Self.time(1))
         #expect(items() == 4)
-        // One bucket more than there are: the first look goes.
+        // The samples now cover one bucket too many, so the first sample is dropped.
         sample.take(Self.look(["e"], buckets: 1, of: 4, items: 3), limit: 9, at: Self.time(1))
         #expect(items() == 3)
         sample.take(Self.look([], buckets: 1, of: 4, items: 0), limit: 9, at: Self.time(60))

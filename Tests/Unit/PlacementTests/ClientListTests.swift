@@ -4,7 +4,7 @@ import Testing
 
 /// Tests the list of nodes for clients: its nodes, their addresses, and its number.
 @Suite struct ClientListTests {
-    /// A life that began so many seconds into 2027.
+    /// Returns the boot ID of a process that started this many seconds into 2027.
     private static func life(_ seconds: UInt64) -> UInt64 { (1_798_761_600 + seconds) * 1_000 }
 
     private static func told(
@@ -45,12 +45,12 @@ import Testing
         let alone = try Topology(founding: others)
         let joined = try alone.changing(members: others + [near])
         #expect(joined.clientNodes.map(\.place.host) == ["a", "router"])
-        // Who has the table from a former release does not know that it is near.
+        // A table from an older release does not mark the member as a near node.
         var unknown = near
         unknown.isNear = false
         let former = try alone.changing(members: others + [unknown])
         #expect(joined.clientListNumber == former.clientListNumber)
-        // Whoever is given keys after all is there for everybody.
+        // A near node that is given keys is listed for all clients.
         near.weight = 1
         #expect(try alone.changing(members: others + [near]).clientNodes.count == 3)
     }

@@ -10,8 +10,8 @@ private func at(milliseconds: Int64) -> Instant {
 }
 
 @Suite struct ClockDistanceTests {
-    /// A comparison at 10,000 ms, in milliseconds: what the other said; then what it said when it
-    /// was asked again, and when it was asked and heard.
+    /// A clock comparison at 10,000 ms and an optional later one (reading, time sent, time
+    /// received), in milliseconds.
     struct Case {
         var said: Int64 = 50_000
         var later: (said: Int64, question: Int64, heard: Int64)?
@@ -20,24 +20,24 @@ private func at(milliseconds: Int64) -> Instant {
     }
 
     @Test(arguments: [
-        // Just compared: the other's clock shows what it said.
+        // Right after the comparison, the estimate is the peer's reading.
         Case(asked: 10_000, least: 50_000),
         // 2 % of the time since then is taken off.
         Case(asked: 11_000, least: 50_980),
         Case(asked: 20_000, least: 59_800),
-        // As much before it.
+        // The same margin applies before the comparison.
         Case(asked: 9_000, least: 48_980),
         // The other's clock is behind.
         Case(said: 2_000, asked: 11_000, least: 2_980),
-        // An answer that was under way for 300 ms says less than what is known.
+        // An answer that was in flight for 300 ms gives a weaker bound than the current one.
         Case(later: (50_200, 10_190, 10_500), asked: 11_000, least: 50_980),
-        // One that was under way for 5 s, too.
+        // So does an answer that was in flight for 5 s.
         Case(later: (51_000, 11_000, 16_000), asked: 16_000, least: 55_880),
-        // One that was under way for less than the drift in doubt says more.
+        // An answer whose delay is less than the possible drift gives a better bound.
         Case(later: (50_495, 10_490, 10_500), asked: 11_000, least: 50_985),
         // The other's clock has leapt ahead.
         Case(later: (58_000, 10_490, 10_500), asked: 10_500, least: 58_000),
-        // This node's clock has leapt ahead, or the other has stood still with its clock.
+        // This node's clock has jumped ahead, or the peer was paused along with its clock.
         Case(later: (50_100, 12_990, 13_000), asked: 13_000, least: 50_100),
     ])
     func theOthersClockShowsAtLeast(_ test: Case) {
@@ -52,7 +52,7 @@ private func at(milliseconds: Int64) -> Instant {
         #expect(least <= at(milliseconds: test.least).nanoseconds)
     }
 
-    /// Two clocks that drift by up to 1 % each, answers that are up to a second under way.
+    /// Each clock drifts by up to 1 %, and answers are in flight for up to a second.
     @Test func theTruthIsNeverOverestimated() {
         var random = SeededGenerator(seed: 5)
         for _ in 0..<200 {

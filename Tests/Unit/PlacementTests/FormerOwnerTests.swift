@@ -1,4 +1,5 @@
-// Members that are taken out while they may still run: who remembers what for them.
+// Members that are removed while they may still be running, and the nodes that track changes for
+// them.
 import Primitives
 import Testing
 
@@ -11,7 +12,7 @@ import Testing
         try Topology(founding: members(["a", "b", "c"]))
     }
 
-    /// The topology in which a member, in some life, is back and owns nothing.
+    /// Returns the topology in which a member has rejoined with some boot ID and owns nothing.
     private static func back(
         _ name: String, life: UInt64 = 1, in topology: Topology
     ) throws -> Topology {
@@ -38,7 +39,7 @@ import Testing
         let whole = try Self.whole()
         let lost = try whole.losing(Self.b)
         #expect(lost.formerOwners.map(\.epoch) == [2] && lost.formerOwners[0].id == Self.b)
-        // Others own it since, and remember what changes.
+        // Other members now own its arcs and record the changes.
         #expect(lost.inheritance(of: Self.a) == 2 && lost.inheritance(of: Self.c) == 2)
         #expect(lost.inheritance(of: Self.b) == nil && whole.inheritance(of: Self.a) == nil)
         let before = try whole.table
@@ -82,13 +83,13 @@ import Testing
         }
         let whole = try Self.whole()
         let others = whole.members.filter { $0.id != Self.b }
-        // It is back before anybody has noticed: all that is stored goes on counting.
+        // The member is back before its failure is detected, so all stored items stay valid.
         let inherited = try whole.changing(members: others + [heir(1)])
         #expect(inherited.records.allSatisfy { $0.minVersion == Version(epoch: 1, counter: 0) })
         #expect(inherited.records.contains { $0.epoch == 2 })
         let cold = try whole.changing(members: others + [heir(7)])
         #expect(cold.records.contains { $0.minVersion == Version(epoch: 2, counter: 0) })
-        // It is back after others took over: what they have not changed returns.
+        // The member is back after others took over, so only unchanged items return.
         let lost = try whole.losing(Self.b)
         let list = lost.members + [heir(1)]
         let back = try lost.changing(

@@ -1,4 +1,4 @@
-// Hand-offs in the table: each step, what refuses it, and what other changes leave of it.
+// Hand-offs in the table: each step, its preconditions, and the effect of other changes.
 import Primitives
 import Testing
 

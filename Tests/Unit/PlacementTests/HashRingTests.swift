@@ -1,4 +1,4 @@
-// The ring: the same for ever, even shares, least disruption, distinct replicas.
+// The ring: stable output, even shares, minimal disruption, distinct replicas.
 import Primitives
 import Testing
 
@@ -105,7 +105,7 @@ func additionMovesOnlyToTheNewcomer() throws {
         let after = try names(members(count + 1))
         let moved = zip(before, after).filter { $0 != $1 }
         #expect(moved.allSatisfy { $0.1 == "node-\(count)" })
-        // Keys are drawn, and so are the points: both deviate.
+        // Both the keys and the points are random, so both add variance.
         let part = 1 / Double(count + 1)
         let deviation = part * (1 / 160.0 + 1 / (10_000 * part)).squareRoot()
         #expect(abs(Double(moved.count) / 10_000 - part) < 3 * deviation, "\(count)")

@@ -1,4 +1,4 @@
-// Members and keys as the tests of this room need them.
+// Members and keys for this module's tests.
 import Placement
 import Primitives
 
@@ -47,7 +47,7 @@ func areClose(_ shares: [Double], _ others: [Double]) -> Bool {
 }
 
 extension Topology {
-    /// Its table, as no member sees it.
+    /// The routing table from the view of a non-member.
     var table: RoutingTable {
         get throws { try RoutingTable(self, for: NodeID(0)) }
     }

@@ -1,4 +1,4 @@
-// Plans: bounds that hold, the least that moves, and overrides that say what the plan says.
+// Override plans keep their bounds, move as little as possible, and match their overrides.
 import Primitives
 import Testing
 

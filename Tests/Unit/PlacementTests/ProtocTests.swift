@@ -4,7 +4,7 @@ import Testing
 
 @testable import Placement
 
-/// Google's compiler reads what we write by proto/topology.proto, and we read what it writes.
+/// Checks our encoding and decoding against protoc and proto/topology.proto.
 @Suite struct ProtocTests {
     private let schema: SchemaCheck
 

@@ -22,8 +22,7 @@ func rangesAreHalfOpen() throws {
     #expect(index(try RangeMap([]), Array("any".utf8)) == 0)
 }
 
-/// Texts over few bytes, zero and 255 among them, so that they share beginnings and differ in
-/// length only.
+/// Returns text over a few byte values, including 0 and 255, so that texts often share prefixes.
 private func randomText(_ random: inout SeededGenerator, _ head: [UInt8], _ count: Int) -> [UInt8] {
     head + (0..<count).map { _ in [0, 1, 0x61, 0xFF][Int.random(in: 0..<4, using: &random)] }
 }

@@ -4,7 +4,7 @@ import Testing
 
 @testable import Placement
 
-/// A cluster of ranges that is filled by keys with a long common beginning.
+/// A cluster of ranges that is filled with keys that share a long prefix.
 private struct FillingCluster {
     var topology: Topology
     var keys: [[UInt8]] = []

@@ -1,4 +1,5 @@
-// Hot copies: distinct holders, other zones first, evenly dealt, hardly moved; routers always.
+// Holders of hot keys are distinct, prefer other zones, are evenly spread and rarely move; routers
+// always hold copies.
 import Primitives
 import Testing
 
@@ -46,7 +47,7 @@ func routersAlwaysHold() throws {
             let found = try holders(number, count, list)
             #expect(found.count == count + 2)
             #expect(found.suffix(2) == ["router-1", "router-2"])
-            // And changes nobody else's place.
+            // The other holders keep their positions.
             #expect(try found.dropLast(2) == holders(number, count, members(5))[...])
         }
     }
@@ -91,9 +92,9 @@ func zonesComeOnce() throws {
             if let zone = zone(name) { third[zone] += 1 }
         }
     }
-    // The owner's zone has both its other nodes left, the highest of two draws: 4 of 7 times the
-    // third copy. The other zones have two left that drew less than their first: 171, 64 and 64,
-    // the deviations are 9 and 7.
+    // The owner's zone still has both of its other nodes, so it gets the third copy 4 times in 7.
+    // The other zones have two nodes left that scored below their first. Expected counts are 171,
+    // 64 and 64, with standard deviations of 9 and 7.
     #expect(third.reduce(0, +) == 300 && (140...200).contains(third[0]), "\(third)")
     #expect(third.dropFirst().allSatisfy { (40...90).contains($0) }, "\(third)")
 }

@@ -1,5 +1,5 @@
-// The evenness of the ring alone and with overrides, and the part that a new member takes; the
-// figures are printed.
+// Prints the evenness of the ring with and without overrides, and the share that a new member
+// takes.
 import Primitives
 import Testing
 

@@ -1,4 +1,4 @@
-// The table against a walk over all arcs, and what it says of each.
+// Compares the routing table with a linear search over all arcs.
 import Primitives
 import Testing
 

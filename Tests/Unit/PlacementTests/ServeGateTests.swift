@@ -19,7 +19,7 @@ func whatIsNotSettledIsToldApart() throws {
     let own = verdicts(ServeLease(end: later, settled: 2))
     #expect(!own.isEmpty && own.count < keys.count)
     #expect(own.allSatisfy { $0 == .serve(notBefore: notBefore) })
-    // With a lease or without: what somebody else may still serve is not settled.
+    // An arc that another node may still serve is unsettled, with or without a lease.
     for end in [later, now] {
         let open = verdicts(ServeLease(end: end, settled: 1))
         #expect(open.count == own.count && open.allSatisfy { $0 == .unsettled })
@@ -49,7 +49,7 @@ func whatIsAwaitedIsNotServed() throws {
     }
     let notBefore = Version(epoch: 1, counter: 0)
     #expect(try verdict(begun, ServeLease(end: later, settled: 9, delivered: 9)) == .forward(0))
-    // That the change is settled says nothing of the last changes, and they say all of it.
+    // A settled change does not imply that the last updates arrived, but their arrival suffices.
     let cases: [(ServeLease, ServeGate.Verdict)] = [
         (ServeLease(end: later, settled: 9), .unsettled),
         (ServeLease(end: later, settled: 9, delivered: 2), .unsettled),

@@ -26,7 +26,7 @@ func changesOfOwner() throws {
         seen.insert(epoch)
     }
     #expect(seen == [1, 2, 3])
-    // Nothing that says nothing is kept.
+    // No redundant record is kept.
     for (one, next) in zip(left.records, left.records.dropFirst()) {
         #expect(!one.agrees(with: next))
     }
@@ -51,7 +51,7 @@ func arrivedArcs() throws {
     let held = try founded.changing(members: members(2), overrides: pinned)
     #expect(held.records == founded.records)
     #expect(try areClose(held.shares, [1, 0]))
-    // The newcomer gets all that the ring gives it, and was sent what lies in one quarter.
+    // The new member gets all its arcs on the ring, but was sent only the items of one quarter.
     let quarter = UInt64(1) << 62
     let arrived = Arc.positions(after: quarter, through: 2 * quarter)
     let table = try held.changing(overrides: [], arrived: [arrived]).table
@@ -127,7 +127,7 @@ func replicates() throws {
     let moved = try #require(try replicated.replicating(mark, on: others))
     let none = try #require(try moved.replicating(mark, on: []))
     #expect(none.overrides.isEmpty && none.records == topology.records && none.epoch == 4)
-    // There is no such arc; and there are only so many replicas.
+    // The arc must exist, and the number of replicas is limited.
     #expect(try topology.replicating(.position(0x1234), on: others) == nil)
     let many = [NodeID](repeating: others[0], count: Override.replicaLimit + 1)
     #expect(throws: PlacementError.tooManyReplicas(mark, limit: Override.replicaLimit)) {

@@ -1,7 +1,7 @@
 import Primitives
 import Testing
 
-/// A message with every kind of field, as a room would write one.
+/// A message with every kind of field, as a module would define one.
 private struct Sample: Equatable {
     var number: UInt64 = 0
     var isSet = false
@@ -124,7 +124,7 @@ private struct Sample: Equatable {
         #expect(try Sample(bytes: Sample(number: value).bytes).number == value)
     }
 
-    /// A cut never crashes: between two fields it is a shorter message, inside one it is told.
+    /// Truncation between two fields gives a shorter message, and inside a field gives an error.
     @Test func everyTruncationIsToldOrAShorterMessage() {
         let whole = Sample.full.bytes
         var complete = 0

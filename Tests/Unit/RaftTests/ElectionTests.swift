@@ -171,7 +171,7 @@ import Testing
         #expect(cluster[settled].term == term)
     }
 
-    /// A server left with a newer term by an election that failed must not stay outside for ever.
+    /// A server left with a newer term by a failed election must be able to rejoin.
     @Test func aServerWithANewerTermIsFreed() throws {
         var cluster = try TestCluster(3)
         let leader = try cluster.electLeader()
@@ -205,7 +205,7 @@ import Testing
     }
 
     /// A server may have answered a heartbeat just before it restarted, and the leader's lease
-    /// counts on its loyalty.
+    /// relies on it not voting.
     @Test func aRestartedServerIsLoyalForAnElectionTimeout() throws {
         var instance = try lone(1, of: 3)
         var disk = RaftInstance.PersistedState.founding(voters: voters(3))

@@ -158,8 +158,8 @@ import Testing
         #expect(cluster.server(leader).outcomes[4] == .rejected(.changeInvalid))
     }
 
-    /// Each configuration and the next share a server in any two majorities; a change that would
-    /// leave no voter, or change nothing, is none.
+    /// Any two majorities of consecutive configurations overlap, and a change that leaves no voter
+    /// or changes nothing is rejected.
     @Test func neighbouringConfigurationsOverlap() {
         let members = RaftInstance.Configuration(
             voters: voters(3), learners: [NodeID(4), NodeID(5)])
@@ -225,8 +225,8 @@ import Testing
         }
     }
 
-    /// As above, for a server that became a voter after its snapshot: by what it knows to be
-    /// committed after a restart it never was one.
+    /// The same for a server promoted after its snapshot, whose committed state after a restart
+    /// does not list it as a voter.
     @Test func aServerThatBecameAVoterLateIsStillNeeded() throws {
         var (cluster, founder) = try cluster(1)
         cluster.change(.addLearner(newcomer), at: founder)

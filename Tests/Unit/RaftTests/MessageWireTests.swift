@@ -105,7 +105,7 @@ import Testing
         return writer.bytes
     }
 
-    /// An entry of a kind that is not known must not pass for one that does nothing.
+    /// An entry of an unknown kind must not be read as a no-op.
     @Test func anEntryOfAnUnknownKindIsAnError() {
         var writer = ProtobufWriter()
         writer.message(field: 6) { append in
@@ -162,7 +162,7 @@ import Testing
         }
     }
 
-    /// Terms and indices from which one cannot count on.
+    /// Terms and indices that are too large to increment are rejected.
     @Test func numbersBeyondAllReasonAreNotTaken() throws {
         var server = try lone(2, of: 3)
         var effects: [Effect] = []

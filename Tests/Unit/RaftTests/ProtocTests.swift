@@ -3,7 +3,7 @@ import Raft
 import SchemaChecks
 import Testing
 
-/// Google's compiler reads what we write by proto/raft.proto, and we read what it writes.
+/// Checks our encoding and decoding against protoc and proto/raft.proto.
 @Suite struct ProtocTests {
     private let schema: SchemaCheck
 

@@ -45,8 +45,8 @@ import Testing
         #expect(cluster.server(friend).failedReads[2] != nil)
     }
 
-    /// Answers to rounds begun before a read confirm nothing of it, however late they come, and a
-    /// repeated request is a new read (etcd's TestReadOnlyDuplicateRequest).
+    /// Late answers to rounds that began before a read do not confirm it, and a repeated request is
+    /// a new read (etcd's TestReadOnlyDuplicateRequest).
     @Test func lateAnswersConfirmNoYoungerRead() throws {
         var cluster = try TestCluster(3)
         let leader = try cluster.electLeader()
@@ -78,7 +78,8 @@ import Testing
         #expect(cluster.server(leader).reads.keys.sorted() == [1, 2])
     }
 
-    /// An answer to a request of an earlier life must not answer one of this life (the etcd bug).
+    /// An answer to a previous process's request must not be matched to a new request (the etcd
+    /// bug).
     @Test func anAnswerToAnEarlierLifeIsNotTaken() throws {
         var cluster = try TestCluster(3)
         let leader = try cluster.electLeader()
@@ -128,7 +129,7 @@ import Testing
         #expect(cluster.server(leader).failedReads == [3: .busy])
     }
 
-    /// Reads that come while a round is under way share the next one.
+    /// Reads that arrive while a round is in flight share the next round.
     @Test func manyReadsShareARound() throws {
         var cluster = try TestCluster(3)
         let leader = try cluster.electLeader()
@@ -144,7 +145,7 @@ import Testing
     func aPatientReadWaitsForTheHeartbeat() throws {
         var cluster = try TestCluster(3)
         let leader = try cluster.electLeader()
-        // Right behind a round, so that its answers are still on their way: none of them counts.
+        // The read comes just after a round starts, so none of that round's answers counts for it.
         cluster.step(leader, .read(ticket: 1))
         let before = cluster.messageCount
         cluster.step(leader, .read(ticket: 2, isPatient: true))
@@ -185,8 +186,8 @@ import Testing
         #expect(cluster.server(leader).reads.count == 1 && cluster.messageCount == before)
     }
 
-    /// It counts from the sending of the round, and ends by the drift bound before any voter may
-    /// help to elect another leader.
+    /// A lease starts when its round is sent, and expires, allowing for drift, before any voter may
+    /// elect another leader.
     @Test func aLeaseEndsBeforeTheVotersLoyalty() throws {
         var (cluster, leader) = try leaseCluster()
         cluster.isolate(leader)

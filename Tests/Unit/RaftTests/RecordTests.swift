@@ -40,8 +40,8 @@ import Testing
         }
     }
 
-    /// Contents that end in zeros, cut into sectors at any place: the closing byte tells a flipped
-    /// bit from a sector that was never written.
+    /// Even if contents end in zeros, the closing byte distinguishes a flipped bit from an
+    /// unwritten sector.
     @Test func zerosAtTheEndAreNoExcuseForDamage() {
         for length in 480...540 {
             let content =

@@ -72,7 +72,7 @@ import Testing
         return state
     }
 
-    /// A follower that stood still answers many heartbeats at once, and some of that comes late.
+    /// A stalled follower answers many heartbeats at once, and some of the answers arrive late.
     @Test func manyDenialsAtOnceAreNoLostDisk() throws {
         var cluster = try TestCluster(3)
         let leader = try cluster.electLeader()

@@ -282,7 +282,7 @@ extension ScenarioWords {
 
     private func text(_ bytes: [UInt8]) -> String { String(decoding: bytes, as: UTF8.self) }
 
-    /// The first request that `n1` makes tells the session it drew.
+    /// Learns the session of `n1` from its first request.
     private mutating func own(_ request: RaftInstance.RequestID) -> String {
         session = request.session
         return "me/\(request.sequence)"

@@ -84,7 +84,7 @@ import Testing
         effects = []
         follower.step(.received(chunk(3, 2), from: NodeID(1)), at: at(2), effects: &effects)
         #expect(follower.commitIndex == 4 && follower.lastIndex == 6)
-        // Another term at that index: the log parts from the leader's before the snapshot's end.
+        // The term at that index differs, so the log diverges before the snapshot's end.
         effects = []
         follower.step(.received(chunk(5, 1), from: NodeID(1)), at: at(3), effects: &effects)
         #expect(follower.lastIndex == 5 && follower.commitIndex == 5)

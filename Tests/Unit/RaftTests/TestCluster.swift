@@ -19,7 +19,7 @@ struct TestCluster {
         let arrival: Instant
     }
 
-    /// One server with its disk and what its shell was told.
+    /// One server with its disk and its recorded effects.
     struct Server {
         var instance: RaftInstance
         var disk: RaftInstance.PersistedState
@@ -133,7 +133,7 @@ struct TestCluster {
         }
     }
 
-    /// A state that tells which entries it is made of.
+    /// Returns a state that identifies the entries applied to it.
     private static func state(at index: UInt64, of entries: [UInt64: Entry]) -> [UInt8] {
         guard index > 1 else { return [] }
         return (2...index).flatMap { position -> [UInt8] in
@@ -185,7 +185,7 @@ struct TestCluster {
         }
     }
 
-    /// Cuts or mends the links between two servers, both ways.
+    /// Cuts the links between two servers in both directions.
     mutating func disconnect(_ a: NodeID, _ b: NodeID) { cut += [[a, b], [b, a]] }
 
     mutating func isolate(_ id: NodeID) {
@@ -194,7 +194,7 @@ struct TestCluster {
 
     mutating func heal() { cut = [] }
 
-    /// Lets a millisecond pass: packets arrive, and every tenth one servers tick.
+    /// Advances by a millisecond, delivering packets and ticking the servers every tenth time.
     mutating func passMillisecond() {
         now = now.advanced(by: .milliseconds(1))
         let arrived = queue.filter { $0.arrival <= now }

@@ -7,7 +7,7 @@ import Testing
 @testable import MemcacheProtocol
 @testable import Routing
 
-/// A router between clients and the other members of a cluster, whose parts the test plays.
+/// A router under test, with the test acting as its clients and the other members.
 final class Bench {
     /// A request as its member sees it.
     struct Request: Equatable {
@@ -93,7 +93,7 @@ final class Bench {
         turn()
     }
 
-    /// Lets the router look at everything that it looks at once a turn.
+    /// Runs the router's once-per-turn work.
     func turn(isReceiving: Bool = false) {
         router.beginTurn(at: clocks)
         router.finishTurn()
@@ -145,7 +145,7 @@ final class Bench {
         settle()
     }
 
-    /// Lets a read go with the one before it.
+    /// Adds a read to the previous read's request.
     func join(_ key: String, of connection: ConnectionNumber, to member: Int) -> Bool {
         let place = place(member)
         defer { settle() }
@@ -242,7 +242,7 @@ final class Bench {
         return Self.frames(in: replies.removeValue(forKey: connection) ?? [])
     }
 
-    /// Has a member say something over a connection that it has opened; returns the answer.
+    /// Delivers a member's message over a connection that it opened, and returns the answer.
     func hear(
         _ body: CoherenceMessage.Body, from member: Int, over connection: ConnectionNumber,
         epoch: UInt64 = 1
@@ -294,7 +294,7 @@ final class Bench {
     /// Takes the effects without carrying them out.
     func takeEffects() -> [RouterEffect] { Array(AnyIterator { self.router.nextEffect() }) }
 
-    /// Carries out the effects, as a loop does, and looks at what the router remembers.
+    /// Carries out the effects, as a loop does, and checks the router's state.
     func settle() {
         carryOut()
         #expect(throws: Never.self) { try router.checkInvariants() }

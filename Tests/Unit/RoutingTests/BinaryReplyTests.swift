@@ -37,7 +37,7 @@ import Testing
                 == Response(status: 0, cas: 12, body: "\0\0\0Akeyhello"))
         #expect(
             response(to: 0x1C, "HD f65 c12\r\n") == Response(status: 0, cas: 12, body: "\0\0\0A"))
-        // An item that was invalidated is one all the same.
+        // An invalidated item still counts as an item.
         #expect(response(to: 0x1C, "HD f65 c12 X W\r\n")?.status == 0)
         for miss in ["END\r\n", "EN\r\n", "VA 0 f0 c9 W\r\n\r\n", "VA 0 f0 c9 Z\r\n\r\n"] {
             #expect(response(to: 0x00, miss) == Response(status: 1, body: "Not found"))

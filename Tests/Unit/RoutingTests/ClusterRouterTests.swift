@@ -8,7 +8,7 @@ import Testing
 
 @testable import Routing
 
-/// The router's own decisions: the ways of commands, other nodes' requests, and tables.
+/// Tests how the router handles commands, other nodes' requests and new tables.
 @Suite final class ClusterRouterTests {
     private let bench: Bench
 

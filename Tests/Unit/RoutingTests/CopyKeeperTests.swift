@@ -7,7 +7,7 @@ import Testing
 
 @testable import Routing
 
-/// A node's part in hot keys of others: which it may hold, and who is asked for the rest.
+/// Tests which hot keys of other owners a node may hold, and where it sends the other reads.
 @Suite final class CopyKeeperTests {
     private let bench: Bench
     /// The owner's side, played with a shard of its own.
@@ -15,7 +15,7 @@ import Testing
 
     init() throws { bench = try Bench(members: 4, balance: .roundRobin) }
 
-    /// Makes a key hot that `owner` says is its own.
+    /// Marks a key as hot, as announced by `owner`.
     private func heat(_ key: String, of owner: Int, holders: [Int]) {
         let hot = CoherenceMessage.HotKey(
             hash: bench.hash(key), holders: holders.map { Bench.member($0).id })
@@ -46,7 +46,7 @@ import Testing
             })
     }
 
-    /// Reads a key from its copy; returns the way that the read has to go instead.
+    /// Reads a key from its copy, or returns the route that the read must take instead.
     private func read(_ key: String, of connection: ConnectionNumber? = nil) -> KeyRoute? {
         guard case .copy(let held) = route(key) else { return .refused(.withheld) }
         let (host, hash, now) = (bench.host, bench.hash(key), bench.now)
@@ -57,7 +57,7 @@ import Testing
         }
     }
 
-    /// Has member 1 answer what it was asked; returns the session that it has given.
+    /// Answers the pending requests as member 1 and returns the granted session.
     @discardableResult
     private func answerAsOwner() throws -> UInt64 {
         let (own, now) = (Bench.member(0).id, bench.now)

@@ -20,7 +20,7 @@ import Testing
 
     private var hash: KeyHash { bench.hash(key) }
 
-    /// Has a command wait, if it may.
+    /// Defers a command, if that is allowed.
     @discardableResult
     private func put(_ text: String, of connection: ConnectionNumber, isPart: Bool = false)
         -> Deferral
@@ -35,7 +35,7 @@ import Testing
         return deferral
     }
 
-    /// Has another node's request wait, if it may.
+    /// Defers another node's request, if that is allowed.
     @discardableResult
     private func ask(
         _ text: String, of node: ConnectionNumber, within milliseconds: Int64 = 900,

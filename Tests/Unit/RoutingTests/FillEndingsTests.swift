@@ -6,7 +6,7 @@ import Testing
 @testable import MemcacheProtocol
 @testable import Routing
 
-/// The loops that are told when the right to fill a key is free again.
+/// Tests which loops are notified when a fill lease is released.
 @Suite struct FillEndingsTests {
     private let bench = ShardBench()
     private let now = Instant(nanoseconds: 5_000_000_000)

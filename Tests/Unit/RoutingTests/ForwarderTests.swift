@@ -54,7 +54,7 @@ import Testing
         bench.pass(milliseconds: 1)
         #expect(bench.take(client) == "SERVER_ERROR outcome unknown\r\nEND\r\n")
         #expect(bench.finished == [.silent, .silent] && bench.hungUp.count == 1)
-        // The answer comes after all, and finds nobody.
+        // The answer arrives late, when no client is waiting for it.
         bench.answer(1, 1, "STORED\r\n")
         bench.forward("set a 0 0 1\r\n2\r\n", of: client, to: 1)
         #expect(bench.take(client) == "SERVER_ERROR owner unreachable\r\n")
@@ -75,7 +75,7 @@ import Testing
         #expect(bench.take(client) == "SERVER_ERROR outcome unknown\r\n")
         bench.forward("get c\r\n", of: client, to: 1)
         #expect(bench.take(client) == "END\r\n")
-        // The link is kept for those whose time is not over.
+        // The link stays open for the requests that have not timed out.
         #expect(bench.hungUp == [])
         bench.answer(1, 1, "STORED\r\n")
         #expect(bench.take(other) == "", "the late answer is not for this one")
@@ -104,7 +104,7 @@ import Testing
         #expect(bench.take(client) == "SERVER_ERROR outcome unknown\r\nEN kb\r\n")
     }
 
-    /// Its client could not be told otherwise, and would take a later reply for a sign of success.
+    /// There is no other way to notify the client, which would take a later reply as success.
     @Test func aQuietCommandThatFailsEndsItsConnection() {
         let client = bench.connect()
         bench.forward("get a\r\n", of: client, to: 2)
@@ -148,7 +148,7 @@ import Testing
         #expect(bench.take(client) == "END\r\n", "none waits longer than its time")
     }
 
-    /// Its end was not told.
+    /// The router was not notified that the link closed.
     @Test func anotherOpeningLeavesAllThatWasAskedUnknown() {
         let client = bench.connect()
         bench.forward("delete a\r\n", of: client, to: 1)
@@ -213,7 +213,7 @@ import Testing
         }
     }
 
-    /// Its commands go to one and to the other in turn, for as long as both have much to answer.
+    /// The client's commands alternate between two nodes while both have a backlog.
     @Test func aClientThatWaitsForTwoNodesIsNotedOnceForEach() {
         let client = bench.connect()
         func waiting() -> [Int?] {
@@ -229,7 +229,7 @@ import Testing
         #expect(waiting() == [0, 0], "it is gone")
     }
 
-    /// One reply too many at a time would take more memory than a client may have.
+    /// One more outstanding reply would exceed the client's memory limit.
     @Test func aClientThatAsksForMoreThanItMayHavePauses() {
         let client = bench.connect()
         for number in 0..<ReplyOrder.firstReads {

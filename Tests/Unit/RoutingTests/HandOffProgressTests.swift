@@ -51,7 +51,7 @@ import Testing
         var switched = handOff
         switched.phase = .switched
         progress.expect(handOff, [], on: .xxh3, at: time(0))
-        // While the source owns the arcs nobody misses anything.
+        // No reads miss while the source owns the arcs.
         let isMissed = progress.giveUpIfLost(isSourceMember: false, at: time(9_000))
         #expect(!isMissed)
         progress.expect(switched, [], on: .xxh3, at: time(9_000))
@@ -60,7 +60,7 @@ import Testing
             progress.giveUpIfLost(isSourceMember: true, at: time(milliseconds))
         }
         #expect(givenUp == [false, true, false])
-        // Its last words come too late.
+        // The source's final messages arrive too late.
         #expect(progress.hear(header(0), at: time(9_700)) == .refused)
         let isComplete = progress.complete(header(0)) || progress.complete(header(1))
         #expect(!isComplete)

@@ -3,7 +3,7 @@ import Testing
 
 @testable import Routing
 
-/// Lines whose keys lie on several nodes, merged in every way in which answers can come.
+/// Tests the merging of multi-key reads from several nodes, in every order of answers.
 @Suite struct HitMergeTests {
     /// One key of a line, as the test made it up.
     private struct Key {
@@ -17,7 +17,7 @@ import Testing
     private static func draw(_ random: inout SeededGenerator) -> [Key] {
         let parts = Int.random(in: 1...4, using: &random)
         let hasVersions = Bool.random(using: &random)
-        // Names that begin alike, of all lengths around a word's.
+        // Names that share a prefix, with lengths around the machine word size.
         let names = (0..<20).map { String(repeating: "k", count: $0) + "\($0 % 3)" }
         return (0..<Int.random(in: 2...64, using: &random)).map { _ in
             let name = names.randomElement(using: &random) ?? "k"
@@ -33,7 +33,7 @@ import Testing
         }
     }
 
-    /// The order as a loop notes it: parts are numbered as their first keys come.
+    /// Records the key order as a loop does, numbering parts by their first keys.
     private static func gather(
         _ keys: [Key], into order: inout GatheredOrder
     ) -> ([Int: Int], own: String) {
@@ -76,7 +76,7 @@ import Testing
         #expect(String(decoding: output, as: UTF8.self) == "before" + expected, "seed \(seed)")
     }
 
-    /// An owner's answer is judged byte by byte: a cut one loses hits, and nothing else.
+    /// An owner's answer is validated byte by byte, so truncation only loses hits.
     @Test func aCutAnswerIsAMiss() {
         let first = "VALUE a 0 1\r\n1\r\n"
         let second = "VALUE b 0 5\r\n22222\r\n"

@@ -4,7 +4,7 @@ import Testing
 
 @testable import Routing
 
-/// The links of a loop, from table to table.
+/// Tests a loop's links across table changes.
 @Suite struct LinkTableTests {
     private let own = Bench.member(0)
     private let other = Bench.member(1)
@@ -30,7 +30,7 @@ import Testing
         #expect(steps == [[[0], []], [[1], []], [[], [0]], [[0], []]])
     }
 
-    /// The link to its former address is there for as long as it still answers.
+    /// The link to the node's old address stays open while it still answers.
     @Test func aNodeThatHasMovedIsAskedWhereItIsNow() throws {
         var links = LinkTable()
         var moved = other

@@ -6,7 +6,7 @@ import Testing
 
 @testable import Routing
 
-/// Rights to fill missing keys: they end with their connections, and reads wait for that.
+/// Tests that fill leases end with their connections, and that reads wait for them.
 @Suite final class LoopFillsTests {
     private let bench: Bench
 
@@ -16,7 +16,7 @@ import Testing
         bench.run("mg \(key) v N30\r\n", of: connection).contains(" W")
     }
 
-    /// Has another node's client ask for the right to fill a key, by that request.
+    /// Requests a fill lease for a client of another node.
     private func wins(_ key: String, request: UInt64, of node: ConnectionNumber) -> Bool {
         let deadline = bench.now.advanced(by: .seconds(1))
         bench.router.beginRequest(
@@ -25,7 +25,8 @@ import Testing
         return wins(key, node)
     }
 
-    /// Lets a client wait for a key: it has just lost here, or its owner has to be asked.
+    /// Makes a client wait for a key, either after losing the fill lease here or by asking the
+    /// owner.
     private func wait(for key: String, isOwn: Bool) -> ConnectionNumber {
         let (client, text) = (bench.connect(), "mg \(key) v N30 P500\r\n")
         if isOwn { #expect(bench.execute(text, of: client).fill == .lost) }

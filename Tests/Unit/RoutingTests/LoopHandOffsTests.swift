@@ -27,7 +27,7 @@ import Testing
         { body(&bench.shard) }
         func use(_ body: (inout HandOffProgress) -> Void) { body(&progress) }
 
-        /// Takes a table, which no older one is served beside.
+        /// Installs a table as the only one in use.
         func install(_ topology: Topology, at now: Instant) throws {
             let table = try RoutingTable(topology, for: id)
             let own = OwnHandOffs(table, life: life)
@@ -49,7 +49,7 @@ import Testing
             return String(decoding: reply.bytes.unsafeBytes, as: UTF8.self)
         }
 
-        /// Returns the news for the control plane since the last call.
+        /// Returns the updates for the control plane since the last call.
         func takeNews() -> [HandOffReport.News] {
             defer { effects = [] }
             return effects.compactMap {
@@ -150,7 +150,7 @@ import Testing
         try run(turns: 20)
         #expect(source.takeNews().contains(.caughtUp))
         #expect(target.takeNews().isEmpty)
-        // What changes now is sent as well; the last of it after the switch.
+        // Changes made now are sent too, the last ones after the switch.
         _ = source.run("set \(key) 0 0 3\r\nnew\r\n", key: key, at: now)
         try finish()
         try run(turns: 20)
@@ -203,7 +203,7 @@ import Testing
         #expect(target.takeNews().first == .undelivered)
     }
 
-    /// The last value of the former process has ended with it: the target has an older one.
+    /// The latest value was lost with the source's previous process, so the target's is stale.
     @Test mutating func aSourceThatHasRestartedHasNoLastWord() throws {
         let key = try begin()
         try run(turns: 20)

@@ -5,9 +5,9 @@ import Testing
 
 @testable import Routing
 
-/// Requests under way to one node, by their numbers.
+/// Tests the numbered requests in flight to one node.
 @Suite struct OpenLinkTests {
-    /// A link that tests can look at: their macros copy what they are given.
+    /// Boxes a link, because the test macros copy their arguments.
     private final class Tested {
         var link: OpenLink
         var output = ByteWriter(capacity: 64)
@@ -18,7 +18,7 @@ import Testing
                 version: version, ClockDistance(clock, at: Instant(nanoseconds: 0)), first: 0)
         }
 
-        /// Notes a request that is given up after `second`.
+        /// Adds a request that times out after `second`.
         func add(until second: Int64) -> UInt64 {
             slots += 1
             let began = Instant(
@@ -45,7 +45,7 @@ import Testing
         var brokenInvariant: String? { link.brokenInvariant }
     }
 
-    /// Its owner may let one wait for the end of a copy, and answer thousands of others meanwhile.
+    /// An owner may hold one request until a copy is invalidated, and answer thousands meanwhile.
     @Test func oneRequestThatWaitsKeepsNoOthersFromBeingSent() {
         let tested = Tested()
         let first = tested.add(until: 5)
@@ -77,7 +77,8 @@ import Testing
         #expect(tested.underWay == OpenLink.inFlightLimit && tested.brokenInvariant == nil)
     }
 
-    /// The first request after a long silence has its full time only if the clocks were compared.
+    /// The first request after a long idle time gets its full timeout only if the clocks were
+    /// compared.
     @Test func aSilentNodeIsAskedForTheTimeNowAndThen() throws {
         func second(_ number: Int64) -> Instant { Instant(nanoseconds: number * 1_000_000_000) }
         let tested = Tested(clock: second(400))
@@ -100,7 +101,7 @@ import Testing
     }
 }
 
-/// Reads that go together.
+/// Tests reads that are batched into one request.
 @Suite struct JoinedReadTests {
     @Test func aFrameOfReadsHasALimit() throws {
         let bench = try Bench()

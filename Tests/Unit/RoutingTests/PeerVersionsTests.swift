@@ -15,7 +15,8 @@ private let (latest, next) = (PeerVersions.latest, PeerVersions.latest + 1)
     @Test(
         "two nodes speak the newest version that both know",
         arguments: [
-            // From, to (0: as the first nodes said it), what is spoken.
+            // The peer's lowest and highest version (0 from the earliest nodes), and the negotiated
+            // one.
             (4, 0, 4), (4, 5, 5), (4, 6, 5), (5, next, latest), (3, 4, 4), (2, 3, nil),
             (next, next, nil), (3, 0, nil),
         ] as [(UInt16, UInt16, UInt16?)])

@@ -3,7 +3,7 @@ import Testing
 
 @testable import Routing
 
-/// A queue that tests can look at: their macros copy what they are given.
+/// Boxes a queue, because the test macros copy their arguments.
 final class TestedQueue {
     var queue = ReplyQueue(1, ConnectionNumber(place: 0, life: 0))
 
@@ -27,7 +27,7 @@ final class TestedQueue {
         #expect(queue.brokenInvariant == nil)
     }
 
-    /// Takes what may leave, in the pieces in which it is handed over.
+    /// Removes the replies that are ready and returns them in the pieces handed over.
     func pieces() -> [[UInt8]] {
         var pieces: [[UInt8]] = []
         while queue.hasReady {
@@ -144,8 +144,8 @@ final class TestedQueue {
         #expect(queue.ready() == "ab" && queue.mayResume())
     }
 
-    /// A client that reads slowly keeps the queue, not the loop's output: a thousand large answers
-    /// that come at once must not look like a client that reads nothing.
+    /// Replies for a slow client stay in the queue rather than the loop's output, so a burst of
+    /// large answers does not look like a client that never reads.
     @Test func whatIsReadyIsHandedOverInPieces() {
         queue.append(String(repeating: "y", count: 3 * ReplyQueue.handedBytes + 5))
         let counts = queue.pieces().map(\.count)

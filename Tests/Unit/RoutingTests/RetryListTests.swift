@@ -60,7 +60,8 @@ import Testing
         #expect(taken(&list, at: 1, epoch: 1) == [2])
     }
 
-    /// A part of a line may have any key: it stands between commands that have nothing in common.
+    /// A part of a multi-key read may hold any key, so it keeps its order even among unrelated
+    /// commands.
     @Test func aPartOfALineOvertakesNothing() {
         var list = RetryList()
         add(retry(5, hash: 1), to: &list)

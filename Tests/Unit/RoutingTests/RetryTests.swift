@@ -5,13 +5,13 @@ import Testing
 
 @testable import Routing
 
-/// Requests that come back as their keys have moved.
+/// Tests requests that are rejected because their keys have moved.
 @Suite struct RetryTests {
     private let bench: Bench
 
     init() throws { bench = try Bench() }
 
-    /// The key goes from `m2` to `m1`, as `m2` leaves: it knows first.
+    /// The key moves from `m2` to `m1` because `m2` leaves, and `m2` learns of that first.
     @Test func aRefusedCommandGoesToTheOwnerByTheNextTable() throws {
         let client = bench.connect()
         let (before, after) = (try bench.key(of: 2), try Bench(members: 2))
@@ -32,7 +32,7 @@ import Testing
         #expect(bench.take(client) == "STORED\r\n" && bench.paused == [])
     }
 
-    /// A change that is not settled is over in a moment, or the client is told.
+    /// An unsettled change either completes quickly, or the client is notified of the failure.
     @Test func anUnsettledKeyIsAskedForAgainAndThenGivenUp() throws {
         let client = bench.connect()
         let key = try bench.key(of: 1)
@@ -96,7 +96,7 @@ import Testing
         #expect(bench.take(client) == "STORED\r\n")
     }
 
-    /// It would have seen the item as it was before the change that its client has sent first.
+    /// Otherwise the read would return the value from before its client's earlier write.
     @Test func aReadThatOvertookAChangeIsAMiss() throws {
         let client = bench.connect()
         let key = try bench.key(of: 1)

@@ -65,7 +65,7 @@ import Testing
     }
 }
 
-/// Nodes that send anything.
+/// Tests arbitrary input from other nodes.
 @Suite struct PeerNonsenseTests {
     /// No frame stops the router, or makes it forget a client, whatever it says.
     @Test(arguments: UInt64(0)..<40)

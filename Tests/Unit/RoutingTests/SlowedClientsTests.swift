@@ -10,7 +10,7 @@ import Testing
 
     init() throws { bench = try Bench() }
 
-    /// Has a client behind another node make such a change.
+    /// Makes such a change for a client of another node.
     private func change(of node: ConnectionNumber) {
         let deadline = bench.now.advanced(by: .seconds(1))
         bench.router.beginRequest(1, deadline: deadline, isUnordered: false, into: &bench.reply)

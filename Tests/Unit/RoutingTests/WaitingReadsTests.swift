@@ -15,7 +15,7 @@ import Testing
 
     init() throws { bench = try Bench() }
 
-    /// Has a client wait for a key, for so many milliseconds.
+    /// Makes a client wait for a key for this many milliseconds.
     private func wait(_ milliseconds: Int64, isHeld: Bool = true) -> ConnectionNumber {
         let connection = bench.connect()
         use {
@@ -44,7 +44,7 @@ import Testing
         bench.now.advanced(by: .milliseconds(milliseconds))
     }
 
-    /// Returns the reads that are asked for again at a time, without the end of any lease.
+    /// Returns the reads that are due for a retry at this time, although no lease has ended.
     private func due(_ milliseconds: Int64) -> [ConnectionNumber] {
         use { $0.takeDue(at: time(milliseconds), &$1) }
     }
@@ -82,7 +82,7 @@ import Testing
     @Test func whereNobodyFetchesPausesGrow() {
         let waiting = wait(5_000)
         bench.router.fills.reads.leaseIsUnknown(hash, at: time(0))
-        // The same word comes for each of those that have asked.
+        // The same notice arrives once for each read that asked.
         bench.router.fills.reads.leaseIsUnknown(hash, at: time(0))
         let first = due(10)
         bench.pass(milliseconds: 10)

@@ -17,7 +17,7 @@ import Testing
         let others = cluster.running
         let crashedAt = cluster.now
         let took = cluster.run(atMost: .seconds(10)) { $0.all(others, hold: [2], for: .dead) }
-        // A probe by each within a round of 4 periods, which ends a period later; then at most 3 s.
+        // Each member probes within 4 periods, the probe takes one more, and suspicion at most 3 s.
         #expect(try #require(took) < .milliseconds(5 * 300 + 3_000 + 500))
         let suspicions = cluster.changes(to: .suspect, of: [2], seenBy: others)
         let first = try #require(suspicions.map(\.at).min())
@@ -108,7 +108,8 @@ import Testing
             }
             #expect(took != nil, "round \(round)")
         }
-        // The last news runs out: 12 copies by each, three every 100 ms and what pings take.
+        // Let the last update finish spreading: each member sends it 12 times, three every 100 ms
+        // plus pings.
         cluster.run(milliseconds: 1_000)
         for node in cluster.nodes { #expect(node.instance.newsCount == 0) }
     }

@@ -3,7 +3,7 @@ import Testing
 
 @testable import SWIM
 
-/// Local health as an instance lives it (Lifeguard, section IV-A, table I).
+/// Tests an instance's local health (Lifeguard, section IV-A, table I).
 @Suite struct HealthTests {
     /// An instance that knows members 2 through `last`, and the ping of its first probe.
     private func probing(
@@ -110,7 +110,7 @@ import Testing
     func slowness() throws {
         var (instance, _, target, start) = try probing(last: 2)
         for _ in 0..<3 { instance.health.note(.probeFailed) }
-        // The probe under way fails at its own time; then 300 ms have become 5 * 300.
+        // The probe in flight keeps its timeout; afterwards 300 ms become 5 * 300.
         _ = Lone.tick(until: start + 300, &instance)
         #expect(instance.member(target)?.status == .suspect)
         #expect(instance.healthMultiplier == 5)

@@ -35,7 +35,7 @@ import Testing
     func strangers() throws {
         for seed in UInt64(0)..<10 {
             var cluster = try TestCluster(4, seed: seed, isJoined: false)
-            // Nothing is under way any more when they start anew, each side by itself.
+            // No messages are in flight when the members restart, each side on its own.
             for index in 0..<4 { cluster.crash(index) }
             cluster.run(milliseconds: 1_000)
             cluster.partition([0, 1], [2, 3])
@@ -49,7 +49,7 @@ import Testing
             let other = cluster.nodes[0].instance.member(TestCluster.id(2))
             #expect(other == nil, "one side knows nothing of the other")
             cluster.cuts = []
-            // Seeds are asked ever more seldom: it takes as long again as the partition lasted.
+            // Seed retries back off, so healing takes about as long as the partition lasted.
             #expect(cluster.run(atMost: .seconds(22)) { $0.agree } != nil, "seed \(seed)")
         }
     }

@@ -3,7 +3,7 @@ import SWIM
 import SchemaChecks
 import Testing
 
-/// Google's compiler reads what we write by proto/swim.proto, and we read what it writes.
+/// Checks our encoding and decoding against protoc and proto/swim.proto.
 @Suite struct ProtocTests {
     private let schema: SchemaCheck
 

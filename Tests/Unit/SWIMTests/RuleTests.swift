@@ -50,7 +50,7 @@ import Testing
         var random = SeededGenerator(seed: 1)
         for _ in 0..<200 {
             var instance = try Lone.instance()
-            // Of an unknown member only live news is taken; so it is known first.
+            // Only an alive update can introduce an unknown member, so that update comes first.
             var order = [news[0]] + news.shuffled(using: &random)
             order.removeLast(Int.random(in: 0..<12, using: &random))
             for update in order { Lone.hear(update, &instance) }
@@ -248,7 +248,7 @@ enum Lone {
         return effects
     }
 
-    /// Ticks every 10 ms until `milliseconds`, and gives what came of it.
+    /// Ticks every 10 ms until `milliseconds` and returns the effects.
     static func tick(
         until milliseconds: Int64, _ instance: inout SWIMInstance
     ) -> [SWIMInstance.Effect] {

@@ -3,10 +3,10 @@ import Testing
 
 private let folder = ScriptFolder(beside: #filePath)
 
-/// Scripts: what one member is told, and all that it then does, word for word.
+/// Runs scripts that list one member's inputs and its exact effects.
 ///
-/// `UPDATE_SCENARIOS=1 swift test --filter ScenarioTests` writes the effects anew; read the
-/// difference before committing it.
+/// `UPDATE_SCENARIOS=1 swift test --filter ScenarioTests` regenerates the effects; review the diff
+/// before committing it.
 @Suite struct ScenarioTests {
     @Test("all scenarios are found")
     func areFound() {

@@ -2,10 +2,9 @@ import Primitives
 import SWIM
 import Testing
 
-/// Seeds that are no live member's address: another name of one, or one that is gone.
+/// Tests seeds that match no live member's address: an alias, or a node that is gone.
 @Suite struct StrangerTests {
-    /// A member with `others` live ones around it that answer nothing but count as alive, and a
-    /// seed that is nobody's address.
+    /// A member with `others` silent peers that count as alive, and a seed that matches no member.
     private struct Lonely {
         var instance: SWIMInstance
         var now = Instant(nanoseconds: 0)
@@ -14,7 +13,7 @@ import Testing
 
         init(others: UInt64 = 2, seed: UInt64 = 1) throws {
             var settings = SWIMInstance.Settings()
-            // Nobody answers, and nobody is doubted for it: only what is said counts here.
+            // No member answers, so delay failure detection: only gossip changes a status here.
             settings.suspicionMinimumMilliseconds = 600_000
             settings.suspicionMaximumMilliseconds = 600_000
             instance = try SWIMInstance(
@@ -24,7 +23,7 @@ import Testing
             step(.join(["alias:1"]))
         }
 
-        /// Somebody says this of the member `id`.
+        /// Delivers gossip about the member `id`.
         mutating func say(_ status: SWIMInstance.Status, incarnation: UInt64, of id: UInt64) {
             let update = SWIMInstance.Update(
                 id: NodeID(id), incarnation: incarnation, life: 1, status: status,
@@ -50,7 +49,7 @@ import Testing
             }
         }
 
-        /// The times between two questions.
+        /// The intervals between requests to the seed.
         var waits: [Int] { zip(asked.dropFirst(), asked).map { $0 - $1 } }
     }
 

@@ -5,7 +5,7 @@ import Testing
 
 /// Members that datagrams do not reach, and one that nobody answers.
 @Suite struct StreamTests {
-    /// Of each member, whether it was told about lost datagrams, in order.
+    /// Returns each member's notifications about lost datagrams, in order.
     private func blocks(_ cluster: TestCluster) -> [[Bool]] {
         cluster.nodes.map { node in
             node.events.compactMap {

@@ -4,7 +4,7 @@ import Testing
 
 typealias Address = SWIMInstance.Address
 
-/// A few members on a network that one seed decides: enough for the rules, and quick.
+/// A few members on a simple, fast network that is determined by one seed.
 struct TestCluster {
     struct Node {
         var instance: SWIMInstance
@@ -117,7 +117,7 @@ struct TestCluster {
             if let until = nodes[index].pausedUntil {
                 guard now >= until else { continue }
                 nodes[index].pausedUntil = nil
-                // The worst order: the clock is looked at before what came meanwhile is read.
+                // Use the worst order: the tick comes before the messages that arrived meanwhile.
                 input(.tick, to: index)
                 let inbox = nodes[index].inbox
                 nodes[index].inbox = []
@@ -199,7 +199,7 @@ struct TestCluster {
     }
 }
 
-// Questions that tests ask.
+// Queries for tests.
 extension TestCluster {
     /// Returns the status that `observer` gives `subject`.
     func status(_ subject: Int, seenBy observer: Int) -> SWIMInstance.Status? {

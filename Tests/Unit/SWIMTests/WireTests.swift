@@ -3,7 +3,7 @@ import Testing
 
 @testable import SWIM
 
-/// Messages on the wire: what is written is read, and nothing else harms.
+/// Tests that messages round-trip and that invalid input is harmless.
 @Suite struct WireTests {
     static func randomUpdate(_ random: inout SeededGenerator) -> SWIMInstance.Update {
         let statuses = SWIMInstance.Status.allCases

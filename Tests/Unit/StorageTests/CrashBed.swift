@@ -1,4 +1,4 @@
-// Memory as a process leaves it that is killed: copied at any instruction, and opened again.
+// The memory of a killed process: copied at an arbitrary instruction, then reopened.
 import Glibc
 import Primitives
 import Synchronization
@@ -30,9 +30,9 @@ extension ModelRun {
     }
 }
 
-/// A copy of a pool's memory, taken by a signal in the middle of whatever its thread does.
+/// A copy of a pool's memory, taken by a signal handler that interrupts the pool's thread.
 ///
-/// There is one at a time: handlers of signals know nothing but globals.
+/// Only one exists at a time, because signal handlers can access only globals.
 enum Snapshot {
     /// Source, target and length; a length of 0 asks for nothing.
     nonisolated(unsafe) private static let order = UnsafeMutablePointer<UInt>.allocate(capacity: 3)
@@ -66,7 +66,7 @@ enum Snapshot {
     static func forget() { order[2] = 0 }
 }
 
-/// Sends signals to the thread that made it, at no moment in particular.
+/// Sends signals at arbitrary times to the thread that created it.
 final class SignalRain {
     private final class Target: Sendable {
         let thread: pthread_t
@@ -78,7 +78,7 @@ final class SignalRain {
     private var thread = pthread_t()
 
     init() {
-        // Threads of a pool take no signals.
+        // Thread pool threads block signals.
         Self.mask(SIG_UNBLOCK)
         pthread_create(
             &thread, nil,
@@ -116,7 +116,7 @@ extension TestPool {
             slotCount: slotCount, isLasting: true)
     }
 
-    /// Opens what a process has left here; its items are not yet found.
+    /// Opens the memory left by a process, without indexing its items yet.
     func reopen(evicts: Bool = true, secret: UInt64 = 42) -> Store {
         var store = makeStore(evicts: evicts, secret: secret)
         guard let lasting else { return store }
@@ -128,10 +128,10 @@ extension TestPool {
     }
 }
 
-/// Finds faults in the memory of a process that was killed between two states, or at one.
+/// Finds faults in the memory of a process that was killed at or between two states.
 ///
-/// Whatever is the same in both has to be there, where no item may vanish. Of what a command was
-/// about to change either may be there, or nothing.
+/// Items that are equal in both states must be present, unless eviction is allowed. An item that
+/// was being changed may have either value, or be missing.
 func complaints(
     about copy: TestPool, between before: ModelState, and after: ModelState, keys: [[UInt8]],
     mayVanish: Bool, latest: UInt64

@@ -1,4 +1,4 @@
-// Traces of items that have ended: enough to count reads that come too late.
+// Records of removed items, kept to count the reads that come too late.
 import Storage
 import Testing
 

@@ -1,4 +1,4 @@
-// The ends of items, and the class of time to live they belong to.
+// Item expiry times and TTL classes.
 import Primitives
 import Testing
 
@@ -74,7 +74,7 @@ struct ExpiryTests {
             #expect(first == 1 + doubling * 4)
         }
         #expect(TTLClass.of(Expiry(tick: UInt32.max), nowTick: 1) < TTLClass.count)
-        // Already over: the shortest class, not the one without end.
+        // An expired item is in the shortest class, not in the class without expiry.
         #expect(TTLClass.of(Expiry(tick: 1), nowTick: 1000) == 1)
     }
 }

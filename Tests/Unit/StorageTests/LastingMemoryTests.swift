@@ -1,4 +1,4 @@
-// Which memory a process goes on with, by which clock, and which flushes a shard's record holds.
+// Memory that outlives a process: its reuse, its clock, and the flushes in a shard's record.
 import Primitives
 import Testing
 
@@ -39,7 +39,7 @@ struct LastingMemoryTests {
         // Half a minute passed while it was off.
         #expect(try seconds(8, sinceBoot: 10, date: 5_030) == 1_030)
         #expect(try seconds(8, sinceBoot: 9_000, date: 5_030) == 1_030)
-        // The same start, and an earlier moment: a container that was moved.
+        // The same boot with a lower uptime indicates a container that was moved.
         #expect(try seconds(7, sinceBoot: 10, date: 5_030) == 1_030)
         #expect(throws: LastingRefusal.dateWentBack) { try seconds(8, sinceBoot: 10, date: 4_999) }
         #expect(throws: LastingRefusal.damaged) { try seconds(8, sinceBoot: 10, date: 1 << 32) }
@@ -131,7 +131,8 @@ struct LastingMemoryTests {
             record.add(all[all.count - 1], to: Array(all.dropLast()))
         }
         #expect(all.count > 200 && all.count < PrefixFlush.limit)
-        // It is whole again as soon as the others are forgotten, in whichever order the rest is.
+        // The record is complete again once the other flushes are dropped, in any order of the
+        // rest.
         record.replaceFlushes(by: all.suffix(9).reversed())
         #expect(record.flushes == all.suffix(9))
     }

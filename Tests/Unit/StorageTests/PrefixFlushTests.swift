@@ -1,4 +1,4 @@
-// Flushes of prefixes: what they end, for how long they are remembered, and how many of them.
+// Prefix flushes: the items that they invalidate, their retention, and their limit.
 import Primitives
 import Testing
 
@@ -83,7 +83,7 @@ struct PrefixFlushTests {
         var bed = StoreBed(limitBytes: 8 << 20)
         bed.set("a:1", 10)
         bed.store.flush(Array("a:".utf8), below: Version(epoch: 2, counter: 0))
-        // As long as the shard goes on in the old epoch, what it stores is ended, too.
+        // While the shard stays in the old epoch, the flush also invalidates newly stored items.
         bed.set("a:2", 10)
         sweep(&bed)
         #expect(bed.count("a:1") == nil && bed.count("a:2") == nil)
@@ -153,8 +153,8 @@ struct PrefixFlushTests {
         #expect(bed.store.hasUnsweptFlushes == false)
     }
 
-    /// Other nodes may still send what a flush has ended: it is remembered as long as the cluster
-    /// does.
+    /// Other nodes may still send flushed items, so a flush is kept as long as the cluster keeps
+    /// it.
     @Test("flushes of a cluster are remembered when they are swept")
     func remembers() {
         var bed = StoreBed(limitBytes: 8 << 20)
@@ -221,8 +221,8 @@ struct PrefixFlushTests {
         #expect(!isFlushed)
     }
 
-    /// A get may take a tenth more instructions by them, which is some three look-ups: the usual
-    /// prefixes have up to seven lengths.
+    /// Flushes may add 10 % to a get's instructions, or about three lookups; typical prefixes have
+    /// up to seven lengths.
     @Test("the number of look-ups hardly grows with the lengths of prefixes")
     func looksUpFewTimes() {
         #expect(FlushedPrefixes.steps(0) == 0 && FlushedPrefixes.steps(1) == 1)
@@ -271,7 +271,8 @@ struct PrefixFlushTests {
                 list = list.filter { $0.value > bound }
                 if unnumbered <= bound { unnumbered = .lowest }
             case 11 where turn % 7 == 0:
-                // All that a node has is void; its flushes are needed for what others send.
+                // All the node's items are invalid, but its flushes still apply to items from other
+                // nodes.
                 table.add(PrefixFlush([], number: 0, epoch: 0), below: version)
                 unnumbered = version
             default:

@@ -81,7 +81,7 @@ import Testing
                 wanted = [1, 2, 3]
             }
             if key % 6 != 0 {
-                // What was just stored, or what was found already, or nothing.
+                // The key is newly stored, already recovered, or absent.
                 if let item = store.item(keys[key], at: now) { store.remove(item) }
                 wanted = nil
             }
@@ -208,7 +208,7 @@ import Testing
         while store.isReopening, store.maintain(at: bed.clock.now) { steps += 1 }
         #expect(steps > 0 && store.hasUnsweptFlushes)
         #expect(hits() == ["4:old", "2:new", "4:new"])
-        // What others send is judged by number.
+        // Items from other nodes are checked by flush number.
         let key = Array("3:a".utf8)
         let (isOld, isNew) = (
             store.isFlushed(key.span.bytes, after: 2), store.isFlushed(key.span.bytes, after: 3)

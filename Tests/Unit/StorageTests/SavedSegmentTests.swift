@@ -41,7 +41,7 @@ struct SavedSegmentTests {
             for number in 0..<2_000 { bed.set("key \(number)", 100) }
             bed.set("large", 100_000)
             let (copy, now) = (bed.pool.another(), bed.clock.now)
-            // Slots are others than before.
+            // Make the slot numbers differ from the saved ones.
             let spare = copy.pool.withLock { $0.acquire(3, shard: 0) }
             var remains = Remains()
             let arrivals = bring(bed.pool, to: copy, &remains)
@@ -49,7 +49,7 @@ struct SavedSegmentTests {
             if let spare { copy.pool.withLock { $0.release(spare, count: 3, shard: 0) } }
             var store = copy.makeStore()
             store.reopen(remains)
-            // Nothing has come yet: whoever waits for work is told that there is none.
+            // No segment has arrived yet, so the store reports that it has no work.
             let (hasWork, isReopening) = (store.maintain(at: now), store.isReopening)
             #expect(!hasWork && isReopening)
             let version = Version(value: store.latestVersion.value + 1)

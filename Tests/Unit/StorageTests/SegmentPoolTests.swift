@@ -112,7 +112,7 @@ struct SegmentPoolTests {
         #expect(pool.isOvercommitted)
         pool.charge(-3 * Self.segmentBytes)
         #expect(!pool.isOvercommitted)
-        // Indexes that have grown under a higher limit: the cache keeps something all the same.
+        // The cache still holds some items if the indexes grew under a higher limit.
         pool.charge(100 * Self.segmentBytes)
         #expect(pool.isOvercommitted)
         for slot: UInt32 in 1...5 { pool.release(slot, count: 1, shard: 0) }

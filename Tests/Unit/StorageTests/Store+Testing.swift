@@ -1,5 +1,4 @@
-// Short forms of the store's calls, and the check of everything a store must always agree with
-// itself on.
+// Shorthands for the store's calls, and a check of its invariants.
 import Glibc
 import Primitives
 import Testing
@@ -7,7 +6,7 @@ import Testing
 @testable import Storage
 
 extension Store {
-    /// Looks a key up as a client's read does, without noting it.
+    /// Looks up a key as a client's read does, without recording the access.
     mutating func value(_ key: [UInt8], at now: Instant) -> [UInt8]? {
         guard let item = item(key, at: now) else { return nil }
         return value(of: item).withUnsafeBytes { Array($0) }
@@ -183,7 +182,7 @@ struct StoreSums {
     var spares = 0
 }
 
-/// An expectation without the cost of the macro, which counts where it is met a million times.
+/// Checks a condition without the macro's overhead, which matters over a million calls.
 func check(_ holds: Bool, _ what: @autoclosure () -> String, _ location: SourceLocation) {
     if holds { return }
     Issue.record("\(what())", sourceLocation: location)

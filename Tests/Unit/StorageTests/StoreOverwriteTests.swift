@@ -1,4 +1,4 @@
-// Values written over others of their size: in place, unless somebody is sending the old one.
+// A value of the same size is overwritten in place, unless the old value is being sent.
 import Primitives
 import Testing
 

@@ -1,4 +1,4 @@
-// Limits, floods, large values and the end of items: what random operations meet too rarely.
+// Cases that random operations rarely reach: limits, floods, large values and expiry.
 import Primitives
 import Synchronization
 import Testing
@@ -186,7 +186,7 @@ struct StoreTests {
             store.checkInvariants()
             #expect(store.statistics.slots >= 4)
         }
-        // The first took all there was, and gives back what the others are sure of.
+        // The first shard took all the memory, and gives back the others' guaranteed shares.
         while first.maintain(at: clock.now) {}
         #expect(!pool.pool.withLock { $0.isOvercommitted })
         #expect(pool.usedSlots <= 32)
@@ -254,7 +254,7 @@ struct StoreTests {
                 != nil)
     }
 
-    // MARK: Ends
+    // MARK: Expiry
 
     @Test("ended items' memory comes back untouched, a bounded piece at a time")
     func endedSegments() {

@@ -1,5 +1,4 @@
-// Memory for stores under test: a pool behind a lock, as the shell has it, that spoils what is
-// given back.
+// Memory for stores under test: a locked pool, as in a node, that poisons released memory.
 import Glibc
 import Primitives
 import Storage
@@ -15,11 +14,11 @@ final class TestPool: Sendable {
     let slotCount: Int
     private let segments: UInt
     private let infos: UInt
-    /// All that would outlive a process; nil where nothing would.
+    /// The memory that would outlive a process, or nil if there is none.
     let lasting: (start: UInt, shape: LastingShape)?
     /// Segments that come from a disk.
     let arrivals = Mutex<[Arrival]>([])
-    /// Stores that wanted no more of them.
+    /// The number of stores that refused further segments.
     let refusals = Atomic<Int>(0)
     /// The losses that stores have reported.
     let losses = Mutex<[LoadingLoss]>([])
@@ -106,8 +105,7 @@ final class TestPool: Sendable {
         return source
     }
 
-    /// Ranges longer than a few segments are spoilt at both ends only: a test of 100 MB should not
-    /// take a minute.
+    /// Poisons ranges, but only both ends of long ones, to keep large tests fast.
     private func spoil(_ ranges: [Range<Int>]) {
         for range in ranges {
             let start = UnsafeMutableRawPointer(

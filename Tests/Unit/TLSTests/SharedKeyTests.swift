@@ -19,7 +19,7 @@ import Testing
         return ends
     }
 
-    /// The steps of a change of keys, each beside its neighbours.
+    /// Each step of a key rotation is compatible with the adjacent steps.
     @Test(arguments: [
         ([1], [1]), ([1], [1, 2]), ([1, 2], [1]), ([1, 2], [2, 1]), ([2, 1], [1, 2]),
         ([2], [2, 1]),
@@ -36,7 +36,7 @@ import Testing
     func withoutACommonKeyBothSidesFail(_ client: [Int], _ server: [Int]) throws {
         let ends = try greeted(client.map { key($0) }, server.map { key($0) })
         #expect(!ends.client.isReady && !ends.server.isReady)
-        // The words by which nodes tell that from other failures.
+        // Nodes use this text to distinguish a key mismatch from other failures.
         #expect(ends.client.failure.contains("alert handshake failure"), "\(ends.client.failure)")
         #expect(ends.server.failure.contains("signature algorithm"), "\(ends.server.failure)")
     }
@@ -60,7 +60,7 @@ import Testing
     @Test(arguments: [true, false])
     func aServerWithBothTakesEither(_ hasKey: Bool) throws {
         let files = try SelfSigned()
-        // Without a key it goes by the certificate.
+        // Without a shared key, the certificate is used.
         let trusted = TLSSettings(authorities: hasKey ? nil : files.certificate)
         let ends = try Ends(
             client: TLSContext(trusted, keys: hasKey ? [key(1)] : [], isServer: false),
@@ -92,7 +92,7 @@ private final class Ends {
 
     deinit { for socket in sockets { close(socket) } }
 
-    /// Lets each answer the other until neither has anything to say.
+    /// Runs the handshake until neither end has anything to send.
     func greet() {
         _ = client.greet(sockets[0])
         for _ in 0..<3 {
@@ -114,7 +114,7 @@ private final class Ends {
     }
 }
 
-/// A certificate that signs itself, and its key, while a test runs.
+/// A temporary self-signed certificate and its key.
 private final class SelfSigned {
     let certificate: String
     private var key: String { certificate + ".key" }
