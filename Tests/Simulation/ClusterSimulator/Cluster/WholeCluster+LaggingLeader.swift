@@ -3,6 +3,7 @@
 // a lease without knowing the flush, so the flush must not have been reported as done.
 
 import ControlPlane
+import Placement
 import Primitives
 import Raft
 
