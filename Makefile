@@ -8,46 +8,46 @@ ARGS ?=
 help:  ## list the tasks
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 14
 
-build:  ## install what building needs and build .build/release/kiln, which runs without Swift
+build:  ## install build dependencies and build .build/release/kiln, which runs without Swift
 	scripts/setup build
 	scripts/build
 
 run: build  ## build, and run a node; ARGS="-m 1024 -vv" passes options
 	.build/release/kiln serve $(ARGS)
 
-package: build  ## build, and make a Debian package of it in dist, and the Python package kiln-near
+package: build  ## build the Debian package (in dist) and the Python package kiln-near
 	scripts/setup package
 	scripts/package
 	scripts/wheel
 
-package-test:  ## before a release: the package in a plain Debian, the image's build, a program with a node in it, the README's first screen
+package-test:  ## pre-release checks: the package on plain Debian, the image build, an embedded node, the README's quick start
 	scripts/package-test
 
-demo:  ## a short tour of a cluster of three: a hot key is copied, a node is killed
+demo:  ## run a three-node demo that copies a hot key and kills a node
 	scripts/demo
 
-test:  ## install what the tests need, lint, build, every test; ends with "N passed, N failed"
+test:  ## install test dependencies, lint, build and run every test; ends with "N passed, N failed"
 	scripts/test
 
 check:  ## the quick check for everyday work: lint, the Swift tests and a few simulated seeds
 	scripts/check
 
-bench:  ## measure beside memcached
+bench:  ## benchmark Kiln against memcached
 	scripts/bench $(ARGS)
 
 bench-peers:  ## measure Kiln, memcached and Redis side by side; writes Benchmarks/Results
 	scripts/bench-peers $(ARGS)
 
-clients:  ## run clients' own test suites on memcached and through a cluster, and compare; ARGS=limits for one
+clients:  ## run client libraries' test suites against memcached and a cluster, and compare; ARGS=limits runs one
 	scripts/client-suites $(ARGS)
 
-lint: setup  ## the style checks alone
+lint: setup  ## run only the style checks
 	scripts/lint
 
 setup:  ## install what the tests need: Debian packages and a Python environment in .venv
 	scripts/setup
 
-install:  ## install what `make build` made; PREFIX=/usr/local, SYSCONFDIR=/etc and DESTDIR= say where
+install:  ## install the output of `make build`; PREFIX=/usr/local, SYSCONFDIR=/etc and DESTDIR= set the paths
 	scripts/install
 
 manuals:  ## write the manual pages to dist/man and the settings' tables to docs/configuration.md
@@ -57,34 +57,34 @@ manuals:  ## write the manual pages to dist/man and the settings' tables to docs
 completions:  ## write the shells' completion scripts to dist/completions
 	scripts/completions
 
-asan:  ## Swift tests, TLS, logins and bad input under the address sanitizer; ARGS="--filter DataPlaneTests" for some
+asan:  ## run the Swift, TLS, login and bad-input tests under AddressSanitizer; ARGS="--filter DataPlaneTests" selects tests
 	scripts/sanitize address $(ARGS)
 
-tsan:  ## Swift tests, TLS, logins and bad input under the thread sanitizer; ARGS="--filter NodeTests" for some
+tsan:  ## run the Swift, TLS, login and bad-input tests under ThreadSanitizer; ARGS="--filter NodeTests" selects tests
 	scripts/sanitize thread $(ARGS)
 
-fuzz:  ## libFuzzer over parser, messages, files and a whole shard, TIME=60 seconds each and a fifth for long inputs; ARGS names some
+fuzz:  ## fuzz the parsers, messages, files and a shard for TIME=60 seconds each, plus a fifth of that on long inputs; ARGS selects targets
 	TIME=$(or $(TIME),60) scripts/fuzz $(ARGS)
 
-fuzz-night:  ## a thousand million executions over the fuzz targets: for a weekend
+fuzz-night:  ## run a billion fuzzer executions; takes a weekend
 	RUNS=150000000 scripts/fuzz
 
-torture:  ## break real nodes for TIME=600 seconds and judge what clients saw; ARGS="--nodes 3 --seed 7"
+torture:  ## inject faults into real nodes for TIME=600 seconds and check what clients saw; ARGS="--nodes 3 --seed 7"
 	TIME=$(or $(TIME),600) scripts/torture $(ARGS)
 
-torture-teeth:  ## nodes that break a promise on purpose: torture has to find each out
+torture-teeth:  ## check that the torture test detects each deliberately broken node
 	TIME=$(or $(TIME),90) scripts/torture teeth $(ARGS)
 
-soak-node:  ## mixed load and nodes that come and go for TIME=3600 seconds; memory and descriptors stay flat
+soak-node:  ## run mixed load with node churn for TIME=3600 seconds and check for memory and descriptor leaks
 	TIME=$(or $(TIME),3600) scripts/torture soak
 
-simulate:  ## a few hundred seeds of each simulated cluster; ARGS="--seeds 1-2000" for more
+simulate:  ## run a few hundred seeds of each simulated cluster; ARGS="--seeds 1-2000" runs more
 	scripts/simulate $(ARGS)
 
-soak:  ## 10,000 seeds of each simulated cluster and all planted bugs: for a night
+soak:  ## run 10,000 seeds of each simulated cluster and all planted bugs; takes a night
 	scripts/soak
 
-mutants:  ## plant bugs in copies of the pure modules; the simulator must find each
+mutants:  ## plant bugs in copies of the pure modules and check that the simulator finds each
 	scripts/mutants $(ARGS)
 
 test-asan: asan

@@ -1,7 +1,7 @@
-# A node and nothing else: no shell, no package manager, not root. From the top of the repository:
+# An image with only a node: no shell, no package manager, and a non-root user. Build from the repository root:
 #   docker build -f docker/Dockerfile -t kiln .
 FROM swift:6.3.1-bookworm AS build
-# The versions are those of the image's Debian release.
+# Package versions come from the base image's Debian release.
 # hadolint ignore=DL3008
 RUN apt-get update \
     && apt-get install -y --no-install-recommends libssl-dev libxxhash-dev \
@@ -14,9 +14,9 @@ FROM scratch
 COPY --from=build --chown=11211:11211 /image/data /var/lib/kiln
 COPY --from=build /image/root /
 USER 11211:11211
-# Every option of `kiln serve` has a variable. A container's loopback is its own: a node listens to all, and wants
-# KILN_AUTH_FILE; or KILN_TLS_CERT with KILN_TLS_CA, and KILN_HTTP_LISTEN=127.0.0.1:31211; or, where only friends
-# reach it, KILN_INSECURE=true.
+# Every option of `kiln serve` has an environment variable. In a container the node listens on all addresses, so it
+# requires one of: KILN_AUTH_FILE; KILN_TLS_CERT with KILN_TLS_CA and KILN_HTTP_LISTEN=127.0.0.1:31211; or, on a
+# trusted network, KILN_INSECURE=true.
 ENV PATH=/usr/local/bin:/ SWIFT_BACKTRACE=enable=no KILN_LISTEN=* KILN_HTTP_LISTEN=*:31211
 VOLUME ["/var/lib/kiln"]
 # Clients, other nodes (TCP and UDP), admin pages.

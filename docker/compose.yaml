@@ -1,6 +1,6 @@
-# A cluster of five nodes on one machine; any client, any node: 127.0.0.1:11211 to 11215. From this directory:
+# A five-node cluster on one machine. Clients can use any node: 127.0.0.1:11211 to 11215. Run from this directory:
 #
-#   sudo ../scripts/compose-secrets                           # once; asks for the password that clients log in with, as app
+#   sudo ../scripts/compose-secrets                           # run once; asks for the password of the client user "app"
 #   docker compose up --build --detach                        # the nodes
 #   docker compose --profile metrics up --build --detach      # and Prometheus (127.0.0.1:9090), Grafana (127.0.0.1:3000)
 name: kiln
@@ -16,19 +16,19 @@ x-settings: &settings
 x-node: &node
   image: kiln
   restart: unless-stopped
-  # A node that is stopped hands over first.
+  # Gives a stopping node time to hand off its items.
   stop_grace_period: 30s
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   secrets: [cluster_key, users]
 
-# Only this machine reaches the ports below. To open 11211 to 11215 to a network, give the nodes KILN_TLS_CERT as well:
-# docs/security.md. Leave 31211 to 31215 to this machine: the admin pages speak no TLS.
+# The ports below are local only. Before you expose 11211 to 11215 to a network, also set KILN_TLS_CERT (see
+# docs/security.md). Keep 31211 to 31215 local, because the admin pages do not support TLS.
 services:
   kiln1:
     <<: *node
-    # One service builds the image of all.
+    # This service builds the image for all nodes.
     build:
       context: ..
       dockerfile: docker/Dockerfile
@@ -87,7 +87,7 @@ services:
     profiles: [metrics]
     ports: ["127.0.0.1:3000:3000"]
     environment:
-      # To look without a password; a change needs one.
+      # Viewing needs no password; editing does.
       GF_AUTH_ANONYMOUS_ENABLED: "true"
       GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /var/lib/grafana/dashboards/kiln.json
     volumes:

@@ -1,4 +1,4 @@
-# Nodes are drained one at a time: consensus needs a majority, and keys of a node that went are misses once.
+# Drain one node at a time: consensus needs a majority, and each key of a lost node misses once.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

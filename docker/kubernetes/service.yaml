@@ -1,4 +1,4 @@
-# Names for the nodes, also before they are ready: they find each other by them.
+# DNS names that the nodes use to find each other, published even before they are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -14,7 +14,7 @@ spec:
     - {name: gossip, port: 21211, protocol: UDP}
     - {name: http, port: 31211}
 ---
-# What clients connect to: any node that may serve.
+# The service for clients, which routes to any ready node.
 apiVersion: v1
 kind: Service
 metadata:

@@ -11,7 +11,7 @@ spec:
     - port: http
       path: /metrics
       interval: 15s
-      # The user prometheus of the file of accounts:
+      # Credentials of the user "prometheus" in the accounts file:
       #   kubectl create secret generic kiln-metrics --from-literal=user=prometheus --from-literal=password=...
       basicAuth:
         username: {name: kiln-metrics, key: user}

@@ -1,17 +1,17 @@
-# Three nodes. They share a key, which is made once:
+# A three-node cluster. Create the shared cluster key once:
 #   kubectl create secret generic kiln-cluster-key --from-literal=cluster.key="$(head -c 32 /dev/urandom | base64)"
-# and ask clients who they are. Who may come in is made once, too, a line for each (docs/security.md):
+# Clients must log in. Create the accounts file once, with one line per user (docs/security.md):
 #   kiln auth hash app > users; kiln auth hash prometheus --rights stats >> users
 #   kubectl create secret generic kiln-users --from-file=users
-# Links between them are encrypted: a certificate and its key in one file for each, as docs/security.md makes them ("Links between
-# nodes"), with the pod's name:
+# Links between nodes are encrypted. Each pod needs one file, named after the pod, with its certificate and key (see
+# "Links between nodes" in docs/security.md):
 #   for node in kiln-0 kiln-1 kiln-2; do cat $node.key >> $node.pem; done
 #   kubectl create secret generic kiln-nodes --from-file=ca.pem=nodes-ca.pem \
 #       --from-file=kiln-0.pem --from-file=kiln-1.pem --from-file=kiln-2.pem
-# Where the first start fails and the correction changes this file, pods do not follow by themselves: none is ready before all are.
+# If the first start fails and you fix this file, delete the pods: the rollout stalls because no pod is ready until all are.
 #   kubectl delete pod -l app.kubernetes.io/name=kiln
-# More nodes later, once these three are a cluster: `replicas`, and their certificates; KILN_JOIN and
-# KILN_BOOTSTRAP_EXPECT stay as they are.
+# To add nodes after the cluster has formed, raise `replicas` and add their certificates. Leave KILN_JOIN and
+# KILN_BOOTSTRAP_EXPECT unchanged.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -20,9 +20,9 @@ metadata:
 spec:
   serviceName: kiln
   replicas: 3
-  # They found the cluster together.
+  # The pods must start together to form the cluster.
   podManagementPolicy: Parallel
-  # In a rollout a new node gets its share of the items back before the next one goes.
+  # During a rollout, a restarted node gets its share of the items back before the next node stops.
   minReadySeconds: 120
   selector:
     matchLabels: {app.kubernetes.io/name: kiln}
@@ -67,16 +67,16 @@ spec:
             - {name: KILN_PEER_TLS_CERT, value: /run/secrets/kiln-node/node.pem}
             - {name: KILN_PEER_TLS_CA, value: /run/secrets/kiln-node/ca.pem}
             - {name: KILN_AUTH_FILE, value: /run/secrets/kiln-users/users}
-            # Seconds that a node which stops has to hand its items over; the grace period above is longer.
+            # Seconds that a stopping node has to hand off its items; the grace period above is longer.
             - {name: KILN_DRAIN_TIMEOUT, value: "180"}
             # MiB for items; the limit below leaves room for the process and its connections.
             - {name: KILN_MEMORY_LIMIT, value: "1024"}
-            # Where all pods are stopped at once, nobody is left to hand items over to: each writes its own to its disk, the most
-            # read first and as many as fit, and reads them back at its next start. They are not encrypted there.
+            # If all pods stop at once, no node is left to take the items. Each node then saves as many as fit to its disk,
+            # most-read first, and loads them at its next start. The saved items are not encrypted.
             - {name: KILN_SAVE_TO, value: /var/lib/kiln/items}
             - {name: KILN_SAVE_TIMEOUT, value: "15"}
-            # With this line they survive a crash of the container, too, in the volume `items`. The limit below counts them, not
-            # twice: they lie nowhere else.
+            # Enable this line to keep items in the volume `items`, where they also survive a container crash. They count
+            # once toward the memory limit below, because they are stored nowhere else.
             # - {name: KILN_MEMORY_FILE, value: /run/kiln/items}
           ports:
             - {name: memcached, containerPort: 11211}
@@ -94,7 +94,7 @@ spec:
             periodSeconds: 10
             failureThreshold: 6
           lifecycle:
-            # Clients learn that the pod goes; then SIGTERM makes the node hand over and leave.
+            # Gives clients time to stop using the pod; SIGTERM then makes the node hand off its items and leave.
             preStop:
               sleep: {seconds: 5}
           securityContext:
@@ -105,7 +105,7 @@ spec:
             - {name: state, mountPath: /var/lib/kiln}
             - {name: items, mountPath: /run/kiln}
             - {name: cluster-key, mountPath: /run/secrets/kiln, readOnly: true}
-            # A pod sees its own certificate alone. Renewed ones come with `kubectl rollout restart`.
+            # Each pod sees only its own certificate. Run `kubectl rollout restart` to load renewed certificates.
             - {name: nodes, mountPath: /run/secrets/kiln-node/node.pem, subPathExpr: $(KILN_NODE_NAME).pem, readOnly: true}
             - {name: nodes, mountPath: /run/secrets/kiln-node/ca.pem, subPath: ca.pem, readOnly: true}
             - {name: users, mountPath: /run/secrets/kiln-users, readOnly: true}
@@ -115,7 +115,7 @@ spec:
         - name: cluster-key
           secret:
             secretName: kiln-cluster-key
-            # Root's file, which the group of fsGroup may read.
+            # Owned by root and readable by the fsGroup group.
             defaultMode: 0440
         - name: nodes
           secret:
@@ -126,7 +126,7 @@ spec:
             secretName: kiln-users
             defaultMode: 0440
   volumeClaimTemplates:
-    # Term, vote, log and identity: kilobytes. The rest is for items of a cluster that is stopped; 64 MiB are left free.
+    # The Raft state and node identity take kilobytes. The rest holds saved items, with 64 MiB left free.
     - metadata:
         name: state
       spec:

@@ -1,4 +1,4 @@
-# Every alert fires on what it is for, and on nothing in a healthy cluster.
+# Checks that every alert fires on its condition, and that none fires in a healthy cluster.
 rule_files: [kiln.rules.yml]
 evaluation_interval: 30s
 tests:

@@ -24,26 +24,26 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           runbook: >-
-            Its keys are served by others within 3 s, after misses. See whether the process runs (its log's last
-            lines say why it ended), start it again; where the machine is gone, `kiln forget NAME` takes it out.
+            Other nodes take over its keys within 3 s, after misses. Check that the process is running (the end of its
+            log says why it exited) and restart it. If the machine is gone, remove the node with `kiln forget NAME`.
       - alert: KilnNodeNotReady
         expr: kiln_ready == 0
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} serves nothing it owns"
+          summary: "{{ $labels.instance }} is not serving its keys"
           runbook: >-
-            `curl NODE/readyz` says why. Without a serve lease it can't reach a majority of the voters: look at the
-            network between nodes, and at `kiln members` on another node.
+            `curl NODE/readyz` gives the reason. A node without a serve lease cannot reach a majority of the voters:
+            check the network between nodes, and run `kiln members` on another node.
       - alert: KilnNodeRestarts
         expr: changes(process_start_time_seconds{job="kiln"}[15m]) > 2
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has started {{ $value }} times in 15 minutes"
           runbook: >-
-            It ends soon after each start, and its keys are misses each time. The last lines of the log before each start
-            say why; "Killed" in the kernel's log, or OOMKilled, means that the machine or the container has less memory
-            than -m and some 20 MiB more.
+            The node exits soon after each start, and its keys miss each time. Check the last log lines before each
+            start. "Killed" in the kernel log, or OOMKilled, means that the machine or container has less memory than
+            -m plus about 20 MiB.
       - alert: KilnLoopBusy
         expr: max by (job, instance) (kiln_loop_busy_ratio) > 0.9
         for: 10m
@@ -57,10 +57,10 @@ groups:
         expr: increase(memcached_connections_rejected_total[5m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} turns clients away"
+          summary: "{{ $labels.instance }} is rejecting connections"
           runbook: >-
-            It has all the connections it may have. `stats conns` shows whose they are; raise -c, or let clients
-            share connections.
+            The node is at its connection limit. `stats conns` lists the clients. Raise -c, or have clients share
+            connections.
       - alert: KilnEvictsYoungItems
         expr: >-
           rate(memcached_items_evicted_total[5m]) > 1
@@ -69,7 +69,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} evicts items used within the last 5 minutes"
-          runbook: "The cache is too small for what is in use: raise -m, or add a node."
+          runbook: "The cache is too small for the working set: raise -m, or add a node."
 
   - name: kiln-cluster
     rules:
@@ -86,10 +86,10 @@ groups:
         expr: max by (job) (increase(kiln_raft_leader_changes_total[10m])) > 6
         labels: {severity: warning}
         annotations:
-          summary: "The leader of {{ $labels.job }} changes all the time"
+          summary: "The leader of {{ $labels.job }} changes frequently"
           runbook: >-
-            Voters are starved of processor time, their disks are slow to sync, or the network drops packets:
-            compare kiln_gossip_health_multiplier of the nodes; a high one is on a slow machine.
+            Voters are short of CPU, their disks are slow to sync, or the network drops packets. Compare
+            kiln_gossip_health_multiplier across nodes: a high value indicates a slow machine.
       - alert: KilnMembersMissing
         expr: max by (job) (kiln_members{state=~"suspect|dead"}) > 0
         for: 1m
@@ -104,8 +104,8 @@ groups:
         annotations:
           summary: "Nodes of {{ $labels.job }} use different tables"
           runbook: >-
-            A node can't follow the leader. The one with the lowest kiln_epoch is it: look at its log and at its
-            way to the leader.
+            The node with the lowest kiln_epoch cannot keep up with the leader. Check its log and its network path to
+            the leader.
       - alert: KilnFewVoters
         expr: >-
           max by (job) (kiln_raft_voters) < 3
@@ -113,17 +113,17 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} has {{ $value }} voters: it may not stand the loss of one"
+          summary: "{{ $labels.job }} has {{ $value }} voters and may not survive the loss of one"
           runbook: >-
-            A node without --data-dir never votes, and one whose disk is full gives up its vote: its log says so. Make
-            room and restart it; `kiln raft` names the voters. With --voters 1 this is as you asked.
+            A node without --data-dir never votes, and a node with a full disk gives up its vote and logs that. Free
+            disk space and restart it; `kiln raft` lists the voters. With --voters 1 this alert is expected.
       - alert: KilnVersionsDiffer
         expr: count by (job) (count by (job, version) (kiln_build_info)) > 1
         for: 3h
         labels: {severity: warning}
         annotations:
           summary: "Nodes of {{ $labels.job }} run {{ $value }} different versions"
-          runbook: "An upgrade has stopped half-way: kiln_build_info names the versions. Go on with it, or back."
+          runbook: "An upgrade is incomplete; kiln_build_info shows the versions. Finish it or roll it back."
       - alert: KilnForwardsFail
         expr: instance:kiln_forward_failures:ratio_rate5m > 0.01
         for: 2m
@@ -131,16 +131,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of its requests to other nodes fail"
           runbook: >-
-            kiln_forwards_total{result="refused"}: the others are not ready, see KilnNodeNotReady; "unanswered":
-            the network, or a node that hangs. The log says which peer is unavailable.
+            Check kiln_forwards_total. result="refused" means that other nodes are not ready (see KilnNodeNotReady);
+            "unanswered" means a network fault or a hung node. The log names the unavailable peer.
       - alert: KilnHandOffsFail
         expr: max by (job) (increase(kiln_handoff_total{outcome=~"aborted|lost"}[15m])) > 5
         labels: {severity: warning}
         annotations:
           summary: "Keys of {{ $labels.job }} can't move between its nodes"
           runbook: >-
-            `kiln events` names the hand-offs that were aborted, and from whom to whom: the link between these two
-            breaks, or one of them restarts. `kiln rebalance pause` until it is mended. See docs/rebalancing.md.
+            `kiln events` lists the aborted hand-offs with source and target. Either their link is failing or one of
+            them is restarting. Run `kiln rebalance pause` until that is fixed. See docs/rebalancing.md.
       - alert: KilnForeignDatagrams
         expr: rate(kiln_gossip_refused_total[5m]) > 0.2
         for: 5m
@@ -148,5 +148,5 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} gets datagrams that it can't read"
           runbook: >-
-            Somebody sends with another cluster key, or with none: a node with an old --cluster-key-file, or a
-            stranger.
+            A sender uses a different cluster key, or none: either a node with an old --cluster-key-file, or a host
+            outside the cluster.

@@ -1,4 +1,4 @@
-# What Prometheus of compose.yaml reads.
+# The Prometheus configuration for compose.yaml.
 global:
   scrape_interval: 5s
 rule_files: [kiln.rules.yml]
