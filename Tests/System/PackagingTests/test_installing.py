@@ -155,7 +155,7 @@ def test_the_unit_is_sound_and_locked_down(prefix: Path, tmp_path: Path) -> None
 def test_the_unit_shows_the_boot_id_and_has_a_directory_for_sockets() -> None:
     lines = (REPOSITORY / "packaging/kiln.service").read_text().splitlines()
     assert not [line for line in lines if line.startswith("ProcSubset=")]
-    assert "RuntimeDirectory=kiln" in lines
+    assert "RuntimeDirectory=kiln" in lines and "RuntimeDirectoryPreserve=yes" in lines
 
 
 def allowed_calls(unit: str) -> set[str]:
