@@ -125,3 +125,30 @@ def test_pool_options_need_use_pooling_as_with_pymemcache(make, owner):
     assert make(owner.name, max_pool_size=-1).get("absent") is None
     with pytest.raises(ValueError, match="max_pool_size"):
         make(owner.name, max_pool_size=-1, use_pooling=True).get("absent")
+
+
+def test_a_standalone_server_at_the_named_path_is_another_cache(make, start_server, clean_server, tmp_path):
+    path = tmp_path / "other.sock"
+    start_server("-t", "1", unix_socket=path)
+    make(clean_server.name, path=str(path)).set("k", 1)
+    assert plain(clean_server.name).get("k") == 1
+    assert plain(f"unix:{path}").get("k") is None
+
+
+def test_threads_that_warn_together_log_once(package, monkeypatch):
+    from kiln_near import _health
+
+    logged = []
+
+    def log(_, message):
+        logged.append(message)
+        if len(logged) == 1:
+            # Another thread runs while the first one writes to the log.
+            _health.warn_once(message)
+
+    monkeypatch.setattr(_health._logger, "warning", log)
+    _health.warn_once("one reason")
+    assert logged == ["one reason"]
+    for number in range(2 * _health.WARNING_LIMIT):
+        _health.warn_once(f"reason {number}")
+    assert len(_health._warned) <= _health.WARNING_LIMIT

@@ -18,13 +18,21 @@ from . import _near
 PAUSE_SECONDS = 1.0
 #: The pause doubles with each consecutive timeout, up to this limit.
 LONGEST_PAUSE_SECONDS = 30.0
+#: The number of logged warnings that a process remembers.
+WARNING_LIMIT = 256
 
 _logger = logging.getLogger("kiln_near")
+_warned: dict[str, object] = {}
 
 
-@functools.lru_cache(maxsize=256)
 def warn_once(message: str) -> None:
     """Logs a warning unless this process has already logged it."""
+    # `setdefault` is atomic, so only one of several threads logs.
+    token = object()
+    if _warned.setdefault(message, token) is not token:
+        return
+    if len(_warned) > WARNING_LIMIT:
+        _warned.clear()
     _logger.warning("kiln_near: %s", message)
 
 

@@ -29,6 +29,8 @@ class _Identity(NamedTuple):
     cluster: bytes | None = None
     #: The reply to `config get cluster`, which all accounts can read.
     members: bytes | None = None
+    #: A standalone server's process ID and settings, if the account may read them.
+    process: bytes | None = None
 
     @property
     def entries(self) -> set[bytes]:
@@ -93,7 +95,8 @@ class Location:
         if theirs is None:
             return True if self._is_named or _lists_any(near, servers) else None
         if ours.is_standalone or theirs.is_standalone:
-            is_same = self._is_named and ours.is_standalone and theirs.is_standalone
+            # The socket may be a proxy for the server that LOCATION names.
+            is_same = self._is_named and ours.process is not None and ours.process == theirs.process
         elif ours.cluster and theirs.cluster:
             is_same = ours.cluster == theirs.cluster
         else:
@@ -133,6 +136,8 @@ def _identity_of(server: Server) -> _Identity | None:
     try:
         statistics = server.query(b"stats cluster")
         members = server.query(b"config get cluster")
+        is_standalone = b"cluster_enabled 0" in statistics or not members.startswith(b"CONFIG ")
+        process = _process_of(server) if is_standalone else None
     except UnavailableError:
         return None
     found = re.search(rb"^STAT cluster_cluster_id (\w+)", statistics, re.MULTILINE)
@@ -145,10 +150,16 @@ def _identity_of(server: Server) -> _Identity | None:
         return None
     if found:
         return _Identity(cluster=found[1], members=members)
-    if b"cluster_enabled 0" in statistics or not members.startswith(b"CONFIG "):
-        return _Identity(is_standalone=True)
+    if is_standalone:
+        return _Identity(is_standalone=True, process=process)
     # ElastiCache lists its nodes too, but it shards on the client and has no `stats cluster`.
     return _Identity(is_standalone=statistics.startswith(b"ERROR"), members=members)
+
+
+def _process_of(server: Server) -> bytes | None:
+    """Returns the server's process ID and settings. In containers, the ID alone is not unique."""
+    found = re.search(rb"^STAT pid \d+\r\n", server.query(b"stats"), re.MULTILINE)
+    return found[0] + server.query(b"stats settings") if found else None
 
 
 def _lists_any(near: Server, servers: list[Server]) -> bool:
