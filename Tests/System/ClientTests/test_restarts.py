@@ -1,6 +1,7 @@
 """Restarts under difficult conditions: overlapping processes, changed settings, little space, no boot ID."""
 
 import ctypes
+import fcntl
 import lzma
 import os
 import shutil
@@ -109,6 +110,14 @@ def test_two_running_nodes_cannot_share_a_save_file(tmp_path):
         second = run_until_exit("--save-to", tmp_path / "items")
     assert second.returncode == 75 and "another node saves its items to" in second.stderr
     assert [file.name for file in tmp_path.iterdir()] == ["items"]
+
+
+def test_the_wait_for_a_node_that_never_stops_has_a_limit(tmp_path):
+    with (tmp_path / "items.lock").open("wb", buffering=0) as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        lock.write(b"KILNLCK\n" + struct.pack("<qQ", time.time_ns(), 1))  # The holder says that it is stopping.
+        second = run_until_exit("--save-to", tmp_path / "items", "--save-timeout", "1")
+    assert second.returncode == 75 and "waiting for the previous process" in second.stderr
 
 
 def test_items_saved_without_the_lock_are_not_loaded_after_a_crash(tmp_path):
