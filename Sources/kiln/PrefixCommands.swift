@@ -31,11 +31,30 @@ struct FlushCommand: ParsableCommand {
             throw ValidationError(
                 "* alone would delete every key: use memcached's flush_all for that")
         }
+        guard keyOptions.encoded || !Self.looksLikeGlob(prefix.dropLast()) else {
+            throw ValidationError(
+                "? and [..] are not wildcards; the only wildcard is the final *."
+                    + " If the keys really contain them, add --encoded")
+        }
+    }
+
+    /// Returns true if a prefix has a character class with a range or a negation, or a `?` that
+    /// does not start a URL's query.
+    private static func looksLikeGlob(_ prefix: Substring) -> Bool {
+        let hasClass = prefix.split(separator: "[", omittingEmptySubsequences: false).dropFirst()
+            .contains { rest in
+                let inside = rest.prefix { $0 != "]" }
+                return rest.contains("]") && inside.contains(where: "-^!".contains)
+            }
+        return hasClass
+            || zip(prefix, prefix.dropFirst()).contains { first, next in
+                first == "?" && !next.isLetter && !next.isNumber && next != "_"
+            }
     }
 
     func run() throws {
         let pattern = try keyOptions.pattern(prefix)
-        // Keys made from URLs contain these characters, so they cannot be refused.
+        // Keys made from URLs contain these characters, so their other uses are accepted.
         if !keyOptions.encoded, prefix.contains(where: "?[".contains) {
             complain("kiln: note: ? and [ are taken literally; the only wildcard is the final *")
         }

@@ -121,3 +121,12 @@ def test_invalid_utf8_is_refused_instead_of_naming_another_key(node: Node) -> No
 def test_an_argument_that_may_be_misread_gets_a_note(node: Node, pattern: str, note: str) -> None:
     done = run_kiln("flush", pattern, "--server", node.name)
     assert done.returncode == 0 and note in done.stderr and bool(note) == bool(done.stderr)
+
+
+@pytest.mark.parametrize("prefix", ["g:[0-9]", "g:[^a]", "g:?:", "g:??"])
+def test_a_glob_is_refused_unless_it_is_declared_literal(node: Node, prefix: str) -> None:
+    kiln(node, "set", prefix + "x", "literal")
+    assert kiln(node, "flush", prefix + "*", code=64) == ""
+    assert kiln(node, "get", "--raw", prefix + "x") == "literal"
+    kiln(node, "flush", "--encoded", prefix + "*")
+    assert kiln(node, "get", "--raw", prefix + "x", code=1) == ""
