@@ -67,11 +67,11 @@ extension NodeShared {
     /// Writes the items to the `--save-to` file, most read first, for up to `--save-timeout`.
     private func saveItems(_ memory: MemoryFile) {
         guard let path = configuration.saveFile else { return }
+        // A file that has appeared since the start lacks this process's changes.
+        SavedItems.discard(path, logger)
         guard memory.saveLock != nil else {
             return logger.warning("no items are saved: \(path) could not be locked at startup")
         }
-        // A file that has appeared since the start lacks this process's changes.
-        SavedItems.discard(path, logger)
         if let cluster, !cluster.knows(memory.header.owner.life) {
             return logger.notice("no items are saved: other nodes have taken over the keys")
         }
