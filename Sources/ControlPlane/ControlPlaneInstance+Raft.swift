@@ -9,8 +9,11 @@ extension ControlPlaneInstance {
     mutating func stepRaft(
         _ input: RaftInstance.Input, at now: Instant, _ effects: inout [Effect]
     ) {
-        if decidesNothing, case .propose(_, let ticket) = input {
+        switch input {
+        case .propose(_, let ticket) where decidesNothing,
+            .promoteTwo(_, _, let ticket) where decidesNothing:
             return proposalAnswered(ticket, .rejected(.busy), at: now, &effects)
+        default: break
         }
         var raftEffects: [RaftInstance.Effect] = []
         raft.step(input, at: now, effects: &raftEffects)
