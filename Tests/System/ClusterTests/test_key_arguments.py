@@ -116,7 +116,7 @@ def test_invalid_utf8_is_refused_instead_of_naming_another_key(node: Node) -> No
 
 
 @pytest.mark.parametrize(
-    ("pattern", "note"), [("a%20b*", "add --encoded"), ("user:?:*", "the only wildcard"), ("a%2Fb*", "")]
+    ("pattern", "note"), [("a%20b*", "add --encoded"), ("page?id=*", "the only wildcard"), ("a%2Fb*", "")]
 )
 def test_an_argument_that_may_be_misread_gets_a_note(node: Node, pattern: str, note: str) -> None:
     done = run_kiln("flush", pattern, "--server", node.name)
