@@ -27,7 +27,7 @@ extension CacheNodeMain {
 
     /// Fails early if startup would otherwise fail after consuming the previous process's items,
     /// which can be restored only once.
-    static func spareRemains(
+    static func checkBeforeRestoring(
         _ configuration: NodeConfiguration, _ listeners: [Listener], _ sockets: PeerSockets?
     ) throws(NodeError) {
         guard configuration.memoryFile != nil || configuration.saveFile != nil else { return }

@@ -46,7 +46,7 @@ public enum CacheNodeMain {
         defer { for file in files { file.remove() } }
         if let user = configuration.user { try become(user, with: files) }
         let leavesDumps = kiln_keep_secrets(configuration.leavesCoreDumps ? 1 : 0) != 0
-        try spareRemains(configuration, listeners, sockets)
+        try checkBeforeRestoring(configuration, listeners, sockets)
         let manager = ServiceManager()
         let memory = try MemoryFile.open(configuration.memory, manager, logger)
         let clock = memory?.clock ?? NodeClock()
@@ -72,7 +72,7 @@ public enum CacheNodeMain {
         }
         ProtectedMode.warn(configuration, listeners, logger)
         let threads = try Self.start(shared)
-        let reader = try shared.startReadingBack()
+        let reader = try shared.startLoading()
         // The threads that serve the admin pages inherit this lower priority.
         kiln_give_way()
         let merger = try HotKeyMerger.start(shared)
@@ -84,7 +84,7 @@ public enum CacheNodeMain {
         var preparedMemory: UInt = 0
         shared.shards.pool.prepareMemory(&preparedMemory)
         try announce(shared, peers: sockets, pages: pages)
-        manager?.tell("READY=1")
+        manager?.notify("READY=1")
         waitForSignal(shared, manager, &preparedMemory, reload)
         shared.announceStop(manager)
         let second = watchForSecondSignal(isFirst: shared.stopIsAsked.load(ordering: .relaxed))
@@ -110,7 +110,7 @@ public enum CacheNodeMain {
         guard let cluster = configuration.cluster, let client = listeners.first else { return nil }
         return try ClusterStart.openSockets(
             cluster, client: client, opening, isInsecure: configuration.isInsecure,
-            asksClients: configuration.asksWho)
+            asksClients: configuration.requiresAuthentication)
     }
 
     /// Announces the node's addresses, first in the ports file for scripts and then in the log.
@@ -213,17 +213,17 @@ public enum CacheNodeMain {
                 shared.regions?.prepare(shared.inboxes)
                 guard turn % 10 == 0 else { continue }
                 shared.shards.collapseIndexes(&hugePages)
-                manager?.tellAlive(
+                manager?.pingWatchdog(
                     shared.counters.map { Int64(bitPattern: $0[.lastTurn]) },
                     at: shared.clock.now.nanoseconds)
                 continue
             }
             if number == SIGHUP {
-                manager?.tellReloading()
+                manager?.notifyReloading()
                 let configuration = reload()
                 if let configuration { adopt(configuration, shared) }
                 _ = shared.reloadSecrets(configuration)
-                manager?.tell("READY=1")
+                manager?.notify("READY=1")
                 continue
             }
             shared.logger.notice("stopping on signal \(number)")

@@ -98,7 +98,7 @@ public final class HostedNode: Sendable {
             if let merger = try HotKeyMerger.start(shared) { threads.append(merger) }
             threads.append(try AuthWorker.start(shared))
             threads.append(try NodeThread.start("kiln-memory") { prepareMemory(shared) })
-            return Running(shared: shared, threads: threads, reader: try shared.startReadingBack())
+            return Running(shared: shared, threads: threads, reader: try shared.startLoading())
         } catch {
             end(shared, threads)
             throw error

@@ -43,7 +43,7 @@ typealias LoopInbox = Mailbox<LoopMessage>
 
 extension Mailbox<LoopMessage> {
     /// The queue length at which periodic messages for other nodes are dropped.
-    static var newsLimit: Int { 256 }
+    static var updateLimit: Int { 256 }
 
     /// Posts a message, coalescing or dropping periodic updates.
     ///
@@ -61,7 +61,7 @@ extension Mailbox<LoopMessage> {
                 }
             case .makeRoom:
                 waiting.removeAll { if case .makeRoom = $0 { true } else { false } }
-            case .broadcast, .send, .tellAccount: return waiting.count < Self.newsLimit
+            case .broadcast, .send, .tellAccount: return waiting.count < Self.updateLimit
             default: break
             }
             return true
@@ -69,5 +69,5 @@ extension Mailbox<LoopMessage> {
     }
 
     /// Wakes the loop to check for answers from other threads.
-    func ring() { bell.ring() }
+    func ring() { wakeup.ring() }
 }

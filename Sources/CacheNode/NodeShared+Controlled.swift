@@ -38,9 +38,9 @@ extension NodeShared: ControlledNode {
         ]
     }
 
-    func tell(_ order: LoopOrder, loop: Int) { inboxes[loop].post(.control(order)) }
+    func send(_ order: LoopOrder, loop: Int) { inboxes[loop].post(.control(order)) }
 
-    func ring(loop: Int) { inboxes[loop].ring() }
+    func wake(loop: Int) { inboxes[loop].ring() }
 
     func shownName(_ key: [UInt8]) -> String { hotKeys.name(key) }
 

@@ -12,7 +12,7 @@ internal import Synchronization
 
 extension NodeShared {
     /// Starts the thread that loads saved items, or returns nil if there are none.
-    func startReadingBack() throws(NodeError) -> pthread_t? {
+    func startLoading() throws(NodeError) -> pthread_t? {
         guard let items = shards.file?.saved else { return nil }
         return try NodeThread.start("kiln-restore") {
             items.read(
@@ -23,7 +23,7 @@ extension NodeShared {
 
     /// Tells the service manager and a waiting successor that the node has begun to stop.
     func announceStop(_ manager: ServiceManager?) {
-        manager?.tell("STOPPING=1")
+        manager?.notify("STOPPING=1")
         manager?.extendTimeout(seconds: configuration.stopSeconds)
         shards.file?.saveLock?.announceStop()
         isLeaving.store(true, ordering: .relaxed)
@@ -32,7 +32,7 @@ extension NodeShared {
     /// Leaves the items to the next process, in the memory file and in the `--save-to` file.
     ///
     /// All threads that use shards must have ended. This joins `reader`, the thread from
-    /// ``startReadingBack()``.
+    /// ``startLoading()``.
     func preserveItems(reader: pthread_t?, _ manager: ServiceManager?) {
         guard let memory = shards.file else { return }
         // The earlier steps of the stop may have taken longer than planned.
@@ -72,7 +72,7 @@ extension NodeShared {
         guard memory.saveLock != nil else {
             return logger.warning("no items are saved: \(path) could not be locked at startup")
         }
-        if let cluster, !cluster.knows(memory.header.owner.life) {
+        if let cluster, !cluster.knows(memory.header.owner.bootID) {
             return logger.notice("no items are saved: other nodes have taken over the keys")
         }
         if let cluster = configuration.cluster, cluster.dataDirectory == nil {
@@ -111,7 +111,7 @@ extension NodeShared {
     }
 }
 
-extension MemoryFile: FormerItems {}
+extension MemoryFile: InheritedItems {}
 
 extension NodeConfiguration {
     /// Time for the steps of a stop that have no timeout, such as the last disk sync and the exit.
@@ -134,8 +134,8 @@ extension ClusterShared {
     ///
     /// In that case no other node has taken over the keys. The boot ID is a previous process's if
     /// this process has not been admitted yet.
-    fileprivate func knows(_ life: UInt64) -> Bool {
+    fileprivate func knows(_ bootID: UInt64) -> Bool {
         let members = table.withLock { $0 }?.topology.members ?? []
-        return members.contains { $0.id == member.id && $0.incarnation == life }
+        return members.contains { $0.id == member.id && $0.bootID == bootID }
     }
 }

@@ -56,7 +56,9 @@ final class NodeShared: Sendable {
     /// The peer rejections already logged, so that retries are not logged again.
     let refusals = Mutex<[String]>([])
     /// Rate limiters for warnings about binary clients, non-memcached clients and failed logins.
-    let (binaryClients, strangers, failedLogins) = (RareWarning(), RareWarning(), RareWarning())
+    let (binaryClients, strangers, failedLogins) = (
+        WarningLimiter(), WarningLimiter(), WarningLimiter()
+    )
     /// The state that loops share with the control thread; nil on a standalone node.
     let cluster: ClusterShared?
     /// The state of hot-key copies, both those held here and those held by other nodes.
@@ -84,7 +86,7 @@ final class NodeShared: Sendable {
         prefixes = PrefixStatistics(delimiter: configuration.prefixDelimiter)
         crawler.tracksSizes.store(configuration.tracksSizes, ordering: .relaxed)
         self.cluster = cluster
-        coherence = cluster.map { CoherenceShared(life: $0.life) }
+        coherence = cluster.map { CoherenceShared(bootID: $0.bootID) }
         if let cluster, let coherence, configuration.sharesMemory {
             regions = try SharedRegions(configuration, cluster, coherence, clock)
         } else {
@@ -119,7 +121,7 @@ final class NodeShared: Sendable {
             configuration.hotKeys, redactsKeys: configuration.redactsKeys,
             rules: configuration.hotKeyRules)
         warnOfOpenKeys()
-        nameUsage()
+        registerUsagePrefixes()
         if prefixes.isEnabled { applyWatching() }
         flushDue.store(shards.pool.flushDue, ordering: .relaxed)
         // In a cluster, an overdue flush must go through consensus instead.
@@ -237,7 +239,7 @@ final class NodeShared: Sendable {
     func endDueFlush() {
         flushLock.withLock { _ in
             // Another delayed flush may have been scheduled in the meantime.
-            if flushDue.load(ordering: .relaxed) == 0 { shards.pool.noteFlush(due: 0) }
+            if flushDue.load(ordering: .relaxed) == 0 { shards.pool.recordFlush(due: 0) }
         }
     }
 
@@ -254,7 +256,7 @@ final class NodeShared: Sendable {
         let due = overflow ? Int64.max : now.instant.nanoseconds &+ min(distance, Int64.max / 2)
         flushLock.withLock { _ in
             flushDue.store(due, ordering: .relaxed)
-            shards.pool.noteFlush(due: due)
+            shards.pool.recordFlush(due: due)
         }
     }
 

@@ -112,7 +112,7 @@ struct ShardTable: Sendable {
         var slots = SegmentPool(
             limitBytes: limit, segmentBytes: segmentBytes, slotCount: shape.slots(for: limit),
             shardCount: shards, largestItemBytes: configuration.itemSizeLimitBytes)
-        var remains: [Remains] = []
+        var remains: [InheritedSegments] = []
         if let file, file.isWarm {
             let end = file.header.slotEnd
             guard infos.makeUsable(end * StoreMemory.infoBytes),

@@ -119,11 +119,11 @@ extension CoherenceMessage.HotKey: Listed {
 
 extension CoherenceMessage.Renewal: ProtobufMessage {
     package static var blank: Self {
-        Self(life: 0, session: 0, clock: Instant(nanoseconds: 0))
+        Self(bootID: 0, session: 0, clock: Instant(nanoseconds: 0))
     }
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
-        try fields.varint(1, &life)
+        try fields.varint(1, &bootID)
         try fields.varint(2, &session)
         try fields.zigZag(3, &clock.nanoseconds)
     }

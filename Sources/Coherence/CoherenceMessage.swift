@@ -54,15 +54,15 @@ public struct CoherenceMessage: Equatable, Sendable {
     /// A holder's request for a read lease.
     public struct Renewal: Equatable, Sendable {
         /// The holder's boot ID.
-        public var life: UInt64
+        public var bootID: UInt64
         /// The session that the holder's copies belong to, or 0 if there is none.
         public var session: UInt64
         /// The holder's clock.
         public var clock: Instant
 
         /// Creates a request.
-        public init(life: UInt64, session: UInt64, clock: Instant) {
-            self.life = life
+        public init(bootID: UInt64, session: UInt64, clock: Instant) {
+            self.bootID = bootID
             self.session = session
             self.clock = clock
         }

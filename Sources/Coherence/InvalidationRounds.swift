@@ -33,14 +33,14 @@ public struct QueuedCommand: Equatable, Sendable {
 /// invalidated together.
 public struct InvalidationRounds: Sendable {
     /// How long holders have to acknowledge before the round is suspended, in nanoseconds.
-    public static let patience: Int64 = 20_000_000
+    public static let acknowledgementTimeout: Int64 = 20_000_000
     /// The maximum number of copied keys in one shard; further keys are not copied.
     public static let keyLimit = 4_096
     /// How long a round waits before it lends copies and bans unresponsive holders, in nanoseconds.
     ///
     /// A holder that is merely slow acknowledges sooner, and a loan would then only prolong the
     /// round.
-    static let loanPatience: Int64 = 100_000_000
+    static let loanDelay: Int64 = 100_000_000
     /// The minimum duration of a loan, in nanoseconds; a shorter loan would expire before it is
     /// useful.
     public static let shortestLoan: Int64 = 100_000_000
@@ -159,7 +159,7 @@ public struct InvalidationRounds: Sendable {
     /// - Returns: The duration of the loan in nanoseconds, or nil if nothing is lent.
     public mutating func lend(_ hash: KeyHash, at now: Instant) -> Int64? {
         guard let key = keys[hash.value], let round = key.round, let end = round.suspendedUntil,
-            now.nanoseconds - round.began.nanoseconds >= Self.loanPatience, key.uploads == 0
+            now.nanoseconds - round.began.nanoseconds >= Self.loanDelay, key.uploads == 0
         else { return nil }
         let left = end.nanoseconds - now.nanoseconds
         let counted = left * (100 - ReadSessions.driftPercent) / 100
@@ -272,7 +272,8 @@ public struct InvalidationRounds: Sendable {
             let hash = KeyHash(value: value)
             round.waiting.removeAll { sessions.end(of: $0.session, $0.id, at: now) == nil }
             if round.suspendedUntil == nil, !round.waiting.isEmpty,
-                round.isAwaited, now.nanoseconds - round.began.nanoseconds >= Self.patience
+                round.isAwaited,
+                now.nanoseconds - round.began.nanoseconds >= Self.acknowledgementTimeout
             {
                 for silent in round.waiting { sessions.close(silent.session, silent.id, at: now) }
                 round.suspendedUntil =
@@ -280,7 +281,7 @@ public struct InvalidationRounds: Sendable {
                 suspensions &+= 1
             }
             if round.isAwaited,
-                now.nanoseconds - round.began.nanoseconds >= Self.loanPatience
+                now.nanoseconds - round.began.nanoseconds >= Self.loanDelay
             {
                 for silent in round.waiting { sessions.ban(silent.session, silent.id, at: now) }
             }

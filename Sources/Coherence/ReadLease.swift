@@ -42,7 +42,7 @@ public struct ReadLease: Equatable, Sendable {
     /// - Parameters:
     ///   - grant: The session and the granted duration.
     ///   - echo: This node's clock when it sent the request.
-    public mutating func take(_ grant: ReadSessions.Grant, echo: Instant) {
+    public mutating func apply(_ grant: ReadSessions.Grant, echo: Instant) {
         // Ignore a grant that is out of order, is for a recalled session, or echoes an impossible
         // time.
         guard echo > latestEcho, grant.session > forgotten,

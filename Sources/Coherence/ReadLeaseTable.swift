@@ -35,16 +35,16 @@ public struct ReadLeaseTable: Sendable {
 
     /// Returns a renewal request if one is due, and records that it is being sent.
     public mutating func renewal(
-        _ slot: Int32, life: UInt64, at now: Instant
+        _ slot: Int32, bootID: UInt64, at now: Instant
     ) -> CoherenceMessage.Renewal? {
         guard entries[Int(slot)].lease.isDue(at: now) else { return nil }
         return CoherenceMessage.Renewal(
-            life: life, session: entries[Int(slot)].lease.session, clock: now)
+            bootID: bootID, session: entries[Int(slot)].lease.session, clock: now)
     }
 
     /// Applies a grant from an owner, and returns the slot of the lease.
-    public mutating func take(_ lease: CoherenceMessage.Lease, from owner: NodeID) -> Int? {
-        change(owner) { $0.take(lease.grant, echo: lease.echo) }
+    public mutating func apply(_ lease: CoherenceMessage.Lease, from owner: NodeID) -> Int? {
+        change(owner) { $0.apply(lease.grant, echo: lease.echo) }
     }
 
     /// Drops the lease of a session that its owner has recalled, and returns its slot.

@@ -54,7 +54,7 @@ public struct ReadSessions: Sendable {
 
     private struct Holder {
         var id: NodeID
-        var life: UInt64
+        var bootID: UInt64
         /// The holder's sessions, of which only the last is current.
         var sessions: [Session] = []
         /// The end of the holder's last ban, or nil if it was never banned.
@@ -83,7 +83,7 @@ public struct ReadSessions: Sendable {
     private var latest = Instant(nanoseconds: .min)
     private var nextNumber: UInt64
     /// The time by which all read leases granted by this node's previous processes have expired.
-    private let knowsAll: Instant
+    private let previousLeasesEnd: Instant
     private let bans: ClosedRange<Int64>
     /// The sessions that must end before a recall is done.
     private var recalled: [(holder: NodeID, session: UInt64)] = []
@@ -91,48 +91,50 @@ public struct ReadSessions: Sendable {
     /// Creates an owner without sessions.
     ///
     /// - Parameters:
-    ///   - life: This process's boot ID, which keeps session numbers increasing across restarts.
+    ///   - bootID: This process's boot ID, which keeps session numbers increasing across restarts.
     ///   - now: A time at or after the exit of the node's previous process. It may be far in the
     ///     past if something else guarantees that no lease from that process remains.
     ///   - bans: The shortest and the longest ban.
-    public init(life: UInt64, at now: Instant, bans: ClosedRange<Int64> = Self.usualBans) {
+    public init(bootID: UInt64, at now: Instant, bans: ClosedRange<Int64> = Self.usualBans) {
         self.bans = bans
-        nextNumber = Self.firstNumber(ofLife: life)
+        nextNumber = Self.firstNumber(forBootID: bootID)
         let longest = Self.longestLease + Self.longestLease * 2 * Self.driftPercent / 100
-        knowsAll = Instant(nanoseconds: now.nanoseconds + longest)
+        previousLeasesEnd = Instant(nanoseconds: now.nanoseconds + longest)
     }
 
     /// The number of low bits that count the sessions of one process.
     ///
     /// Boot IDs are start times in milliseconds, so a process would have to open a million sessions
     /// per millisecond to reach the next process's numbers.
-    private static let lifeBits: UInt64 = 20
+    private static let bootIDShift: UInt64 = 20
 
     /// Returns the number of a process's first session, which is above all numbers of earlier
     /// processes.
-    public static func firstNumber(ofLife life: UInt64) -> UInt64 { life &<< lifeBits | 1 }
+    public static func firstNumber(forBootID bootID: UInt64) -> UInt64 {
+        bootID &<< bootIDShift | 1
+    }
 
     /// Grants or extends a holder's lease.
     ///
     /// - Parameters:
     ///   - id: The holder.
-    ///   - life: The holder's boot ID.
+    ///   - bootID: The holder's boot ID.
     ///   - session: The session of the holder's copies, or 0 if there is none.
     ///   - now: The owner's clock when the request was received, or later. The owner measures the
     ///     lease from this time, and the holder from when it sent the request.
     ///   - serveUntil: The end of the owner's own serve lease, which no read lease outlives.
     /// - Returns: The grant, or nil if the request is denied.
     public mutating func renew(
-        _ id: NodeID, life: UInt64, session: UInt64, at now: Instant, serveUntil: Instant
+        _ id: NodeID, bootID: UInt64, session: UInt64, at now: Instant, serveUntil: Instant
     ) -> Grant? {
         observe(now)
         let now = latest
         forgetEnded(at: now)
         let nanoseconds = min(Self.longestLease, serveUntil.nanoseconds - now.nanoseconds)
         guard nanoseconds > 0 else { return nil }
-        let place = place(of: id, life: life)
+        let place = place(of: id, bootID: bootID)
         // A new process has no copies, but the previous one may still be serving its own.
-        if holders[place].life != life { replaceLife(place, life) }
+        if holders[place].bootID != bootID { replaceBootID(place, bootID) }
         if needsSession(place, at: now) {
             guard holders[place].sessions.count < Self.sessionLimit else { return nil }
             for index in holders[place].sessions.indices {
@@ -154,13 +156,14 @@ public struct ReadSessions: Sendable {
         return Grant(session: holders[place].sessions[last].number, nanoseconds: nanoseconds)
     }
 
-    /// Answers a holder's request for a lease, as ``renew(_:life:session:at:serveUntil:)`` does.
+    /// Answers a holder's request for a lease, as ``renew(_:bootID:session:at:serveUntil:)`` does.
     public mutating func answer(
         _ renewal: CoherenceMessage.Renewal, of holder: NodeID, at now: Instant,
         serveUntil: Instant
     ) -> CoherenceMessage.Body? {
         renew(
-            holder, life: renewal.life, session: renewal.session, at: now, serveUntil: serveUntil
+            holder, bootID: renewal.bootID, session: renewal.session, at: now,
+            serveUntil: serveUntil
         ).map { .lease(.init(grant: $0, echo: renewal.clock)) }
     }
 
@@ -169,8 +172,8 @@ public struct ReadSessions: Sendable {
         return current.isClosed || now >= current.end
     }
 
-    private mutating func replaceLife(_ place: Int, _ life: UInt64) {
-        holders[place].life = life
+    private mutating func replaceBootID(_ place: Int, _ bootID: UInt64) {
+        holders[place].bootID = bootID
         for index in holders[place].sessions.indices {
             holders[place].sessions[index].isClosed = true
         }
@@ -272,14 +275,14 @@ public struct ReadSessions: Sendable {
             !left.contains { mayKeep($0.holder, session: $0.session, at: now) },
             "a recalled session still gets copies")
         recalled = left
-        return left.isEmpty && now >= knowsAll
+        return left.isEmpty && now >= previousLeasesEnd
     }
 
     // MARK: Bookkeeping
 
-    private mutating func place(of id: NodeID, life: UInt64) -> Int {
+    private mutating func place(of id: NodeID, bootID: UInt64) -> Int {
         if let place = holders.firstIndex(where: { $0.id == id }) { return place }
-        holders.append(Holder(id: id, life: life, ban: bans.lowerBound))
+        holders.append(Holder(id: id, bootID: bootID, ban: bans.lowerBound))
         return holders.count - 1
     }
 

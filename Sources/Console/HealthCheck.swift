@@ -2,7 +2,7 @@ import LoadGenerator
 
 /// Checks a node's health without logging in.
 public enum HealthCheck {
-    private static let patienceMilliseconds = 3_000
+    private static let timeoutMilliseconds = 3_000
 
     /// Checks whether a node's event loops respond.
     ///
@@ -37,7 +37,7 @@ public enum HealthCheck {
         to address: ServerAddress
     ) throws(ConsoleError) -> BlockingConnection<ConsoleError> {
         let connection = try BlockingConnection<ConsoleError>(to: address.target, within: 5_000)
-        connection.limitWaits(milliseconds: patienceMilliseconds)
+        connection.limitWaits(milliseconds: timeoutMilliseconds)
         return connection
     }
 }

@@ -9,8 +9,8 @@ extension Command {
         var writer = ProtobufWriter(capacity: 64)
         switch self {
         case .join(let member): writer.part(member, field: 1)
-        case .remove(let id, let life, let departure):
-            let removal = Removal(id: id, life: life, departure: UInt64(departure.rawValue))
+        case .remove(let id, let bootID, let departure):
+            let removal = Removal(id: id, bootID: bootID, departure: UInt64(departure.rawValue))
             writer.part(removal, field: 2)
         case .flush: writer.message(field: 3) { _ in }
         case .renew: writer.message(field: 4) { _ in }
@@ -50,7 +50,7 @@ extension Command {
     public init(protobuf bytes: [UInt8]) throws(ProtobufError) {
         var reader = ProtobufReader(bytes)
         var command: Command?
-        var addresses: [ToldAddress] = []
+        var addresses: [ReportedAddress] = []
         var flush: Command?
         while let field = try reader.nextField() {
             switch field.number {
@@ -159,21 +159,21 @@ private struct HandOffBeginning: ProtobufMessage {
 }
 
 private struct Removal: ProtobufMessage {
-    static var blank: Removal { Removal(id: NodeID(0), life: 0, departure: 0) }
+    static var blank: Removal { Removal(id: NodeID(0), bootID: 0, departure: 0) }
 
     var id: NodeID
-    var life: UInt64
+    var bootID: UInt64
     var departure: UInt64
 
     mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         try fields.id(1, &id)
-        try fields.varint(2, &life)
+        try fields.varint(2, &bootID)
         try fields.varint(3, &departure)
     }
 
     /// The command; an unknown departure reason from a newer release still removes the member.
     var command: Command {
         let known = UInt8(exactly: departure).flatMap { Departure(rawValue: $0) }
-        return .remove(id, life: life, known ?? .died)
+        return .remove(id, bootID: bootID, known ?? .died)
     }
 }

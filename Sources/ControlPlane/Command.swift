@@ -10,7 +10,7 @@ public enum Command: Equatable, Sendable {
     /// Adds or updates a member, but arcs keep their owners until hand-offs move them.
     case admit(Member)
     /// Removes a member, if its boot ID still matches.
-    case remove(NodeID, life: UInt64, Departure)
+    case remove(NodeID, bootID: UInt64, Departure)
     /// Invalidates all items stored so far.
     case flush
     /// Invalidates the items under these prefixes, without a new epoch. All members have swept the
@@ -19,7 +19,7 @@ public enum Command: Equatable, Sendable {
     /// Starts a new epoch, because a node is running out of item versions.
     case renew
     /// Starts a new epoch with these member IP addresses, for auto-discovery clients.
-    case tell([ToldAddress])
+    case tell([ReportedAddress])
     /// Splits an arc at a mark.
     case split(ArcMark)
     /// Splits ranges, and reassigns some of them.

@@ -21,21 +21,21 @@ extension ControlPlaneInstance {
     /// release until then has not kept them.
     func newAddresses(_ topology: Topology) -> Command? {
         guard
-            !topology.toldAddresses.isEmpty || swim.myself.tellsAddress
+            !topology.reportedAddresses.isEmpty || swim.myself.tellsAddress
                 || swim.members.contains(where: \.tellsAddress)
         else { return nil }
-        var former: [NodeID: ToldAddress] = [:]
-        for told in topology.toldAddresses { former[told.member] = told }
+        var former: [NodeID: ReportedAddress] = [:]
+        for told in topology.reportedAddresses { former[told.member] = told }
         let addresses = topology.members.map { member in
             let known = member.id == id ? swim.myself : swim.member(member.id)
-            var address = known?.life == member.incarnation ? known?.metadata.clientIP ?? "" : ""
+            var address = known?.bootID == member.bootID ? known?.metadata.clientIP ?? "" : ""
             // The metadata may have been relayed by an older release, which drops the address.
-            if address.isEmpty, let told = former[member.id], told.life == member.incarnation {
+            if address.isEmpty, let told = former[member.id], told.bootID == member.bootID {
                 address = told.address
             }
-            return ToldAddress(member: member.id, life: member.incarnation, address: address)
+            return ReportedAddress(member: member.id, bootID: member.bootID, address: address)
         }
-        return addresses == topology.toldAddresses ? nil : .tell(addresses)
+        return addresses == topology.reportedAddresses ? nil : .tell(addresses)
     }
 }
 

@@ -33,9 +33,9 @@ extension ControlPlaneInstance {
             appliedIndex >= catchesUpTo
         else { return }
         guard hasDisk else { return identity.isVoteVoid = false }
-        if writesUnderWay == 0 { writeBegan = now }
-        writesUnderWay += 1
-        writesUntilTrust = writesUnderWay
+        if writesInFlight == 0 { writeBegan = now }
+        writesInFlight += 1
+        writesUntilTrust = writesInFlight
         effects.append(.remember(storedIdentity))
         // Identity writes are not acknowledged, so follow this one with a write that is.
         effects.append(.persist(RaftInstance.Persistence(hardState: raft.hardState)))

@@ -35,15 +35,15 @@ extension ControlPlaneInstance {
                 && swim.member($0.id)?.status == .alive && !isDraining($0.id)
         }
         // Its first request for a lease says whether it has a disk.
-        let entry = leaderState.entry(known.id).flatMap { $0.life == known.life ? $0 : nil }
-        let deadline = (entry?.lifeSince ?? known.since).advanced(
+        let entry = leaderState.entry(known.id).flatMap { $0.bootID == known.bootID ? $0 : nil }
+        let deadline = (entry?.bootIDSince ?? known.since).advanced(
             by: .milliseconds(settings.thirdVoterMilliseconds))
         return hasPartner && entry?.hasDisk != false && now < deadline
     }
 
     /// Returns true if a learner is outside the table only because it is waiting to become a voter.
     func isWaitingOutside(_ learner: NodeID, _ topology: Topology, at now: Instant) -> Bool {
-        guard let known = swim.member(learner), leaderState?.entry(learner)?.life == known.life
+        guard let known = swim.member(learner), leaderState?.entry(learner)?.bootID == known.bootID
         else { return false }
         return waitsForVote(known, topology, at: now) && mayArrive(known, at: now)
     }

@@ -6,7 +6,7 @@ import Primitives
 import SWIM
 
 /// Prefix flushes queued behind the batch in flight.
-struct FlushDesk: Sendable {
+struct FlushQueue: Sendable {
     struct Job: Sendable {
         let prefix: [UInt8]
         let ticket: UInt64
@@ -40,7 +40,7 @@ extension ControlPlaneInstance {
         if let refusal = refusal(ofFlushesBy: topology) {
             return effects.append(.answered(ticket: ticket, .refused(refusal)))
         }
-        flushes.waiting.append(FlushDesk.Job(prefix: prefix, ticket: ticket))
+        flushes.waiting.append(FlushQueue.Job(prefix: prefix, ticket: ticket))
         proposeFlushes(at: now, &effects)
     }
 
@@ -52,7 +52,7 @@ extension ControlPlaneInstance {
         var refusal: Answer.Refusal?
         for member in topology.members {
             guard let known = member.id == id ? swim.myself : swim.member(member.id),
-                known.life == member.incarnation
+                known.bootID == member.bootID
             else {
                 refusal = .memberReturning
                 continue
@@ -69,7 +69,7 @@ extension ControlPlaneInstance {
         guard !flushes.isUnderWay, !flushes.waiting.isEmpty, now >= flushes.next else { return }
         let batch = flushes.takeBatch()
         flushes.isUnderWay = true
-        flushes.next = now.advanced(by: FlushDesk.pause)
+        flushes.next = now.advanced(by: FlushQueue.pause)
         propose(
             .flushPrefixes(batch.map(\.prefix), sweptThrough: sweptEverywhere),
             for: .flushes(batch.map(\.ticket)), at: now, &effects)
@@ -103,7 +103,7 @@ extension ControlPlaneInstance {
         guard next.flushes != state.flushes, let topology = next.topology else { return outcome }
         noteFlushGap(before: next.flushes)
         state = next
-        effects.append(.install(TableNews(topology, flushes: knownFlushes)))
+        effects.append(.install(TableUpdate(topology, flushes: knownFlushes)))
         if case .changed = outcome, !prefixes.isEmpty {
             effects.append(.happened(.flushed(prefixes), time))
         }

@@ -13,7 +13,7 @@ extension ControlPlaneInstance {
         guard hasDisk else { return }
         hasDisk = false
         gaveUpVoteAt = now
-        writesUnderWay = 0
+        writesInFlight = 0
         writesUntilTrust = nil
         effects.append(.happened(.voteGivenUp))
         askAt = now
@@ -36,7 +36,7 @@ extension ControlPlaneInstance {
         else { return false }
         return topology.members.contains { member in
             member.id == id
-                ? member.incarnation == identity.life
+                ? member.bootID == identity.bootID
                 : member.weight > 0 && swim.member(member.id)?.status.isLive == true
         }
     }
@@ -63,7 +63,7 @@ extension ControlPlaneInstance {
     ///
     /// Its own log may not show that yet, and while it stays silent a new leader would never send
     /// it the entry that does.
-    mutating func voteIsMissedNoMore(asOf clock: Int64) {
+    mutating func confirmDemotion(asOf clock: Int64) {
         guard let gaveUpVoteAt, clock >= gaveUpVoteAt.nanoseconds else { return }
         outdatedConfiguration = raft.configuration
     }

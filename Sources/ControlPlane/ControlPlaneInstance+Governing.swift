@@ -81,15 +81,15 @@ extension ControlPlaneInstance {
             guard let departure = departure(of: member, leaderState, at: now), !isOnlyOwner else {
                 // The member recovered before its lease expired, so no removal was proposed.
                 self.leaderState?.pendingRemovals.removeAll {
-                    $0.id == member.id && $0.life == member.incarnation
+                    $0.id == member.id && $0.bootID == member.bootID
                 }
                 continue
             }
             let isCondemned = leaderState.pendingRemovals.contains {
-                $0.id == member.id && $0.life == member.incarnation
+                $0.id == member.id && $0.bootID == member.bootID
             }
             if !isCondemned {
-                self.leaderState?.pendingRemovals.append((member.id, member.incarnation))
+                self.leaderState?.pendingRemovals.append((member.id, member.bootID))
             }
             guard now >= leaderState.end(of: member.id) else { continue }
             self.leaderState?.nextRemoval = now.advanced(
@@ -97,7 +97,7 @@ extension ControlPlaneInstance {
             if departure == .leaseless {
                 self.leaderState?.quarantine(member.id, settings, at: now)
             }
-            return .remove(member.id, life: member.incarnation, departure)
+            return .remove(member.id, bootID: member.bootID, departure)
         }
         return nil
     }
@@ -111,20 +111,20 @@ extension ControlPlaneInstance {
                 let patience: Duration = .milliseconds(settings.leaselessMilliseconds)
                 return now >= leaderState.beganAt.advanced(by: patience) ? .died : nil
             }
-            if known.life >= member.incarnation {
+            if known.bootID >= member.bootID {
                 if known.status == .left { return .left }
                 if known.status == .dead { return .died }
             }
             // The table's boot ID came from a wrong clock, and the running process has a lower one.
             // No process requests leases for the table's boot ID any more.
-            if known.life < member.incarnation, known.status == .alive {
+            if known.bootID < member.bootID, known.status == .alive {
                 let last = leaderState.leaseless(since: member.id)
                 let patience: Duration = .milliseconds(settings.leaseMilliseconds)
                 return now >= last.advanced(by: patience) ? .died : nil
             }
             // A newer process normally replaces the old one. But if it is on probation or was
             // refused, remove the old one, or its keys would go unserved.
-            if known.life > member.incarnation {
+            if known.bootID > member.bootID {
                 let isOnTrial = known.trialUntil.map { now < $0 } ?? false
                 let isRefused = leaderState.refused.contains { $0.id == member.id }
                 return isRefused || isOnTrial && !isFreshStart(known) ? .died : nil
@@ -148,11 +148,11 @@ extension ControlPlaneInstance {
             member.heirOf = heritage(of: member, topology)
             if let index = topology.memberIndex(of: member.id) {
                 let present = topology.members[index]
-                guard present.incarnation <= member.incarnation, !present.isSame(as: member) else {
+                guard present.bootID <= member.bootID, !present.isSame(as: member) else {
                     continue
                 }
                 // The previous process's lease must have expired.
-                if present.incarnation < member.incarnation, let leaderState,
+                if present.bootID < member.bootID, let leaderState,
                     now < leaderState.end(of: member.id)
                 {
                     continue
@@ -174,7 +174,7 @@ extension ControlPlaneInstance {
     /// diverge.
     private func heritage(of member: Member, _ topology: Topology) -> UInt64 {
         if let present = topology.members.first(where: { $0.id == member.id }),
-            present.incarnation == member.incarnation
+            present.bootID == member.bootID
         {
             return present.heirOf
         }
@@ -214,6 +214,7 @@ extension ControlPlaneInstance {
 
     /// Returns true if a dead member returned as a new process and has not been flapping.
     private func isFreshStart(_ known: SWIMInstance.Member) -> Bool {
-        known.deaths <= 1 && removedMembers.contains { $0.id == known.id && $0.life != known.life }
+        known.deaths <= 1
+            && removedMembers.contains { $0.id == known.id && $0.bootID != known.bootID }
     }
 }

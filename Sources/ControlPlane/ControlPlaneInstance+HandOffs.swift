@@ -19,7 +19,7 @@ extension ControlPlaneInstance {
         guard let topology = state.topology,
             let handOff = topology.handOffs.first(where: { $0.id == report.id })
         else { return }
-        switch report.news {
+        switch report.status {
         case .delivered:
             guard handOff.target == id else { return }
             // The final updates may arrive before the table that makes this node the owner.
@@ -62,22 +62,22 @@ extension ControlPlaneInstance {
     ) {
         guard let leader = raft.leader else { return }
         guard leader == id else { return send(.handOffReport(report), to: leader, &effects) }
-        receive(report, from: id, life: identity.life, at: now, &effects)
+        receive(report, from: id, bootID: identity.bootID, at: now, &effects)
     }
 
     // MARK: The leader
 
     mutating func receive(
-        _ report: HandOffReport, from sender: NodeID, life: UInt64, at now: Instant,
+        _ report: HandOffReport, from sender: NodeID, bootID: UInt64, at now: Instant,
         _ effects: inout [Effect]
     ) {
         guard leaderState != nil,
             let handOff = state.topology?.handOffs.first(where: { $0.id == report.id })
         else { return }
-        let isSource = handOff.source == sender && handOff.sourceLife == life
-        let isTarget = handOff.target == sender && handOff.targetLife == life
+        let isSource = handOff.source == sender && handOff.sourceBootID == bootID
+        let isTarget = handOff.target == sender && handOff.targetBootID == bootID
         let isForSenderToSay =
-            switch report.news {
+            switch report.status {
             case .caughtUp: isSource
             case .delivered, .undelivered: isTarget
             case .failed: isSource || isTarget
@@ -137,7 +137,7 @@ extension ControlPlaneInstance {
     }
 
     /// Returns how much longer rebalancing waits for a lost member to come back.
-    public func returnPatience(at now: Instant) -> Duration {
+    public func remainingReturnWait(at now: Instant) -> Duration {
         max(.zero, now.duration(to: max(now, handOffs.returnEnd)))
     }
 

@@ -43,7 +43,7 @@ extension ControlPlaneInstance {
         effects.append(.happened(.tableChanged(epoch: after.epoch, command), time))
         guard let member = command.newcomer else { return }
         let former = before.memberIndex(of: member.id).map { before.members[$0] }
-        let isDrained = state.operatorOverrides.isDraining(member.id, life: member.incarnation)
+        let isDrained = state.operatorOverrides.isDraining(member.id, bootID: member.bootID)
         let event = Event.memberAdmitted(
             epoch: after.epoch, member, before: former, isDrained: isDrained)
         effects.append(.happened(event, time))

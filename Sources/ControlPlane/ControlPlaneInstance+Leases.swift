@@ -30,7 +30,7 @@ extension ControlPlaneInstance {
         // copies are recalled, and if the cluster forgot the flush by then, it would count as
         // missed.
         let request = LeaseRequest(
-            clock: now.nanoseconds, life: identity.life, installedEpoch: installedEpoch,
+            clock: now.nanoseconds, bootID: identity.bootID, installedEpoch: installedEpoch,
             settledEpoch: settled.epoch, mayVote: hasDisk && !identity.isVoteVoid,
             knownFlush: knownFlush, sweptFlush: min(sweptFlush, knownFlush),
             willVote: hasDisk && identity.isVoteVoid)
@@ -64,9 +64,9 @@ extension ControlPlaneInstance {
     mutating func receive(
         _ response: LeaseResponse, at now: Instant, _ effects: inout [Effect]
     ) {
-        guard response.life == identity.life, response.clock <= now.nanoseconds else { return }
+        guard response.bootID == identity.bootID, response.clock <= now.nanoseconds else { return }
         if response.isNoVoter {
-            voteIsMissedNoMore(asOf: response.clock)
+            confirmDemotion(asOf: response.clock)
             hasNoVote(asOf: response.commitIndex)
         }
         guard state.topology != nil else { return }
@@ -148,8 +148,8 @@ extension ControlPlaneInstance {
         guard leaderState != nil, tickets.count < settings.requestLimit else { return }
         let isNamed =
             state.topology?.members.contains {
-                $0.id == sender && $0.incarnation == request.life
-            } ?? false || removedMembers.contains { $0.id == sender && $0.life == request.life }
+                $0.id == sender && $0.bootID == request.bootID
+            } ?? false || removedMembers.contains { $0.id == sender && $0.bootID == request.bootID }
         leaderState?.note(request, from: sender, isNamed: isNamed, at: now)
         settled.learn(request.settledEpoch)
         let isPatient = mayWait(sender, request, at: now)
@@ -185,7 +185,7 @@ extension ControlPlaneInstance {
         let knowsFlushes =
             leaderState?.isUpToDate(
                 request.knownFlush, latest: state.flushes.latest,
-                patience: .milliseconds(settings.flushPatienceMilliseconds), at: now) ?? false
+                patience: .milliseconds(settings.flushTimeoutMilliseconds), at: now) ?? false
         let isGranted = knowsFlushes && mayHaveLease(asker, request, topology)
         if isGranted {
             leaderState?.grant(asker, until: now.advanced(by: settings.leaseOfLeader), at: now)
@@ -194,7 +194,7 @@ extension ControlPlaneInstance {
         let spreadFlush = leaderState?.spreadFlush(state.flushes.newest, at: now) ?? 0
         leaderState?.tell(asker, spreadEpoch: spreadEpoch, spreadFlush: spreadFlush)
         let response = LeaseResponse(
-            clock: request.clock, life: request.life,
+            clock: request.clock, bootID: request.bootID,
             milliseconds: isGranted ? settings.leaseMilliseconds : 0,
             settledEpoch: settled.epoch,
             spreadEpoch: spreadEpoch,
@@ -212,10 +212,10 @@ extension ControlPlaneInstance {
         _ asker: NodeID, _ request: LeaseRequest, _ topology: Topology
     ) -> Bool {
         guard let index = topology.memberIndex(of: asker),
-            topology.members[index].incarnation == request.life,
+            topology.members[index].bootID == request.bootID,
             request.installedEpoch == topology.epoch,
             leaderState?.pendingRemovals.contains(where: {
-                $0.id == asker && $0.life == request.life
+                $0.id == asker && $0.bootID == request.bootID
             }) == false
         else { return false }
         return asker == id || swim.member(asker)?.status.isLive != false

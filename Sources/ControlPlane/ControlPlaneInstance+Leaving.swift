@@ -46,17 +46,19 @@ extension ControlPlaneInstance {
         // The whole cluster is shutting down. No node is left to take the items, and each must find
         // the table and the voters unchanged when it restarts.
         let others = topology.members.filter { $0.id != id && $0.weight > 0 }
-        if others.allSatisfy({ state.operatorOverrides.isDraining($0.id, life: $0.incarnation) }),
-            state.operatorOverrides.isDraining(id, life: identity.life)
+        if others.allSatisfy({ state.operatorOverrides.isDraining($0.id, bootID: $0.bootID) }),
+            state.operatorOverrides.isDraining(id, bootID: identity.bootID)
         {
             self.leaving?.step = .membership
             return effects.append(.left)
         }
-        guard !state.operatorOverrides.isDraining(id, life: identity.life), now >= leaving.tryAt,
+        guard !state.operatorOverrides.isDraining(id, bootID: identity.bootID),
+            now >= leaving.tryAt,
             !pending.contains(where: { $0.purpose == .leaving })
         else { return }
         self.leaving?.tryAt = now.advanced(by: .milliseconds(100))
-        propose(.steer(.drain(.init(id, life: identity.life))), for: .leaving, at: now, &effects)
+        propose(
+            .steer(.drain(.init(id, bootID: identity.bootID))), for: .leaving, at: now, &effects)
     }
 
     private mutating func leaveTable(at now: Instant, _ effects: inout [Effect]) {
@@ -74,8 +76,8 @@ extension ControlPlaneInstance {
             !pending.contains(where: { $0.purpose == .leaving })
         else { return }
         self.leaving?.tryAt = now.advanced(by: .milliseconds(100))
-        let life = topology.members[index].incarnation
-        propose(.remove(id, life: life, .left), for: .leaving, at: now, &effects)
+        let bootID = topology.members[index].bootID
+        propose(.remove(id, bootID: bootID, .left), for: .leaving, at: now, &effects)
     }
 
     private mutating func leaveConsensus(at now: Instant, _ effects: inout [Effect]) {

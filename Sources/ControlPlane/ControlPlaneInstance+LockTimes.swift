@@ -8,7 +8,7 @@ extension ControlPlaneInstance {
     static let renewalTicket: UInt64 = 1 << 62
 
     /// Updates the lock timers for an applied entry.
-    mutating func windClock(
+    mutating func updateLockTimers(
         _ command: LockCommand, _ outcome: LockTable.Outcome, _ grants: [LockTable.Grant],
         at now: Instant
     ) {
@@ -101,7 +101,7 @@ extension ControlPlaneInstance {
             return
         }
         let verdict = LockVerdict(
-            life: renewal.life, request: renewal.request, finding: finding(renewal, at: now))
+            bootID: renewal.bootID, request: renewal.request, finding: finding(renewal, at: now))
         guard asker != id else { return receive(verdict, at: now, &effects) }
         send(.lockVerdict(verdict), to: asker, &effects)
     }
@@ -122,7 +122,7 @@ extension ControlPlaneInstance {
     mutating func receive(
         _ verdict: LockVerdict, at now: Instant, _ effects: inout [Effect]
     ) {
-        guard verdict.life == identity.life, let job = pendingLocks[verdict.request],
+        guard verdict.bootID == identity.bootID, let job = pendingLocks[verdict.request],
             case .asking = job.phase
         else { return }
         follow(verdict.finding, job, at: now, &effects)

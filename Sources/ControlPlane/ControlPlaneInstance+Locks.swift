@@ -33,13 +33,13 @@ extension ControlPlaneInstance {
             LockJob(
                 ticket: ticket, request: request,
                 caller: LockCaller(
-                    node: id, life: identity.life, session: request.session, request: number),
+                    node: id, bootID: identity.bootID, session: request.session, request: number),
                 waitEnd: waitEnd, phase: .asking(again: now),
-                patienceEnd: now.advanced(by: lockPatience)))
+                decisionDeadline: now.advanced(by: lockPatience)))
         sendToLeader(number, at: now, &effects)
     }
 
-    private var lockPatience: Duration { .milliseconds(settings.lockPatienceMilliseconds) }
+    private var lockPatience: Duration { .milliseconds(settings.lockTimeoutMilliseconds) }
 
     /// Cancels the request of a client that has disconnected.
     mutating func abandon(_ ticket: UInt64, at now: Instant, _ effects: inout [Effect]) {
@@ -84,7 +84,7 @@ extension ControlPlaneInstance {
         guard !job.needsEntry else { return nil }
         func renewal(_ token: UInt64, _ seconds: Int) -> LockRenewal {
             LockRenewal(
-                life: identity.life, request: job.caller.request, name: job.request.name,
+                bootID: identity.bootID, request: job.caller.request, name: job.request.name,
                 token: token, seconds: seconds)
         }
         if let token = job.unconfirmed { return renewal(token, 0) }
@@ -119,7 +119,7 @@ extension ControlPlaneInstance {
                 let answer: Answer = raft.leader == nil ? .refused(.noLeader) : .lock(.taken)
                 finish(job, answer, &effects)
                 takeBack(job, at: now, &effects)
-            } else if job.patienceEnd <= now {
+            } else if job.decisionDeadline <= now {
                 let isRefused = raft.leader == nil || job.refusal == .noCluster
                 finish(job, isRefused ? .refused(job.refusal) : .unknown, &effects)
                 takeBack(job, at: now, &effects)
@@ -184,7 +184,7 @@ extension ControlPlaneInstance {
     ) {
         var grants: [LockTable.Grant] = []
         let outcome = state.apply(command, at: index, grants: &grants)
-        windClock(command, outcome, grants, at: now)
+        updateLockTimers(command, outcome, grants, at: now)
         if case .seize(let name, _) = command, outcome == .done {
             effects.append(.happened(.lockSeized(name), time))
         }
@@ -197,7 +197,7 @@ extension ControlPlaneInstance {
     }
 
     private func isMine(_ caller: LockCaller) -> Bool {
-        caller.node == id && caller.life == identity.life
+        caller.node == id && caller.bootID == identity.bootID
     }
 
     private mutating func completeRequest(
@@ -254,7 +254,7 @@ extension ControlPlaneInstance {
         case (.notFound, .acquire), (.otherToken, .acquire):
             // The lock expired before this node learned of the grant, so the client keeps waiting.
             pendingLocks[number]?.unconfirmed = nil
-            pendingLocks[number]?.patienceEnd = max(job.patienceEnd, job.waitEnd)
+            pendingLocks[number]?.decisionDeadline = max(job.decisionDeadline, job.waitEnd)
             sendToLeader(number, at: now, &effects)
         case (.notFound, _): finish(job, .lock(.notFound), &effects)
         case (.otherToken, _): finish(job, .lock(.otherToken), &effects)
@@ -275,16 +275,16 @@ extension ControlPlaneInstance {
         guard appliesLate || now >= lease.end else {
             return finish(job, .lock(.held(token: token)), &effects)
         }
-        let patienceEnd = now.advanced(by: lockPatience)
+        let decisionDeadline = now.advanced(by: lockPatience)
         pendingLocks[caller.request]?.unconfirmed = token
-        pendingLocks[caller.request]?.patienceEnd = patienceEnd
+        pendingLocks[caller.request]?.decisionDeadline = decisionDeadline
         sendToLeader(caller.request, at: now, &effects)
     }
 
     /// Rechecks pending requests after a snapshot or membership change, which may have changed the
     /// queues.
     mutating func reviewLocks(hasSkippedEntries: Bool, at now: Instant, _ effects: inout [Effect]) {
-        let patienceEnd = now.advanced(by: lockPatience)
+        let decisionDeadline = now.advanced(by: lockPatience)
         for job in pendingLocks.jobs {
             let (name, caller) = (job.request.name, job.caller)
             if hasSkippedEntries { pendingLocks[caller.request]?.isUncertain = true }
@@ -296,7 +296,7 @@ extension ControlPlaneInstance {
                 pendingLocks[caller.request]?.phase = .queued
             } else if job.phase == .queued {
                 pendingLocks[caller.request]?.phase = .asking(again: now)
-                pendingLocks[caller.request]?.patienceEnd = max(patienceEnd, job.waitEnd)
+                pendingLocks[caller.request]?.decisionDeadline = max(decisionDeadline, job.waitEnd)
             }
         }
     }

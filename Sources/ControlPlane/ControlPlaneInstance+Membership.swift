@@ -40,7 +40,7 @@ extension ControlPlaneInstance {
         // Make the ID even, which gives the cluster its own ``Topology/clientListNumber``.
         let cluster = max(2, random.next() & ~1)
         var founder = member
-        founder.incarnation = identity.life
+        founder.bootID = identity.bootID
         guard let state = try? CoordinatorState(founding: cluster, founder, ring) else { return }
         let persisted = RaftInstance.PersistedState.founding(
             voters: [id], data: state.protobuf)
@@ -59,7 +59,7 @@ extension ControlPlaneInstance {
         identity.isVoteVoid = false
         if hasDisk {
             unannounced = cluster
-            writesUnderWay += 1
+            writesInFlight += 1
             writeBegan = now
             effects.append(
                 .persist(
@@ -75,7 +75,7 @@ extension ControlPlaneInstance {
             settled.begin(at: topology)
             // A new cluster has no previous owners, so its first epoch is settled.
             settled.learn(topology.epoch)
-            effects.append(.install(TableNews(topology, flushes: knownFlushes)))
+            effects.append(.install(TableUpdate(topology, flushes: knownFlushes)))
         }
     }
 
@@ -84,7 +84,7 @@ extension ControlPlaneInstance {
     /// If this node crashed before that, nodes that had joined would belong to a cluster that is
     /// gone.
     mutating func announceFounding(at now: Instant, _ effects: inout [Effect]) {
-        guard writesUnderWay == 0, let cluster = unannounced else { return }
+        guard writesInFlight == 0, let cluster = unannounced else { return }
         unannounced = nil
         stepSWIM(.founded(cluster: cluster), at: now, &effects)
     }
@@ -156,13 +156,13 @@ extension ControlPlaneInstance {
     ///
     /// They may already serve its keys, whatever its clock says: a paused virtual machine's clock
     /// stops.
-    private mutating func heedObituary(
+    private mutating func dropLeaseIfDeclaredDead(
         in message: SWIMInstance.Message, at now: Instant, _ effects: inout [Effect]
     ) {
         // Another cluster may have seen this node before it joined, and keep declaring it dead.
         guard message.cluster == identity.cluster else { return }
         let isDeclaredDead = message.updates.contains {
-            $0.id == id && $0.life == identity.life && $0.status == .dead
+            $0.id == id && $0.bootID == identity.bootID && $0.status == .dead
                 && $0.incarnation >= swim.myself.incarnation
         }
         guard isDeclaredDead else { return }
@@ -191,7 +191,7 @@ extension ControlPlaneInstance {
         case .memberChanged(let member):
             noteMember(member, &effects)
             if forgotten.contains(member.id) { forgetDead(member.id) }
-        case .memberForgotten(let id): toldMembers[id] = nil
+        case .memberForgotten(let id): reportedMembers[id] = nil
         case .datagramsBlocked(let member, let isBlocked):
             effects.append(
                 .happened(
@@ -221,7 +221,7 @@ extension ControlPlaneInstance {
     private mutating func forgetDead(_ node: NodeID) {
         var changes: [SWIMInstance.Effect] = []
         swim.forget(node, effects: &changes)
-        for case .memberForgotten(let id) in changes { toldMembers[id] = nil }
+        for case .memberForgotten(let id) in changes { reportedMembers[id] = nil }
     }
 
     private mutating func noteMember(
@@ -230,8 +230,8 @@ extension ControlPlaneInstance {
         leaderState?.nextLook = Instant(nanoseconds: .min)
         effects.append(.suspicionChanged(member.id, isSuspect: member.isAvoided))
         // A refutation or a metadata update is not a status change.
-        let told = ToldMember(status: member.status, life: member.life)
-        guard toldMembers.updateValue(told, forKey: member.id) != told else { return }
+        let told = ToldMember(status: member.status, bootID: member.bootID)
+        guard reportedMembers.updateValue(told, forKey: member.id) != told else { return }
         effects.append(
             .happened(.memberChanged(name: member.metadata.name, member.status)))
     }
@@ -246,13 +246,13 @@ extension ControlPlaneInstance {
         if case .swim(let inner) = message.body {
             // SWIM does its own checks on nodes of other clusters.
             guard inner.sender == message.sender else { return }
-            heedObituary(in: inner, at: now, &effects)
+            dropLeaseIfDeclaredDead(in: inner, at: now, &effects)
             return stepSWIM(.received(inner, from: address), at: now, &effects)
         }
         guard message.cluster == identity.cluster, message.cluster != 0, message.sender != id
         else { return }
         let hearing = leaderState?.hear(
-            message.sender, life: message.life, learners: raft.configuration.learners, at: now)
+            message.sender, bootID: message.bootID, learners: raft.configuration.learners, at: now)
         if hearing == .restarted { stepRaft(.restarted(message.sender), at: now, &effects) }
         switch message.body {
         case .swim: break
@@ -267,19 +267,19 @@ extension ControlPlaneInstance {
             extendHistory(by: inner)
             stepRaft(.received(inner, from: message.sender), at: now, &effects)
         case .leaseRequest(let request):
-            guard request.life == message.life else { return }
+            guard request.bootID == message.bootID else { return }
             receive(request, from: message.sender, at: now, &effects)
         case .leaseResponse(let response): receive(response, at: now, &effects)
         case .rangeReport(let report):
-            guard report.life == message.life else { return }
+            guard report.bootID == message.bootID else { return }
             ranges.note(report, from: message.sender, at: now)
         case .handOffReport(let report):
-            receive(report, from: message.sender, life: message.life, at: now, &effects)
+            receive(report, from: message.sender, bootID: message.bootID, at: now, &effects)
         case .heatReport(let report):
-            guard report.life == message.life else { return }
+            guard report.bootID == message.bootID else { return }
             heat.note(report, from: message.sender, at: now)
         case .lockRenewal(let renewal):
-            guard renewal.life == message.life else { return }
+            guard renewal.bootID == message.bootID else { return }
             receive(renewal, from: message.sender, at: now, &effects)
         case .lockVerdict(let verdict): receive(verdict, at: now, &effects)
         }

@@ -13,7 +13,7 @@ extension ControlPlaneInstance {
     ) {
         guard settings.movesItems, state.topology != nil, let leader = raft.leader else { return }
         let report = HeatReport(
-            life: identity.life, operations: operations,
+            bootID: identity.bootID, operations: operations,
             arcs: Array(arcs.prefix(HeatReport.arcLimit)))
         guard leader != id else { return heat.note(report, from: id, at: now) }
         send(.heatReport(report), to: leader, &effects)
@@ -26,7 +26,7 @@ extension ControlPlaneInstance {
     func weight(of member: Member, _ topology: Topology) -> Int {
         // Ignore a drain if no other owner is alive.
         let isDraining =
-            state.operatorOverrides.isDraining(member.id, life: member.incarnation)
+            state.operatorOverrides.isDraining(member.id, bootID: member.bootID)
             && topology.members.contains { other in
                 other.id != member.id && other.weight > 0
                     && (other.id == id || swim.member(other.id)?.status.isLive == true)
@@ -34,7 +34,7 @@ extension ControlPlaneInstance {
         let wanted = isDraining ? 0 : state.operatorOverrides.weight(of: member.id) ?? member.weight
         guard wanted == 0, settings.movesItems, let index = topology.memberIndex(of: member.id),
             case let present = topology.members[index], present.weight > 0,
-            present.incarnation == member.incarnation,
+            present.bootID == member.bootID,
             // Arcs being handed to it would otherwise go to a member that has none of their items.
             topology.owns(present.id)
                 || topology.handOffs.contains(where: { $0.target == present.id })

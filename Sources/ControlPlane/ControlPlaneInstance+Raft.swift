@@ -23,7 +23,7 @@ extension ControlPlaneInstance {
             case .sendAtOnce(let message, let peer):
                 if !shouldFallSilent(at: now) { sendRaft(message, to: peer, &effects) }
             case .readReady(let ticket, let index)
-            where writesUnderWay > 0 && mayAnswer(ticket, asOf: index):
+            where writesInFlight > 0 && mayAnswer(ticket, asOf: index):
                 confirmed.append(effect)
             default: queue.append(effect)
             }
@@ -50,11 +50,11 @@ extension ControlPlaneInstance {
     /// A recently elected leader continues: its disk was fast enough to win, so the others' may be
     /// slow too. Leases need a leader, but no disk.
     private func shouldFallSilent(at now: Instant) -> Bool {
-        let patience: Duration = .milliseconds(settings.diskPatienceMilliseconds)
+        let patience: Duration = .milliseconds(settings.diskStallMilliseconds)
         let trial: Duration = .milliseconds(settings.diskTrialMilliseconds)
         // A leader that has not yet persisted its election gets no grace period.
         let began = leaderState?.beganAt.advanced(by: trial) ?? writeBegan
-        guard writesUnderWay > 0, raft.role == .leader, now >= began,
+        guard writesInFlight > 0, raft.role == .leader, now >= began,
             now >= writeBegan.advanced(by: patience)
         else { return false }
         let heirs = raft.configuration.voters.filter { voter in
@@ -69,7 +69,7 @@ extension ControlPlaneInstance {
     mutating func drain(at now: Instant, _ effects: inout [Effect]) {
         guard !isDraining else { return }
         isDraining = true
-        while writesUnderWay == 0, !queue.isEmpty {
+        while writesInFlight == 0, !queue.isEmpty {
             let next = queue.removeFirst()
             if case .persist(let persistence) = next, hasDisk {
                 carryOut(.persist(gather(persistence)), at: now, &effects)
@@ -113,15 +113,15 @@ extension ControlPlaneInstance {
 
     /// Resumes the effects that waited for a disk write.
     mutating func persisted(at now: Instant, _ effects: inout [Effect]) {
-        guard writesUnderWay > 0 else { return }
-        writesUnderWay -= 1
+        guard writesInFlight > 0 else { return }
+        writesInFlight -= 1
         persistedIndex = writtenIndex
         noteWriteForTrust(at: now)
         let lateness: Duration = .milliseconds(settings.leaseMilliseconds / 4)
         if now >= writeBegan.advanced(by: lateness) { appliesLate = true }
         announceFounding(at: now, &effects)
         drain(at: now, &effects)
-        if writesUnderWay == 0 { appliesLate = false }
+        if writesInFlight == 0 { appliesLate = false }
     }
 
     private mutating func carryOut(
@@ -130,7 +130,7 @@ extension ControlPlaneInstance {
         switch effect {
         case .persist(let persistence):
             guard hasDisk else { return }
-            writesUnderWay += 1
+            writesInFlight += 1
             writeBegan = now
             writtenIndex = persistence.lastIndex(after: writtenIndex)
             effects.append(.persist(persistence))
@@ -221,7 +221,7 @@ extension ControlPlaneInstance {
 
     func message(_ body: Message.Body, to receiver: NodeID? = nil) -> Message {
         Message(
-            sender: id, life: identity.life, cluster: identity.cluster, receiver: receiver,
+            sender: id, bootID: identity.bootID, cluster: identity.cluster, receiver: receiver,
             body: body)
     }
 
@@ -284,7 +284,7 @@ extension ControlPlaneInstance {
         if let before, let after = state.topology, before.epoch != after.epoch {
             settled.add(before, after)
             founding?.record(after)
-            effects.append(.install(TableNews(after, flushes: knownFlushes)))
+            effects.append(.install(TableUpdate(after, flushes: knownFlushes)))
             announce(command, before, after, time, &effects)
             heat.note(command, epoch: after.epoch, at: now)
             handOffs.forget(allBut: after.handOffs)
@@ -303,14 +303,14 @@ extension ControlPlaneInstance {
     /// Records departures, which are not in the table but are needed if this server becomes leader.
     private mutating func note(_ command: Command, at now: Instant) {
         switch command {
-        case .remove(let node, let life, let departure):
+        case .remove(let node, let bootID, let departure):
             removedMembers.removeAll { $0.id == node }
             if removedMembers.count >= settings.requestLimit { removedMembers.removeFirst() }
-            removedMembers.append((node, life, departure))
+            removedMembers.append((node, bootID, departure))
             if departure == .forgotten { forget(node) }
         case .join(let member), .admit(let member):
             forgotten.removeAll { $0 == member.id }
-            leaderState?.welcome(member.id, life: member.incarnation, at: now)
+            leaderState?.welcome(member.id, bootID: member.bootID, at: now)
         default: break
         }
     }
@@ -329,7 +329,7 @@ extension ControlPlaneInstance {
             forgotten.removeAll { node in topology.members.contains { $0.id == node } }
             settled.begin(at: topology)
             founding?.record(topology)
-            effects.append(.install(TableNews(topology, flushes: knownFlushes)))
+            effects.append(.install(TableUpdate(topology, flushes: knownFlushes)))
             announceTable(topology, asOf: snapshot.index, &effects)
         }
         effects.append(.pinsChanged(restored.pins.pins))

@@ -17,7 +17,7 @@ extension ControlPlaneInstance {
         // Do not count the manual splits made by overrides.
         let count = topology.ring.splits.count + 1
         let report = RangeReport(
-            life: identity.life, epoch: epoch,
+            bootID: identity.bootID, epoch: epoch,
             ranges: samples.map {
                 RangeCount(
                     $0.mark, items: $0.items, sample: $0.keys, ranges: count, owners: owners)

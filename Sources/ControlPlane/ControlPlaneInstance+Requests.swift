@@ -41,8 +41,8 @@ extension ControlPlaneInstance {
                 || raft.configuration.members.contains(node)
             guard isKnown else { return refuse(.noSuchMember) }
             // There is no need to wait for the member's lease here; the leader accounts for it.
-            let life = topology.memberIndex(of: node).map { topology.members[$0].incarnation }
-            command = .remove(node, life: life ?? 0, .forgotten)
+            let bootID = topology.memberIndex(of: node).map { topology.members[$0].bootID }
+            command = .remove(node, bootID: bootID ?? 0, .forgotten)
         }
         propose(command, for: .request(request, ticket: ticket), at: now, &effects)
     }
@@ -148,7 +148,7 @@ extension ControlPlaneInstance {
     ) {
         // By this deadline, any node that has not learned of the flush has lost its lease.
         let patience =
-            settings.leaseAskMilliseconds + (flush == nil ? 0 : settings.flushPatienceMilliseconds)
+            settings.leaseAskMilliseconds + (flush == nil ? 0 : settings.flushTimeoutMilliseconds)
         spreading.append(
             SpreadingRequest(
                 ticket: ticket, epoch: epoch,

@@ -24,7 +24,7 @@ extension ControlPlaneInstance {
                 if let candidate = fit.first { return .promote(candidate) }
                 if isMeetingLearners(present, at: now) { return nil }
             }
-            return farewell(to: stranger, .remove(stranger), present, at: now)
+            return safeRemoval(to: stranger, .remove(stranger), present, at: now)
         }
         let unfit = unfitVoter(present, topology, at: now)
         // A draining voter still works but may soon be gone, so replace it if possible.
@@ -32,7 +32,7 @@ extension ControlPlaneInstance {
         // Demote an unfit voter before promoting another. The new one may have just died, and the
         // larger quorum would then be out of reach.
         if let unfit, unfit != id, present.voters.count <= wanted, !fit.isEmpty {
-            return farewell(to: unfit, .demote(unfit), present, at: now)
+            return safeRemoval(to: unfit, .demote(unfit), present, at: now)
         }
         if present.voters.count < wanted || (unfit != nil && present.voters.count <= wanted) {
             // An even number of voters tolerates no more failures than one fewer, so it is only an
@@ -48,7 +48,7 @@ extension ControlPlaneInstance {
             let surplus =
                 unfit ?? present.voters.last { isSilent($0, at: now) }
                 ?? draining ?? crowdedVoter(present, topology) ?? present.voters.last { $0 != id }
-            return surplus.flatMap { farewell(to: $0, .demote($0), present, at: now) }
+            return surplus.flatMap { safeRemoval(to: $0, .demote($0), present, at: now) }
         }
         if unfit == nil, present.voters.count == wanted, let candidate = fit.first,
             !present.voters.contains(where: { isSilent($0, at: now) }),
@@ -63,7 +63,7 @@ extension ControlPlaneInstance {
             (unfit == nil || unfit == id) && present.voters.count == 2 && wanted > 2
             && !present.learners.contains { mayBecomeVoter($0) }
         if isStuck, let other = unfit ?? present.voters.first(where: { $0 != id }) {
-            return farewell(to: other, .demote(other), present, at: now)
+            return safeRemoval(to: other, .demote(other), present, at: now)
         }
         // Demote a voter that is leaving or has lost its disk even without a replacement. The first
         // can still vote for its demotion; the second is silent, and cannot serve, until it is
@@ -72,7 +72,7 @@ extension ControlPlaneInstance {
         let isUseless =
             hasDeparted(unfit) || hasForgotten(unfit) || leaderState.entry(unfit)?.mayVote == false
         guard isUseless else { return nil }
-        return farewell(to: unfit, .demote(unfit), present, at: now)
+        return safeRemoval(to: unfit, .demote(unfit), present, at: now)
     }
 
     /// Returns true while this leader is too new to know which of its learners can vote.
@@ -89,7 +89,7 @@ extension ControlPlaneInstance {
     ///
     /// If they would lack a quorum, a silent voter is demoted first, while the departing member can
     /// still vote for that.
-    private func farewell(
+    private func safeRemoval(
         to member: NodeID, _ change: RaftInstance.MembershipChange,
         _ present: RaftInstance.Configuration, at now: Instant
     ) -> RaftInstance.MembershipChange? {
@@ -132,8 +132,12 @@ extension ControlPlaneInstance {
 
     /// Returns true if a node's current process has left gracefully.
     func hasDeparted(_ node: NodeID) -> Bool {
-        guard let life = node == id ? identity.life : swim.member(node)?.life else { return false }
-        return removedMembers.contains { $0.id == node && $0.life == life && $0.departure == .left }
+        guard let bootID = node == id ? identity.bootID : swim.member(node)?.bootID else {
+            return false
+        }
+        return removedMembers.contains {
+            $0.id == node && $0.bootID == bootID && $0.departure == .left
+        }
     }
 
     private func newLearner(_ present: RaftInstance.Configuration) -> NodeID? {
@@ -184,7 +188,7 @@ extension ControlPlaneInstance {
     /// Returns true if a node is being drained, and so may be gone soon.
     func isDraining(_ node: NodeID) -> Bool {
         let member = state.topology?.members.first { $0.id == node }
-        return member.map { state.operatorOverrides.isDraining(node, life: $0.incarnation) }
+        return member.map { state.operatorOverrides.isDraining(node, bootID: $0.bootID) }
             ?? false
     }
 
@@ -227,7 +231,7 @@ extension ControlPlaneInstance {
         guard let leaderState, present.voters.count > 1 || !present.learners.isEmpty else {
             return nil
         }
-        let patience: Duration = .milliseconds(settings.voterPatienceMilliseconds)
+        let patience: Duration = .milliseconds(settings.voterReplacementMilliseconds)
         return present.voters.first { voter in
             if voter == id { return !hasDisk || topology.memberIndex(of: id) == nil }
             // A voter that "has forgotten" has lost entries that it acknowledged.

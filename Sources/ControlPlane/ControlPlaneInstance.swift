@@ -71,7 +71,7 @@ public struct ControlPlaneInstance: Sendable {
         case sendStream(Message, to: SWIMInstance.Address)
         /// Install this table and these prefix flushes on all event loops and shards, then report
         /// ``Input/installed(epoch:flush:)``.
-        case install(TableNews)
+        case install(TableUpdate)
         /// The node's serve lease has changed.
         case leaseChanged(ServeLease)
         /// Start or stop failing requests to this member immediately.
@@ -119,7 +119,7 @@ public struct ControlPlaneInstance: Sendable {
     /// Raft's effects that wait for the disk.
     var queue: [RaftInstance.Effect] = []
     /// The number of disk writes in flight.
-    var writesUnderWay = 0
+    var writesInFlight = 0
     /// The start time of the latest disk write.
     var writeBegan = Instant(nanoseconds: .min / 2)
     /// The last log index submitted to the disk, and the last one confirmed.
@@ -140,7 +140,7 @@ public struct ControlPlaneInstance: Sendable {
     /// The last entry that ``state`` contains.
     var appliedIndex: UInt64
     /// The last reported status of each member.
-    var toldMembers: [NodeID: ToldMember] = [:]
+    var reportedMembers: [NodeID: ToldMember] = [:]
     /// The part of the log that predates this process; nil once it is applied.
     var history: History?
     /// The wall-clock time at which the node's clock was 0, in milliseconds since 1970; nil if
@@ -173,7 +173,7 @@ public struct ControlPlaneInstance: Sendable {
     /// Requests that have been applied and wait until every owner knows.
     var spreading: [SpreadingRequest] = []
     /// Prefix flushes queued behind the batch in flight.
-    var flushes = FlushDesk()
+    var flushes = FlushQueue()
     /// The latest prefix flush swept by this node, and the latest swept by all members.
     var (sweptFlush, sweptEverywhere): (UInt64, UInt64) = (0, 0)
     /// All shards know the flushes of prefixes up to this number.
@@ -182,7 +182,7 @@ public struct ControlPlaneInstance: Sendable {
     var flushGaps: UInt64 = 0
     var leaving: Leaving?
     /// Recently removed members, with their boot IDs and the reasons.
-    var removedMembers: [(id: NodeID, life: UInt64, departure: Departure)] = []
+    var removedMembers: [(id: NodeID, bootID: UInt64, departure: Departure)] = []
     /// Members removed by `kiln forget`.
     var forgotten: [NodeID] = []
     /// The cluster that this node has founded, until it is on disk.
@@ -229,7 +229,7 @@ public struct ControlPlaneInstance: Sendable {
         self.identity = identity
         do throws(SWIMError) {
             swim = try SWIMInstance(
-                id: identity.id, life: identity.life, incarnation: identity.incarnation,
+                id: identity.id, bootID: identity.bootID, incarnation: identity.incarnation,
                 metadata: SWIMInstance.Metadata(member, settings, start), settings: settings.swim,
                 cluster: identity.cluster, seed: random.next(), at: now)
         } catch { throw .membership(error) }
@@ -254,7 +254,7 @@ public struct ControlPlaneInstance: Sendable {
         if member.heirOf != 0, state.flushes.forgotten > knownFlush { flushGaps = 1 }
         if let topology = state.topology {
             settled.begin(at: topology)
-            effects.append(.install(TableNews(topology, flushes: knownFlushes)))
+            effects.append(.install(TableUpdate(topology, flushes: knownFlushes)))
             effects.append(.pinsChanged(state.pins.pins))
         }
         effects.append(.remember(self.identity))
@@ -298,7 +298,7 @@ public struct ControlPlaneInstance: Sendable {
     private mutating func tick(at now: Instant, _ effects: inout [Effect]) {
         stepSWIM(.tick, at: now, &effects)
         // A follower's tick only starts elections, which must wait while its disk is busy.
-        let isBusy = raft.role != .leader && writesUnderWay > 0
+        let isBusy = raft.role != .leader && writesInFlight > 0
         if !identity.isVoteVoid { stepRaft(isBusy ? .busy : .tick, at: now, &effects) }
         foundIfExpected(at: now, &effects)
         askForLeaseIfDue(at: now, &effects)
@@ -315,7 +315,7 @@ public struct ControlPlaneInstance: Sendable {
 /// The last status of a member that was reported as an event.
 struct ToldMember: Equatable, Sendable {
     var status: SWIMInstance.Status
-    var life: UInt64
+    var bootID: UInt64
 }
 
 // State for shells, invariants and operators.

@@ -40,8 +40,8 @@ public struct CoordinatorState: Equatable, Sendable {
         do throws(PlacementError) {
             guard let next = try topology.after(command) else { return .unchanged(.outdated) }
             self.topology = next
-            operatorOverrides.forget { next.isMember($0.member, life: $0.life) }
-            locks.dropWaiters { next.isMember($0.node, life: $0.life) }
+            operatorOverrides.forget { next.isMember($0.member, bootID: $0.bootID) }
+            locks.dropWaiters { next.isMember($0.node, bootID: $0.bootID) }
             return .changed(epoch: next.epoch)
         } catch { return .unchanged(.impossible) }
     }
@@ -73,7 +73,7 @@ public struct CoordinatorState: Equatable, Sendable {
     ) -> LockTable.Outcome {
         guard let topology else { return .stranger }
         return locks.apply(
-            command, at: index, isPresent: { topology.isMember($0.node, life: $0.life) },
+            command, at: index, isPresent: { topology.isMember($0.node, bootID: $0.bootID) },
             grants: &grants)
     }
 
@@ -91,8 +91,8 @@ public struct CoordinatorState: Equatable, Sendable {
 }
 
 extension Topology {
-    fileprivate func isMember(_ node: NodeID, life: UInt64) -> Bool {
-        memberIndex(of: node).map { members[$0].incarnation == life } ?? false
+    fileprivate func isMember(_ node: NodeID, bootID: UInt64) -> Bool {
+        memberIndex(of: node).map { members[$0].bootID == bootID } ?? false
     }
 
     /// Returns the topology after `command`; nil if it changes nothing.
@@ -104,15 +104,15 @@ extension Topology {
         case .admit(let member):
             guard let members = with(member) else { return nil }
             return try changing(members: members, overrides: keepingOwners(members))
-        case .remove(let id, let life, let departure):
-            guard let index = memberIndex(of: id), members[index].incarnation == life else {
+        case .remove(let id, let bootID, let departure):
+            guard let index = memberIndex(of: id), members[index].bootID == bootID else {
                 return nil
             }
             return departure.mayReturn
                 ? try losing(id) : try changing(members: members.filter { $0.id != id })
         case .flush: return try flushed()
         case .renew: return try renewed()
-        case .tell(let addresses): return try telling(addresses)
+        case .tell(let addresses): return try withReportedAddresses(addresses)
         case .split(let mark): return try split(at: mark)
         case .arrange(let change): return try arranged(change)
         case .replicate(let mark, let replicas): return try replicating(mark, on: replicas)
@@ -121,7 +121,7 @@ extension Topology {
         case .switchHandOff(let id): return try switchingHandOff(id)
         case .endHandOff(let id): return try endingHandOff(id)
         case .abortHandOff(let id): return try abortingHandOff(id)
-        case .beginCold(let id): return try beginningCold(id)
+        case .beginCold(let id): return try startingEmpty(id)
         case .flushPrefixes, .pin, .unpin, .steer, .lock: return nil
         }
     }
@@ -131,7 +131,7 @@ extension Topology {
     private func with(_ member: Member) -> [Member]? {
         guard !members.contains(where: { $0.isSame(as: member) }) else { return nil }
         if let present = memberIndex(of: member.id) {
-            guard members[present].incarnation <= member.incarnation else { return nil }
+            guard members[present].bootID <= member.bootID else { return nil }
         }
         return members.filter { $0.id != member.id } + [member]
     }

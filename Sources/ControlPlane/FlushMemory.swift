@@ -66,7 +66,7 @@ public struct FlushMemory: Equatable, Sendable {
     private mutating func forget(sweptThrough swept: UInt64, _ topology: Topology) {
         // A removed member may return with its items, so keep flushes for it. If the list fills up,
         // its items are discarded instead (``hasGap(after:known:applied:)``).
-        guard topology.formerOwners.isEmpty || flushes.count > PrefixFlush.limit / 2 else {
+        guard topology.previousOwners.isEmpty || flushes.count > PrefixFlush.limit / 2 else {
             return
         }
         // Items that the source of a hand-off had sent before the flush may still arrive.

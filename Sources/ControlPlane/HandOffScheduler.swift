@@ -26,7 +26,7 @@ struct HandOffScheduler: Sendable {
     }
 
     /// Reports expire after this time; senders repeat them while they apply.
-    private static let newsLife: Duration = .milliseconds(500)
+    private static let reportLifetime: Duration = .milliseconds(500)
     /// The first backoff in milliseconds, which doubles after each failure.
     private static let firstPause = 1_000
 
@@ -96,8 +96,9 @@ struct HandOffScheduler: Sendable {
     }
 
     /// Returns the last report on a hand-off, if it is recent.
-    func news(of id: UInt64, at now: Instant) -> HandOffReport.News? {
-        news.first { $0.report.id == id && now < $0.at.advanced(by: Self.newsLife) }?.report.news
+    func news(of id: UInt64, at now: Instant) -> HandOffReport.Status? {
+        news.first { $0.report.id == id && now < $0.at.advanced(by: Self.reportLifetime) }?.report
+            .status
     }
 
     /// Drops the reports on finished hand-offs.

@@ -24,27 +24,27 @@ public struct HeatReport: Equatable, Sendable {
     public static let arcLimit = 64
 
     /// The reporting node's boot ID.
-    public var life: UInt64
+    public var bootID: UInt64
     /// The node's total operations per second.
     public var operations: UInt64
     /// The node's busiest arcs, busiest first.
     public var arcs: [Arc]
 
     /// Creates a report.
-    public init(life: UInt64, operations: UInt64, arcs: [Arc]) {
-        (self.life, self.operations, self.arcs) = (life, operations, arcs)
+    public init(bootID: UInt64, operations: UInt64, arcs: [Arc]) {
+        (self.bootID, self.operations, self.arcs) = (bootID, operations, arcs)
     }
 }
 
 // In Protobuf's wire format; the schema is HeatReport in proto/control.proto.
 extension HeatReport: ProtobufMessage {
-    package static var blank: Self { Self(life: 0, operations: 0, arcs: []) }
+    package static var blank: Self { Self(bootID: 0, operations: 0, arcs: []) }
 
     /// Rates are clamped to this, so that their sum over all nodes fits in 64 bits.
     fileprivate static let operationLimit: UInt64 = 1 << 44
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
-        try fields.varint(1, &life)
+        try fields.varint(1, &bootID)
         try fields.varint(2, &operations)
         operations = min(operations, Self.operationLimit)
         try fields.parts(3, &arcs, limit: Self.arcLimit)

@@ -11,7 +11,7 @@ public struct Identity: Equatable, Sendable {
     /// The cluster's ID; 0 until the node has joined one.
     public var cluster: UInt64
     /// The boot ID, which is higher than that of every earlier process with this name.
-    public var life: UInt64
+    public var bootID: UInt64
     /// The incarnation that the node last claimed in SWIM, or a higher one.
     public var incarnation: UInt64
     /// True if a previous process may have voted or acknowledged entries that this disk lacks.
@@ -23,21 +23,21 @@ public struct Identity: Equatable, Sendable {
     public var id: NodeID { Member.id(ofName: name) }
 
     /// Creates an identity.
-    public init(name: String, cluster: UInt64 = 0, life: UInt64, incarnation: UInt64 = 1) {
+    public init(name: String, cluster: UInt64 = 0, bootID: UInt64, incarnation: UInt64 = 1) {
         self.name = name
         self.cluster = cluster
-        self.life = life
+        self.bootID = bootID
         self.incarnation = incarnation
     }
 }
 
 extension Identity: ProtobufMessage {
-    package static var blank: Self { Self(name: "", life: 0) }
+    package static var blank: Self { Self(name: "", bootID: 0) }
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         try fields.string(1, &name, limit: 255)
         try fields.fixed64(2, &cluster)
-        try fields.varint(3, &life)
+        try fields.varint(3, &bootID)
         try fields.varint(4, &incarnation)
         try fields.bool(5, &isVoteVoid)
     }

@@ -8,9 +8,9 @@ struct LeaderState: Sendable {
     /// The leader's record of one node.
     struct Entry: Sendable {
         let id: NodeID
-        var life: UInt64
+        var bootID: UInt64
         /// The time at which this boot ID was first seen.
-        var lifeSince: Instant
+        var bootIDSince: Instant
         /// The expiry of the node's last lease, on the leader's clock.
         var end: Instant
         /// The epoch that the node reported as installed.
@@ -40,12 +40,12 @@ struct LeaderState: Sendable {
     }
 
     /// The time by which all leases of earlier leaders have expired.
-    let knowsAll: Instant
+    let earlierLeasesEnd: Instant
     let beganAt: Instant
     /// In ascending order of `id`.
     private(set) var entries: [Entry] = []
     /// Processes that this leader is about to remove; they get no more leases.
-    var pendingRemovals: [(id: NodeID, life: UInt64)] = []
+    var pendingRemovals: [(id: NodeID, bootID: UInt64)] = []
     var quarantines: [Quarantine] = []
     /// Voters that are not alive, and since when.
     var absentVoters: [(id: NodeID, since: Instant)] = []
@@ -54,7 +54,7 @@ struct LeaderState: Sendable {
     /// Members that did not fit in the table; cleared when other members change.
     var refused: [Member] = []
     /// Each learner's latest boot ID, and the time at which it was first seen.
-    private var lives: [(id: NodeID, life: UInt64, since: Instant)] = []
+    private var bootIDs: [(id: NodeID, bootID: UInt64, since: Instant)] = []
     /// The next time to check for needed changes, unless an entry after ``governedIndex`` is
     /// applied.
     var nextLook: Instant
@@ -70,7 +70,7 @@ struct LeaderState: Sendable {
 
     init(at now: Instant, earlierLeases: Duration) {
         beganAt = now
-        knowsAll = now.advanced(by: earlierLeases)
+        earlierLeasesEnd = now.advanced(by: earlierLeases)
         nextLook = now
         nextRemoval = now
         nextChange = now
@@ -109,20 +109,20 @@ struct LeaderState: Sendable {
 
     /// Records the boot ID in a message from a server, if that is one of the `learners`.
     mutating func hear(
-        _ id: NodeID, life: UInt64, learners: [NodeID], at now: Instant
+        _ id: NodeID, bootID: UInt64, learners: [NodeID], at now: Instant
     ) -> Hearing {
         guard learners.contains(id) else { return .same }
-        guard let position = lives.firstIndex(where: { $0.id == id }) else {
-            lives.removeAll { !learners.contains($0.id) }
-            lives.append((id, life, now))
+        guard let position = bootIDs.firstIndex(where: { $0.id == id }) else {
+            bootIDs.removeAll { !learners.contains($0.id) }
+            bootIDs.append((id, bootID, now))
             return .same
         }
-        let known = lives[position]
-        guard life != known.life else { return .same }
-        guard life > known.life || now >= known.since.advanced(by: Self.echo) else {
+        let known = bootIDs[position]
+        guard bootID != known.bootID else { return .same }
+        guard bootID > known.bootID || now >= known.since.advanced(by: Self.echo) else {
             return .outdated
         }
-        lives[position] = (id, life, now)
+        bootIDs[position] = (id, bootID, now)
         return .restarted
     }
 
@@ -146,23 +146,23 @@ struct LeaderState: Sendable {
     /// - now: The leader's clock.
     mutating func note(_ request: LeaseRequest, from id: NodeID, isNamed: Bool, at now: Instant) {
         if let position = position(id) {
-            // As in ``hear(_:life:learners:at:)``: a rival for the node's name must not make the
+            // As in ``hear(_:bootID:learners:at:)``: a rival for the node's name must not make the
             // leader ignore the real node.
             guard
-                request.life >= entries[position].life
-                    || now >= entries[position].lifeSince.advanced(by: Self.echo)
+                request.bootID >= entries[position].bootID
+                    || now >= entries[position].bootIDSince.advanced(by: Self.echo)
             else { return }
             let pause = entries[position].lastHeard.duration(to: now)
-            if request.life != entries[position].life
+            if request.bootID != entries[position].bootID
                 || request.mayVote != entries[position].mayVote
                 || pause > Self.echo
             {
                 entries[position].mayVoteSince = now
             }
             entries[position].lastHeard = now
-            if request.life != entries[position].life {
-                entries[position].life = request.life
-                entries[position].lifeSince = now
+            if request.bootID != entries[position].bootID {
+                entries[position].bootID = request.bootID
+                entries[position].bootIDSince = now
                 entries[position].installedEpoch = 0
                 entries[position].knownFlush = 0
                 entries[position].sweptFlush = 0
@@ -180,9 +180,9 @@ struct LeaderState: Sendable {
         }
         let next = entries.firstIndex { $0.id > id } ?? entries.count
         // It may have a lease from an earlier leader.
-        let counts = isNamed || now >= knowsAll
+        let counts = isNamed || now >= earlierLeasesEnd
         let entry = Entry(
-            id: id, life: request.life, lifeSince: now, end: knowsAll,
+            id: id, bootID: request.bootID, bootIDSince: now, end: earlierLeasesEnd,
             installedEpoch: counts ? request.installedEpoch : 0, mayVote: request.mayVote,
             mayVoteSince: now, lastHeard: now, knownFlush: counts ? request.knownFlush : 0,
             sweptFlush: request.sweptFlush, lastGranted: beganAt,
@@ -242,8 +242,8 @@ struct LeaderState: Sendable {
     }
 
     /// Records a process's admission, which restarts its lease timeout and clears pending removals.
-    mutating func welcome(_ id: NodeID, life: UInt64, at now: Instant) {
-        pendingRemovals.removeAll { $0.id == id && $0.life <= life }
+    mutating func welcome(_ id: NodeID, bootID: UInt64, at now: Instant) {
+        pendingRemovals.removeAll { $0.id == id && $0.bootID <= bootID }
         arrivals.removeAll { $0.id == id }
         arrivals.append((id, now))
     }
@@ -257,25 +257,25 @@ struct LeaderState: Sendable {
 
     /// Returns the expiry of a node's last lease, for any of its processes.
     func end(of id: NodeID) -> Instant {
-        entry(id)?.end ?? knowsAll
+        entry(id)?.end ?? earlierLeasesEnd
     }
 
     /// Returns true while a node (any node, for nil) may still serve under a table older than
     /// `epoch`.
     func mayServePast(_ id: NodeID?, _ epoch: UInt64, at now: Instant) -> Bool {
         guard let id else {
-            return now < knowsAll
+            return now < earlierLeasesEnd
                 || entries.contains { now < $0.end && $0.installedEpoch < epoch }
         }
-        guard let entry = entry(id) else { return now < knowsAll }
-        assert(entry.end >= knowsAll, "\(id) may still have a lease from an earlier leader")
+        guard let entry = entry(id) else { return now < earlierLeasesEnd }
+        assert(entry.end >= earlierLeasesEnd, "\(id) may still have a lease from an earlier leader")
         return now < entry.end && entry.installedEpoch < epoch
     }
 
     /// Returns the latest prefix flush that all members have swept, at most `newest`.
     func sweptFlush(_ newest: UInt64, of topology: Topology) -> UInt64 {
         topology.members.reduce(newest) { swept, member in
-            guard let entry = entry(member.id), entry.life == member.incarnation else { return 0 }
+            guard let entry = entry(member.id), entry.bootID == member.bootID else { return 0 }
             return min(swept, entry.sweptFlush)
         }
     }
@@ -295,7 +295,7 @@ struct LeaderState: Sendable {
     ) -> UInt64 {
         // A node that has not contacted this leader yet may serve under an older table, even if it
         // is no longer a member.
-        guard now >= knowsAll else { return 0 }
+        guard now >= earlierLeasesEnd else { return 0 }
         let oldest = entries.filter { now < $0.end }.map(progress).min() ?? newest
         // A follower may be ahead of the leader, which still grants leases for its own table.
         return min(oldest, newest)

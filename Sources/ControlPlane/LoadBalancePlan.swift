@@ -160,7 +160,7 @@ extension LoadBalancePlan {
             guard fraction > 0 else { return left.append(piece) }
             var first = piece
             first.arc = piece.arc.first(fraction)
-            if let rest = piece.arc.rest(behind: first.arc) {
+            if let rest = piece.arc.rest(after: first.arc) {
                 first.load *= fraction
                 var other = piece
                 (other.arc, other.load) = (rest, piece.load - first.load)

@@ -17,7 +17,7 @@ struct LoadBalancer: Sendable {
     /// SODA 2018).
     static let trigger = 1.25
     /// The time for which an overload must last.
-    static let patience: Duration = .seconds(30)
+    static let overloadDuration: Duration = .seconds(30)
     /// The maximum share of the ring moved per minute; arcs with ten times the average load are
     /// exempt.
     static let budget = 0.02
@@ -26,9 +26,9 @@ struct LoadBalancer: Sendable {
     /// Below this many operations per second in the cluster, no node counts as overloaded.
     static let leastOperations = 1_000.0
     /// Reports expire after this time; nodes report every two seconds.
-    private static let reportLife: Duration = .seconds(7)
+    private static let reportLifetime: Duration = .seconds(7)
     /// The time after which a plan is dropped as outdated.
-    private static let planLife: Duration = .seconds(60)
+    private static let planLifetime: Duration = .seconds(60)
     /// The margin that ring shares keep from the bounds of ``Rebalancing/trigger``, in percent of
     /// the fair share, so that rounding cannot cross them.
     private static let margin = 0.5
@@ -86,7 +86,7 @@ struct LoadBalancer: Sendable {
         let plan = LoadBalancePlan(nodes, total: total, budget: rest, memory)
         if plan.cost > 0 { spent.append((plan.cost, now)) }
         planned = plan.moves
-        plannedFor = (topology.members, now.advanced(by: Self.planLife))
+        plannedFor = (topology.members, now.advanced(by: Self.planLifetime))
         return nextPlanned(topology, at: now, isReady)
     }
 
@@ -108,7 +108,9 @@ struct LoadBalancer: Sendable {
     /// Returns true once a member has been overloaded for long enough.
     private mutating func isDue(_ ratio: Double, at now: Instant) -> Bool {
         // Start over after a long gap in the measurements.
-        if now >= judgedAt.advanced(by: Self.patience) { (unevenSince, isMoving) = (nil, false) }
+        if now >= judgedAt.advanced(by: Self.overloadDuration) {
+            (unevenSince, isMoving) = (nil, false)
+        }
         judgedAt = now
         if ratio <= (isMoving ? LoadBalancePlan.goal : Self.trigger) {
             (unevenSince, isMoving) = (nil, false)
@@ -116,7 +118,7 @@ struct LoadBalancer: Sendable {
         }
         let since = unevenSince ?? now
         unevenSince = since
-        isMoving = isMoving || now >= since.advanced(by: Self.patience)
+        isMoving = isMoving || now >= since.advanced(by: Self.overloadDuration)
         return isMoving
     }
 }
@@ -141,12 +143,12 @@ extension LoadBalancer {
         var reports: [HeatReport] = []
         for member in topology.members {
             guard member.weight > 0 else {
-                reports.append(HeatReport(life: 0, operations: 0, arcs: []))
+                reports.append(HeatReport(bootID: 0, operations: 0, arcs: []))
                 continue
             }
             guard let entry = entries.first(where: { $0.id == member.id }),
-                entry.report.life == member.incarnation,
-                now < entry.at.advanced(by: Self.reportLife)
+                entry.report.bootID == member.bootID,
+                now < entry.at.advanced(by: Self.reportLifetime)
             else { return nil }
             reports.append(entry.report)
         }

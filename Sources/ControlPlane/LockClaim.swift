@@ -10,7 +10,7 @@ public struct LockCaller: Equatable, Hashable, Sendable {
     /// The node that the client is connected to.
     public var node: NodeID
     /// The node's boot ID.
-    public var life: UInt64
+    public var bootID: UInt64
     /// The connection's number, unique within the process.
     public var session: UInt64
     /// The request's number, unique within the process.
@@ -41,7 +41,7 @@ public struct LockClaim: Equatable, Sendable {
         if caller == other.caller { return true }
         guard !opaque.isEmpty, opaque == other.opaque else { return false }
         let isSameSession =
-            caller.node == other.caller.node && caller.life == other.caller.life
+            caller.node == other.caller.node && caller.bootID == other.caller.bootID
             && caller.session == other.caller.session
         return isSameSession || opaque.count >= Self.uniqueOpaqueBytes
     }

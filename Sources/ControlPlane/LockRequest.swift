@@ -49,7 +49,7 @@ public enum LockAnswer: Equatable, Sendable {
 /// A lock renewal, sent to the leader.
 public struct LockRenewal: Equatable, Sendable {
     /// The sender's boot ID.
-    public var life: UInt64
+    public var bootID: UInt64
     /// The request number, which the answer repeats.
     public var request: UInt64
     /// The lock's name.
@@ -75,7 +75,7 @@ public struct LockVerdict: Equatable, Sendable {
     }
 
     /// The boot ID of the node that asked.
-    public var life: UInt64
+    public var bootID: UInt64
     /// The request that it answers.
     public var request: UInt64
     /// The finding.

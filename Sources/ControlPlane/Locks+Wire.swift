@@ -4,11 +4,11 @@ import Placement
 package import Primitives
 
 extension LockCaller: ProtobufMessage {
-    package static var blank: Self { Self(node: NodeID(0), life: 0, session: 0, request: 0) }
+    package static var blank: Self { Self(node: NodeID(0), bootID: 0, session: 0, request: 0) }
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         try fields.id(1, &node)
-        try fields.varint(2, &life)
+        try fields.varint(2, &bootID)
         try fields.varint(3, &session)
         try fields.varint(4, &request)
     }
@@ -139,10 +139,10 @@ extension AgedLock: ProtobufMessage {
 }
 
 extension LockRenewal: ProtobufMessage {
-    package static var blank: Self { Self(life: 0, request: 0, name: [], token: 0, seconds: 0) }
+    package static var blank: Self { Self(bootID: 0, request: 0, name: [], token: 0, seconds: 0) }
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
-        try fields.varint(1, &life)
+        try fields.varint(1, &bootID)
         try fields.varint(2, &request)
         try fields.bytes(3, &name, limit: LockTable.nameBytes)
         try fields.varint(4, &token)
@@ -151,10 +151,10 @@ extension LockRenewal: ProtobufMessage {
 }
 
 extension LockVerdict: ProtobufMessage {
-    package static var blank: Self { Self(life: 0, request: 0, finding: .notFound) }
+    package static var blank: Self { Self(bootID: 0, request: 0, finding: .notFound) }
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
-        try fields.varint(1, &life)
+        try fields.varint(1, &bootID)
         try fields.varint(2, &request)
         try fields.code(3, &finding)
     }

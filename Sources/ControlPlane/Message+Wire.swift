@@ -10,7 +10,7 @@ extension Message {
     public var protobuf: [UInt8] {
         var writer = ProtobufWriter(capacity: 128)
         writer.fixed64(sender.value, field: 1)
-        writer.varint(life, field: 2)
+        writer.varint(bootID, field: 2)
         writer.fixed64(cluster, field: 3)
         if let receiver { writer.fixed64(receiver.value, field: 12) }
         switch body {
@@ -32,12 +32,12 @@ extension Message {
     /// - Throws: ``ProtobufError`` if the bytes are malformed or exceed a limit.
     public init(protobuf bytes: [UInt8]) throws(ProtobufError) {
         var reader = ProtobufReader(bytes)
-        var (sender, life, cluster) = (NodeID(0), UInt64(0), UInt64(0))
+        var (sender, bootID, cluster) = (NodeID(0), UInt64(0), UInt64(0))
         var (receiver, body): (NodeID?, Body?)
         while let field = try reader.nextField() {
             switch field.number {
             case 1: sender = NodeID(try reader.fixed64(field))
-            case 2: life = try reader.varint(field)
+            case 2: bootID = try reader.varint(field)
             case 3: cluster = try reader.fixed64(field)
             case 4:
                 let content = try reader.bytes(field, limit: bytes.count)
@@ -59,20 +59,20 @@ extension Message {
             }
         }
         guard let body else { throw .missingField(field: 4, offset: bytes.count) }
-        self.init(sender: sender, life: life, cluster: cluster, receiver: receiver, body: body)
+        self.init(sender: sender, bootID: bootID, cluster: cluster, receiver: receiver, body: body)
     }
 }
 
 extension LeaseRequest: ProtobufMessage {
     package static var blank: Self {
         Self(
-            clock: 0, life: 0, installedEpoch: 0, settledEpoch: 0, mayVote: false,
+            clock: 0, bootID: 0, installedEpoch: 0, settledEpoch: 0, mayVote: false,
             knownFlush: .max, sweptFlush: .max)
     }
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         try fields.fixed64(1, &clock)
-        try fields.varint(2, &life)
+        try fields.varint(2, &bootID)
         try fields.varint(3, &installedEpoch)
         try fields.varint(4, &settledEpoch)
         try fields.bool(5, &mayVote)
@@ -92,13 +92,13 @@ extension LeaseResponse: ProtobufMessage {
     /// The defaults; `isNoVoter` is false, so a silent node resumes only if the leader says so.
     package static var blank: Self {
         Self(
-            clock: 0, life: 0, milliseconds: 0, settledEpoch: 0, spreadEpoch: 0, isNoVoter: false,
+            clock: 0, bootID: 0, milliseconds: 0, settledEpoch: 0, spreadEpoch: 0, isNoVoter: false,
             commitIndex: 0)
     }
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         try fields.fixed64(1, &clock)
-        try fields.varint(2, &life)
+        try fields.varint(2, &bootID)
         try fields.int(3, &milliseconds, limit: Self.millisecondsLimit)
         try fields.varint(4, &settledEpoch)
         try fields.varint(5, &spreadEpoch)
@@ -111,10 +111,10 @@ extension LeaseResponse: ProtobufMessage {
 }
 
 extension RangeReport: ProtobufMessage {
-    package static var blank: Self { Self(life: 0, epoch: 0, ranges: []) }
+    package static var blank: Self { Self(bootID: 0, epoch: 0, ranges: []) }
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
-        try fields.varint(1, &life)
+        try fields.varint(1, &bootID)
         try fields.varint(2, &epoch)
         try fields.parts(3, &ranges, limit: RangeMap.splitLimit)
     }
@@ -125,7 +125,7 @@ extension HandOffReport: ProtobufMessage {
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         try fields.fixed64(1, &id)
-        try fields.code(2, &news)
+        try fields.code(2, &status)
         try fields.require(2)
     }
 }

@@ -10,7 +10,7 @@ public struct Message: Equatable, Sendable {
     /// The sender.
     public var sender: NodeID
     /// The sender's boot ID.
-    public var life: UInt64
+    public var bootID: UInt64
     /// The sender's cluster ID; 0 if it has none yet.
     public var cluster: UInt64
     /// The intended receiver; nil if only an address is known.
@@ -61,10 +61,10 @@ public struct Message: Equatable, Sendable {
 
     /// Creates a message.
     public init(
-        sender: NodeID, life: UInt64, cluster: UInt64, receiver: NodeID? = nil, body: Body
+        sender: NodeID, bootID: UInt64, cluster: UInt64, receiver: NodeID? = nil, body: Body
     ) {
         self.sender = sender
-        self.life = life
+        self.bootID = bootID
         self.cluster = cluster
         self.receiver = receiver
         self.body = body
@@ -76,7 +76,7 @@ public struct LeaseRequest: Equatable, Sendable {
     /// The node's clock at sending, in nanoseconds; its lease counts from this time.
     public var clock: Int64
     /// The node's boot ID, which the leader compares with the table's.
-    public var life: UInt64
+    public var bootID: UInt64
     /// The epoch installed on all of the node's event loops.
     public var installedEpoch: UInt64
     /// The latest epoch that the node knows to be settled.
@@ -96,7 +96,7 @@ public struct LeaseResponse: Equatable, Sendable {
     /// The `clock` of the request.
     public var clock: Int64
     /// The boot ID of the node that asked.
-    public var life: UInt64
+    public var bootID: UInt64
     /// The lease's length from `clock`, in milliseconds; 0 if it is refused.
     public var milliseconds: Int
     /// Changes up to this epoch are settled.
@@ -118,7 +118,7 @@ public struct LeaseResponse: Equatable, Sendable {
 /// An owner's report of its ranges' item counts and suggested split keys.
 public struct RangeReport: Equatable, Sendable {
     /// The owner's boot ID.
-    public var life: UInt64
+    public var bootID: UInt64
     /// The epoch of the table used for counting.
     public var epoch: UInt64
     /// The ranges it owns.

@@ -10,11 +10,11 @@ public struct OperatorOverrides: Equatable, Sendable {
         /// The member.
         public var member: NodeID
         /// The drained process's boot ID; a restart ends the drain.
-        public var life: UInt64
+        public var bootID: UInt64
 
         /// Creates a drain of one process.
-        public init(_ member: NodeID, life: UInt64) {
-            (self.member, self.life) = (member, life)
+        public init(_ member: NodeID, bootID: UInt64) {
+            (self.member, self.bootID) = (member, bootID)
         }
     }
 
@@ -61,8 +61,8 @@ public struct OperatorOverrides: Equatable, Sendable {
     public init() {}
 
     /// Returns true if a process is being drained.
-    public func isDraining(_ member: NodeID, life: UInt64) -> Bool {
-        drains.contains(Drain(member, life: life))
+    public func isDraining(_ member: NodeID, bootID: UInt64) -> Bool {
+        drains.contains(Drain(member, bootID: bootID))
     }
 
     /// Returns a member's weight override, if any.
@@ -140,7 +140,7 @@ struct WrittenOverride: ProtobufMessage {
         switch change {
         case .pause: self.init(as: .pause)
         case .resume: self.init(as: .resume)
-        case .drain(let drain): self.init(as: .drain, drain.member, drain.life)
+        case .drain(let drain): self.init(as: .drain, drain.member, drain.bootID)
         case .keep(let member): self.init(as: .keep, member)
         case .weigh(let item): self.init(as: .weigh, item.member, UInt64(clamping: item.weight))
         case .unweigh(let member): self.init(as: .unweigh, member)
@@ -158,7 +158,7 @@ struct WrittenOverride: ProtobufMessage {
         switch Kind(rawValue: kind) {
         case .pause: .pause
         case .resume: .resume
-        case .drain: .drain(OperatorOverrides.Drain(member, life: number))
+        case .drain: .drain(OperatorOverrides.Drain(member, bootID: number))
         case .keep: .keep(member)
         case .weigh: .weigh(OperatorOverrides.Weight(member, Int(clamping: number)))
         case .unweigh: .unweigh(member)

@@ -19,7 +19,7 @@ struct LockJob: Sendable {
     let waitEnd: Instant
     var phase: Phase
     /// The deadline for a decision from the leader.
-    var patienceEnd: Instant
+    var decisionDeadline: Instant
     /// A token granted while this node may have been out of date, which the leader must confirm.
     var unconfirmed: UInt64?
     /// True if the renewal must go through the log.
@@ -32,7 +32,7 @@ struct LockJob: Sendable {
     /// The time of the next retry or timeout.
     var deadline: Instant {
         switch phase {
-        case .asking(let again): min(again, patienceEnd)
+        case .asking(let again): min(again, decisionDeadline)
         case .queued: waitEnd
         }
     }

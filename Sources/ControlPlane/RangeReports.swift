@@ -14,15 +14,15 @@ struct RangeReports: Sendable {
     /// The maximum number of owners tracked, equal to the maximum cluster size.
     private static let entryLimit = 1_024
     /// Reports expire after this time; owners report about every second.
-    private static let reportLife: Duration = .seconds(5)
+    private static let reportLifetime: Duration = .seconds(5)
     /// The time for which a moved range is assumed to keep its item count.
     ///
     /// Its new owner starts empty, and would otherwise be given more and more ranges until they
     /// refill.
-    private static let expectationLife: Duration = .seconds(30)
+    private static let expectationLifetime: Duration = .seconds(30)
     /// The time for which counts stay usable across table changes, since ranges move with their
     /// items.
-    private static let countLife: Duration = .seconds(10)
+    private static let countLifetime: Duration = .seconds(10)
 
     private var entries: [Entry] = []
     /// True if an owner has reported since the counts were last asked for.
@@ -45,8 +45,8 @@ struct RangeReports: Sendable {
         var counts: [RangeCount] = []
         for member in topology.members where member.weight > 0 {
             guard let entry = entries.first(where: { $0.id == member.id }),
-                entry.report.life == member.incarnation, entry.report.epoch == topology.epoch,
-                now < entry.at.advanced(by: Self.reportLife)
+                entry.report.bootID == member.bootID, entry.report.epoch == topology.epoch,
+                now < entry.at.advanced(by: Self.reportLifetime)
             else { return nil }
             counts += entry.report.ranges
         }
@@ -62,14 +62,14 @@ struct RangeReports: Sendable {
 
     /// Returns the last known item counts; empty if they are old or predate a split.
     func latest(at now: Instant) -> [RangeCount] {
-        last.flatMap { now < $0.at.advanced(by: Self.countLife) ? $0.counts : nil } ?? []
+        last.flatMap { now < $0.at.advanced(by: Self.countLifetime) ? $0.counts : nil } ?? []
     }
 
     /// Records the item counts expected after a pending change.
     mutating func expect(_ counts: [RangeCount], at now: Instant) {
         expected = [:]
         for count in counts { expected[count.mark] = count.items }
-        expectedUntil = now.advanced(by: Self.expectationLife)
+        expectedUntil = now.advanced(by: Self.expectationLifetime)
         // Earlier reports are about another table.
         entries = []
         last = nil

@@ -53,7 +53,7 @@ public struct Rebalancing: Equatable, Sendable {
     ) {
         handOffs = topology.handOffs
         let draining = topology.members.filter {
-            operatorOverrides.isDraining($0.id, life: $0.incarnation)
+            operatorOverrides.isDraining($0.id, bootID: $0.bootID)
                 || operatorOverrides.weight(of: $0.id) == 0
         }.map(\.id)
         var transfers: [Transfer] = []

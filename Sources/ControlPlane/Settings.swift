@@ -32,12 +32,12 @@ extension ControlPlaneInstance {
         /// The maximum of that wait, in milliseconds.
         public var comebackLimitMilliseconds = 300_000
         /// Milliseconds that a voter must be dead before another one takes its place.
-        public var voterPatienceMilliseconds = 30_000
+        public var voterReplacementMilliseconds = 30_000
         /// The longest time that the third node with a disk is kept out of the table while it
         /// becomes a voter, which takes about 0.2 s unless a disk is slow.
         public var thirdVoterMilliseconds = 2_000
         /// Milliseconds that a leader's disk may stall before another server should take over.
-        public var diskPatienceMilliseconds = 1_000
+        public var diskStallMilliseconds = 1_000
         /// The time for which a new leader stays in office despite a slow disk, because an election
         /// also needs disk writes.
         public var diskTrialMilliseconds = 15_000
@@ -60,7 +60,7 @@ extension ControlPlaneInstance {
         public var returnMilliseconds = 30_000
         /// The time that a node has to acknowledge a prefix flush before the leader stops renewing
         /// its lease; it must exceed the time needed to invalidate copies.
-        public var flushPatienceMilliseconds = 600
+        public var flushTimeoutMilliseconds = 600
         /// The minimum time for which the latest prefix flushes are remembered.
         public var flushMemoryMilliseconds = 10_000
         /// The newest peer protocol version that this node supports.
@@ -80,7 +80,7 @@ extension ControlPlaneInstance {
         /// The maximum number of lock requests in flight per node, including waiting clients.
         public var lockRequestLimit = 4_096
         /// Milliseconds that a lock request waits for a leader, which is longer than an election.
-        public var lockPatienceMilliseconds = 2_000
+        public var lockTimeoutMilliseconds = 2_000
 
         /// Creates the default settings.
         ///

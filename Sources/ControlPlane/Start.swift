@@ -36,7 +36,7 @@ extension Member {
             let peer = NodeAddress(text: facts.peer.text), Member.id(ofName: facts.name) == known.id
         else { return nil }
         self.init(
-            name: facts.name, incarnation: known.life, weight: Int(facts.weight),
+            name: facts.name, bootID: known.bootID, weight: Int(facts.weight),
             zone: facts.zone, client: client, peer: peer, http: NodeAddress(text: facts.http.text))
         isNear = facts.isNear
         heirOf = facts.heirOf

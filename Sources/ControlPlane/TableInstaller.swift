@@ -20,16 +20,16 @@ public struct TableInstaller: Sendable {
         /// No table is being installed.
         case idle
         /// The table was sent to the event loops.
-        case telling(TableNews)
+        case telling(TableUpdate)
         /// All event loops use the table, and copies of this node's keys may need to be recalled.
-        case recalling(TableNews)
+        case recalling(TableUpdate)
         /// The shards were told to issue versions in the table's epoch.
-        case adopting(TableNews)
+        case adopting(TableUpdate)
     }
 
     /// The current step, with its table.
     public private(set) var state = State.idle
-    private var next: TableNews?
+    private var next: TableUpdate?
     /// The newest table that all loops use; nil if they have none.
     public private(set) var topology: Topology?
     /// The epoch in which all shards issue versions.
@@ -42,7 +42,7 @@ public struct TableInstaller: Sendable {
     public var isBusy: Bool { if case .idle = state { false } else { true } }
 
     /// Queues a newer table, and returns it if it should be sent to the event loops now.
-    public mutating func add(_ news: TableNews) -> TableNews? {
+    public mutating func add(_ news: TableUpdate) -> TableUpdate? {
         guard !isBusy else {
             next = news
             return nil
@@ -80,7 +80,7 @@ public struct TableInstaller: Sendable {
     ///
     /// - Returns: The installed table, to report to the control plane, and the next table, to send
     ///   to the event loops first. Nil if no table was in this step.
-    public mutating func shardsFollow() -> (installed: TableNews, next: TableNews?)? {
+    public mutating func shardsFollow() -> (installed: TableUpdate, next: TableUpdate?)? {
         guard case .adopting(let news) = state else { return nil }
         adoptedEpoch = news.topology.epoch
         defer { next = nil }

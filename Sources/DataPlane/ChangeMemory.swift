@@ -35,7 +35,7 @@ public struct ChangeMemory: Sendable {
     }
 
     /// Records that a key may have changed.
-    mutating func note(_ hash: KeyHash) {
+    mutating func record(_ hash: KeyHash) {
         guard isActive else { return }
         keys?.insert(hash)
         // Drop a full filter: it would report nearly half of all keys as changed, and soon all.

@@ -26,7 +26,7 @@ struct FenceMemory {
     }
 
     /// Records `token` as the key's highest token.
-    mutating func note(_ hash: UInt64, _ token: UInt64) {
+    mutating func record(_ hash: UInt64, _ token: UInt64) {
         tokens[hash] = token
         guard tokens.count > Self.limit else { return }
         // Evict the lower half in one go, so that evictions are rare.
@@ -45,7 +45,7 @@ struct FenceMemory {
 
     /// Merges in a token that the key was written with on another node.
     mutating func raise(_ hash: UInt64, to token: UInt64) {
-        note(hash, max(tokens[hash] ?? 0, token))
+        record(hash, max(tokens[hash] ?? 0, token))
     }
 
     /// Merges in the floor of another node.

@@ -89,7 +89,7 @@ public struct FillLeases: Sendable {
     /// True if any lease exists; writes skip the lease lookup otherwise.
     public private(set) var isActive = false
     /// True if ``takeGrant()`` or ``takeEndings()`` has something to return.
-    public private(set) var hasNews = false
+    public private(set) var hasPendingEvents = false
 
     /// Counts of granted, timed-out and released leases, and of fills deferred to protect the
     /// origin.
@@ -177,7 +177,7 @@ public struct FillLeases: Sendable {
         }
         beginning = nil
         granted = hash
-        (isActive, hasNews) = (true, true)
+        (isActive, hasPendingEvents) = (true, true)
     }
 
     /// A placeholder for a winner that has disconnected.
@@ -200,7 +200,7 @@ public struct FillLeases: Sendable {
     /// Returns the most recently granted lease, at most once.
     public mutating func takeGrant() -> Grant? {
         defer { granted = nil }
-        hasNews = !endings.isEmpty
+        hasPendingEvents = !endings.isEmpty
         return granted.flatMap { hash in
             leases[hash.value].map { Grant(hash: hash, token: $0.token) }
         }
@@ -221,14 +221,14 @@ public struct FillLeases: Sendable {
         if !shielded.isEmpty { shielded.removeAll { $0.hash == hash.value } }
         guard let lease = leases.removeValue(forKey: hash.value) else { return }
         isActive = !leases.isEmpty
-        tell(hash, lease.loops)
+        notifyWaiters(hash, lease.loops)
     }
 
     /// Returns the token of a key's lease, or nil if the key has no lease.
     func token(of hash: KeyHash) -> UInt64? { leases[hash.value]?.token }
 
     /// Updates a lease's token after a stale write changed the item's CAS but not its winner.
-    mutating func follow(_ hash: KeyHash, token: UInt64) { leases[hash.value]?.token = token }
+    mutating func updateToken(_ hash: KeyHash, token: UInt64) { leases[hash.value]?.token = token }
 
     /// Ends a lease because the winner's connection closed, so that the next reader can win.
     public mutating func release(_ hash: KeyHash, by holder: Holder, at now: Instant) {
@@ -244,7 +244,7 @@ public struct FillLeases: Sendable {
         let loops = lease.loops
         lease.loops = 0
         leases[hash.value] = lease
-        tell(hash, loops)
+        notifyWaiters(hash, loops)
     }
 
     /// Ends the leases of another node's clients because the link from that node closed.
@@ -255,16 +255,16 @@ public struct FillLeases: Sendable {
         }
     }
 
-    private mutating func tell(_ hash: KeyHash, _ loops: UInt64) {
+    private mutating func notifyWaiters(_ hash: KeyHash, _ loops: UInt64) {
         guard loops != 0 else { return }
         endings.append(Ending(hash: hash, loops: loops))
-        hasNews = true
+        hasPendingEvents = true
     }
 
     /// Returns the pending notifications for waiting event loops, each at most once.
     public mutating func takeEndings() -> [Ending] {
         defer { endings = [] }
-        hasNews = granted != nil
+        hasPendingEvents = granted != nil
         return endings
     }
 
@@ -286,7 +286,7 @@ public struct FillLeases: Sendable {
         for (value, lease) in over.sorted(by: { $0.key < $1.key }) {
             if lease.loops != 0 {
                 leases[value]?.loops = 0
-                tell(KeyHash(value: value), lease.loops)
+                notifyWaiters(KeyHash(value: value), lease.loops)
             } else if lease.end <= longAgo {
                 end(KeyHash(value: value))
             }

@@ -10,10 +10,10 @@ struct HandOffBacklog {
     /// first limit applies after the scan, the second during it.
     static let (outrunLimit, scanOutrunLimit) = (1 << 11, 1 << 14)
     /// The number of queued keys above which changes are sent even while the scan is running.
-    static let patientLimit = 1 << 13
+    static let sendDuringScanLimit = 1 << 13
     /// Writers are also throttled if only changes have remained for this long, which happens when
     /// clients keep rewriting a few keys.
-    private static let patienceNanoseconds: Int64 = 1_000_000_000
+    private static let throttleDelayNanoseconds: Int64 = 1_000_000_000
 
     /// Keys that clients have changed.
     var changed = ChangedKeys()
@@ -41,10 +41,11 @@ struct HandOffBacklog {
     }
 
     /// Updates ``isFallingBehind`` from the length of the backlog.
-    mutating func judge(isScanning: Bool) {
+    mutating func updateThrottling(isScanning: Bool) {
         let (most, few) =
             isScanning
-            ? (Self.scanOutrunLimit, Self.patientLimit / 2) : (Self.outrunLimit, Self.keyLimit / 2)
+            ? (Self.scanOutrunLimit, Self.sendDuringScanLimit / 2)
+            : (Self.outrunLimit, Self.keyLimit / 2)
         if changed.count > most { isFallingBehind = true }
         if changed.count <= few && (isScanning || isShort) { isFallingBehind = false }
     }
@@ -52,12 +53,12 @@ struct HandOffBacklog {
     /// Updates ``isFallingBehind`` after the scan, also taking elapsed time into account.
     ///
     /// Otherwise a few constantly rewritten keys could keep the hand-off from ever finishing.
-    mutating func judge(at now: Instant) {
-        judge(isScanning: false)
+    mutating func updateThrottling(at now: Instant) {
+        updateThrottling(isScanning: false)
         guard large.isEmpty else { return }
         let since = changesSince ?? now
         changesSince = since
-        if now.nanoseconds - since.nanoseconds >= Self.patienceNanoseconds, !isShort {
+        if now.nanoseconds - since.nanoseconds >= Self.throttleDelayNanoseconds, !isShort {
             isFallingBehind = true
         }
     }

@@ -32,7 +32,7 @@ public struct HandOffSource: Sendable {
     private static let largeBytes = 8 << 10
     /// The interval for asking whether the target is ready, and the interval for keepalive
     /// messages.
-    static let (questionNanoseconds, silenceNanoseconds): (Int64, Int64) = (5_000_000, 100_000_000)
+    static let (pollNanoseconds, keepaliveNanoseconds): (Int64, Int64) = (5_000_000, 100_000_000)
 
     private enum Phase {
         /// The source is asking whether the target is ready.
@@ -125,10 +125,10 @@ public struct HandOffSource: Sendable {
     // MARK: Events
 
     /// Queues a key of the arcs that may have changed.
-    mutating func note(_ key: RawSpan) {
+    mutating func recordChange(_ key: RawSpan) {
         assert(!isFinishing, "a key changed after this node had stopped serving it")
         backlog.changed.insert(key.withUnsafeBytes { Array($0) })
-        backlog.judge(isScanning: bucket != nil)
+        backlog.updateThrottling(isScanning: bucket != nil)
     }
 
     /// Records that this node has stopped serving the arcs, so the backlog can no longer grow.
@@ -158,7 +158,7 @@ public struct HandOffSource: Sendable {
     }
 
     /// Handles a reply from the target.
-    mutating func take(_ answer: HandOffHeader) {
+    mutating func handleReply(_ answer: HandOffHeader) {
         guard answer.id == id, answer.attempt == attempt else { return }
         targetFlush = max(targetFlush, answer.knownFlush ?? 0)
         switch answer.kind {
@@ -186,7 +186,7 @@ public struct HandOffSource: Sendable {
         switch phase {
         case .ended: return .idle
         case .opening:
-            guard isAsked || silence >= Self.questionNanoseconds else { return .idle }
+            guard isAsked || silence >= Self.pollNanoseconds else { return .idle }
             lastMessage = now
             open(changes, isShort: isShort, &writer)
             return .composed
@@ -196,8 +196,8 @@ public struct HandOffSource: Sendable {
         // matching items received so far, including those stored after the flush.
         isAhead = phase == .sending && awaitedFlush > targetFlush
         guard sentBytes < Self.windowBytes, phase == .sending, !isAhead else {
-            let patience = isAhead ? Self.questionNanoseconds : Self.silenceNanoseconds
-            return silence >= patience ? beHeard(knownFlush, at: now, &writer) : .idle
+            let patience = isAhead ? Self.pollNanoseconds : Self.keepaliveNanoseconds
+            return silence >= patience ? appendKeepalive(knownFlush, at: now, &writer) : .idle
         }
         let start = writer.count
         var message = Sent(number: number + 1, bytes: 0, bucket: bucket, isHot: isHotScan)
@@ -213,9 +213,12 @@ public struct HandOffSource: Sendable {
         if bucket == nil && isLargeFirst {
             writeLarge(&store, &fills, at: now, until: end, &writer, &message)
         }
-        if bucket == nil || isFallingBehind || backlog.changed.count > HandOffBacklog.patientLimit {
+        if bucket == nil || isFallingBehind
+            || backlog.changed.count > HandOffBacklog.sendDuringScanLimit
+        {
             writeChanges(&store, &fills, at: now, until: end, &writer, &message)
-            bucket == nil ? backlog.judge(at: now) : backlog.judge(isScanning: true)
+            bucket == nil
+                ? backlog.updateThrottling(at: now) : backlog.updateThrottling(isScanning: true)
         }
         if bucket == nil && !isLargeFirst {
             writeLarge(&store, &fills, at: now, until: end, &writer, &message)
@@ -256,7 +259,8 @@ public struct HandOffSource: Sendable {
             if !isScanned { return .unfinished }
             guard backlog.changed.isEmpty, let fences, sentFences == fences.count + 1 else {
                 let silence = now.nanoseconds - lastMessage.nanoseconds
-                return silence >= Self.silenceNanoseconds ? beHeard(at: now, &writer) : .idle
+                return silence >= Self.keepaliveNanoseconds
+                    ? appendKeepalive(at: now, &writer) : .idle
             }
             number += 1
             phase = .closing
@@ -274,7 +278,7 @@ public struct HandOffSource: Sendable {
     ///
     /// The target abandons a source that stays silent, and its reply reports the flushes it knows
     /// of.
-    private mutating func beHeard(
+    private mutating func appendKeepalive(
         _ knownFlush: UInt64? = nil, at now: Instant, _ writer: inout ByteWriter
     ) -> Step {
         lastMessage = now

@@ -215,6 +215,6 @@ extension ShardInstance {
     }
 
     mutating func noteCreation(_ sum: NumberWrite, _ key: RawSpan) {
-        events.note(.stored(status: "stored", command: "add"), key: key, size: sum.width)
+        events.record(.stored(status: "stored", command: "add"), key: key, size: sum.width)
     }
 }

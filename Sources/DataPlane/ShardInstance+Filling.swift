@@ -11,7 +11,7 @@ extension ShardInstance {
         if let item = store.find(key, hash: hash, at: now.instant, notBefore: now.notBefore),
             case let attributes = store.attributes(of: item), attributes.state.contains(.won)
         {
-            if attributes.cas != token { fills.follow(hash, token: attributes.cas) }
+            if attributes.cas != token { fills.updateToken(hash, token: attributes.cas) }
             return
         }
         fills.end(hash)

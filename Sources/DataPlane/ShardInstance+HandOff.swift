@@ -52,7 +52,7 @@ extension ShardInstance {
 
     /// Handles a reply from the target.
     public mutating func takeHandOffAnswer(_ answer: HandOffHeader) {
-        if let place = place(of: answer.id) { handOffs[place].take(answer) }
+        if let place = place(of: answer.id) { handOffs[place].handleReply(answer) }
     }
 
     /// Appends the next message for the target, if there is anything to send.
@@ -118,10 +118,10 @@ extension ShardInstance {
     /// Records that a key may have changed.
     @inline(never)
     mutating func noteChange(_ key: RawSpan, _ hash: KeyHash) {
-        changes.note(hash)
+        changes.record(hash)
         store.noteChange(hash)
         for place in handOffs.indices where handOffs[place].arcs.contains(key, hash) {
-            handOffs[place].note(key)
+            handOffs[place].recordChange(key)
         }
     }
 
@@ -178,7 +178,7 @@ extension ShardInstance {
     ///
     /// The final message of an earlier attempt must be ignored, because messages before it were
     /// skipped.
-    public mutating func counts(_ header: HandOffHeader) -> Bool {
+    public mutating func isCurrentAttempt(_ header: HandOffHeader) -> Bool {
         sink?.accepts(header) ?? false
     }
 

@@ -21,7 +21,7 @@ extension ShardInstance {
     ///   - part: The part of the region that the key belongs to.
     ///   - now: The time of the current turn.
     ///   - distance: How far the region's clock is ahead of the shard's, in nanoseconds.
-    public mutating func show(
+    public mutating func publishCopy(
         _ key: RawSpan, _ hash: KeyHash, session: UInt64, cell: Int, in part: inout RegionPart,
         at now: Instant, clockDistance distance: Int64
     ) {

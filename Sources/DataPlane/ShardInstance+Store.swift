@@ -63,7 +63,7 @@ extension ShardInstance {
             counters.cmdSet &+= 1
         }
         guard watching.contains(.mutations) else { return }
-        events.note(
+        events.record(
             .stored(status: result.outcome.name, command: rule.name), key: key,
             size: result.valueCount,
             secondsToLive: rule.attributes.expiry.secondsLeft(at: now.instant))
@@ -149,7 +149,7 @@ extension ShardInstance {
             } ?? 0
         let highest = max(own, fences.highest(hash.value, isOnItem: own > 0))
         guard token >= highest || !checksFences else { return false }
-        fences.note(hash.value, token)
+        fences.record(hash.value, token)
         return true
     }
 

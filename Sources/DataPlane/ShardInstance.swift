@@ -240,7 +240,7 @@ extension ShardInstance {
     /// Notifies watchers that an item is about to be deleted.
     mutating func noteDeletion(of item: Item, _ key: RawSpan, by command: StaticString) {
         guard watching.contains(.deletions) else { return }
-        events.note(.deleted(command: command), key: key, size: store.valueCount(of: item))
+        events.record(.deleted(command: command), key: key, size: store.valueCount(of: item))
     }
 
     /// Counts a miss by its reason and notifies watchers of the lookup.
@@ -265,7 +265,7 @@ extension ShardInstance {
             }
         }
         guard watching.contains(.fetchers) else { return }
-        events.note(
+        events.record(
             .fetched(status: status), key: key, size: size, slabClass: item == nil ? 0 : 1)
     }
 }

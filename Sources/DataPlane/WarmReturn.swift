@@ -48,26 +48,26 @@ public struct WarmReturn: Sendable {
     private let groups: [Group]
     private var changed: KeyFilter?
     /// The source's shards that have reported their changes.
-    private var told: Set<Int> = []
+    private var reportedStreams: Set<Int> = []
     /// True if no items can be kept, for example because a shard does not know its changes.
-    private var isHopeless: Bool
+    private var keepsNothing: Bool
 
     /// Creates the initial state; if `returning` is empty, no shard is asked for its changes.
     public init(_ returning: [ReturningArcs], on kind: RingSettings.Kind) {
         groups = returning.map {
             Group(arcs: ArcSet($0.arcs, on: kind), minVersion: $0.minVersion, bound: $0.bound)
         }
-        isHopeless = groups.isEmpty
+        keepsNothing = groups.isEmpty
     }
 
     /// Handles a source shard's request to start sending.
     public mutating func open(_ header: HandOffHeader) -> Step {
-        if !isHopeless, told.count == header.streamCount, let changed {
+        if !keepsNothing, reportedStreams.count == header.streamCount, let changed {
             return .purge(keeping: KeptItems(groups: groups, changed: changed))
         }
-        if !isHopeless, told.contains(header.stream) { return .wait }
-        guard !isHopeless, header.knowsChanges else {
-            isHopeless = true
+        if !keepsNothing, reportedStreams.contains(header.stream) { return .wait }
+        guard !keepsNothing, header.knowsChanges else {
+            keepsNothing = true
             return .purge(keeping: nil)
         }
         return .ask
@@ -75,14 +75,14 @@ public struct WarmReturn: Sendable {
 
     /// Merges the changed keys that a source shard reported; an empty payload means they are
     /// unknown.
-    public mutating func take(_ header: HandOffHeader, _ bytes: RawSpan) {
-        guard !isHopeless, told.count < header.streamCount else { return }
+    public mutating func mergeChanges(_ header: HandOffHeader, _ bytes: RawSpan) {
+        guard !keepsNothing, reportedStreams.count < header.streamCount else { return }
         let keys = bytes.extracting(HandOffHeader.byteCount..<bytes.byteCount)
         if changed == nil { changed = KeyFilter(sizeOf: keys) }
         guard changed?.formUnion(keys) == true else {
-            isHopeless = true
+            keepsNothing = true
             return
         }
-        told.insert(header.stream)
+        reportedStreams.insert(header.stream)
     }
 }

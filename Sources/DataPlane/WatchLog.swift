@@ -72,7 +72,7 @@ public struct WatchLog: ~Copyable {
     public init() {}
 
     /// Adds an event.
-    mutating func note(
+    mutating func record(
         _ kind: WatchEvent.Kind, key: RawSpan, size: Int, secondsToLive: Int64 = 0,
         slabClass: Int = 1
     ) {

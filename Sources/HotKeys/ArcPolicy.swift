@@ -210,10 +210,10 @@ public struct ArcPolicy<Mark: Hashable & Sendable>: Sendable {
         let operations = arc.reads + arc.writes
         // This write limit is 1.5 times the limit for becoming hot, so that a borderline arc does
         // not flap.
-        let isWritten = arc.writes > 1.5 * settings.writeShareLimit * operations
+        let isWriteHeavy = arc.writes > 1.5 * settings.writeShareLimit * operations
         let isUseless = arc.copiedReads < settings.copiedShare * arc.reads
         let isCool =
-            isUseless || excess < settings.demoteShare * settings.replicateHeat || isWritten
+            isUseless || excess < settings.demoteShare * settings.replicateHeat || isWriteHeavy
             || operations < settings.demoteShare * settings.replicateOperationsPerSecond
         guard isCool else {
             tracked[index].coolSince = nil

@@ -149,7 +149,7 @@ public struct HotKeyDetector: ~Copyable, Sendable {
                     counts: entry.counts.scaled(by: scale), firstSeen: entry.firstSeen))
         }
         let seconds = Double(report.end - report.start) / 1e9
-        follow(requestsPerSecond: Double(samples) * scale / seconds)
+        adaptSamplingPeriod(requestsPerSecond: Double(samples) * scale / seconds)
         top.endSubWindow()
         sketch.removeAll()
         threshold = max(Self.leastSamples, Self.admissionShare * Double(samples))
@@ -164,7 +164,7 @@ public struct HotKeyDetector: ~Copyable, Sendable {
     ///
     /// Periods are powers of two. To avoid flapping, the period decreases only after a clear drop
     /// in load.
-    private mutating func follow(requestsPerSecond rate: Double) {
+    private mutating func adaptSamplingPeriod(requestsPerSecond rate: Double) {
         let wanted = rate / Self.samplesPerSecond
         var period = 1
         while Double(period) < wanted && period < GeometricSampler.longestPeriod { period *= 2 }

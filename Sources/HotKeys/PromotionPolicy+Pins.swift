@@ -53,12 +53,12 @@ extension PromotionPolicy {
     }
 
     /// Evaluates a pinned key, which keeps its copies unless it is written too often.
-    mutating func followPin(
+    mutating func evaluatePin(
         _ index: Int, _ key: HotKeyWindow.Key?, _ now: Int64, _ decisions: inout [Decision]
     ) {
         // Ignore writes at low rates, since each costs only one invalidation round.
         let written = key.flatMap { key in
-            hasRate(key, share: 1) && isWritten(index) ? key : nil
+            hasRate(key, share: 1) && isWriteHeavy(index) ? key : nil
         }
         if tracked[index].state == .writeHot {
             let busy = key.flatMap { hasRate($0, share: settings.demoteShare) ? $0 : nil }

@@ -123,9 +123,9 @@ public struct PromotionPolicy: Sendable {
         period = summary.samplingPeriod
         let released = applyPins(at: now)
         var present = Set<UInt64>()
-        for key in summary.keys where isFollowed(key) {
+        for key in summary.keys where isCandidate(key) {
             present.insert(key.hash)
-            judge(key, now, &decisions)
+            evaluate(key, now, &decisions)
         }
         for index in tracked.indices where !present.contains(tracked[index].hash) {
             tracked[index].heat = 0
@@ -141,7 +141,7 @@ public struct PromotionPolicy: Sendable {
         tracked.removeAll { isOther($0.key) }
     }
 
-    private func isFollowed(_ key: HotKeyWindow.Key) -> Bool {
+    private func isCandidate(_ key: HotKeyWindow.Key) -> Bool {
         heat(of: key) >= settings.promoteHeat * settings.demoteShare
             || state(of: key.hash)?.pinned != nil || rules.rule(for: key.key)?.policy == .always
     }
@@ -168,7 +168,7 @@ public struct PromotionPolicy: Sendable {
 
     // MARK: One key
 
-    private mutating func judge(
+    private mutating func evaluate(
         _ key: HotKeyWindow.Key, _ now: Int64, _ decisions: inout [Decision]
     ) {
         let heat = heat(of: key)
@@ -180,7 +180,7 @@ public struct PromotionPolicy: Sendable {
         tracked[index].recent.add(key.rates, period)
         tracked[index].above = (tracked[index].above << 1 | (isAbove ? 1 : 0)) & 0b111
         if tracked[index].pinned != nil {
-            followPin(index, key, now, &decisions)
+            evaluatePin(index, key, now, &decisions)
         } else if tracked[index].state == .warm {
             let isUrgent = isAbove && (heat >= settings.urgentHeat || isAlways)
             if isUrgent || tracked[index].above.nonzeroBitCount >= 2 {
@@ -188,7 +188,7 @@ public struct PromotionPolicy: Sendable {
             }
         } else if hasRate(key, share: settings.demoteShare) {
             tracked[index].coolSince = nil
-            follow(index, key, now, &decisions)
+            updateHotKey(index, key, now, &decisions)
         } else {
             cool(index, now, &decisions)
         }
@@ -214,7 +214,7 @@ public struct PromotionPolicy: Sendable {
             tracked[index].copies = 1
             let text = "never copied, by the policy for \(rule.shownPrefix)*: "
             decide(index, .holdBack, now, text + reason(key, index), &decisions)
-        } else if isWritten(index) {
+        } else if isWriteHeavy(index) {
             holdBack(index, key, now, &decisions)
         } else {
             tracked[index].state = .hot
@@ -224,7 +224,7 @@ public struct PromotionPolicy: Sendable {
     }
 
     /// Returns true if the key's recent share of writes is too high for copies to pay off.
-    func isWritten(_ index: Int) -> Bool {
+    func isWriteHeavy(_ index: Int) -> Bool {
         tracked[index].recent.exceeds(settings.writeShareLimit)
     }
 
@@ -250,13 +250,13 @@ public struct PromotionPolicy: Sendable {
     ///
     /// Without this delay, intermittent writes would create and drop copies four times a second.
     mutating func isQuiet(_ index: Int, _ key: HotKeyWindow.Key?, _ now: Int64) -> Bool {
-        if key != nil, isWritten(index) { tracked[index].writtenAt = now }
+        if key != nil, isWriteHeavy(index) { tracked[index].writtenAt = now }
         return now - tracked[index].writtenAt >= residency(tracked[index])
     }
 
     /// Updates a hot key, adding copies if its heat has risen and dropping them if it is written
     /// too often.
-    private mutating func follow(
+    private mutating func updateHotKey(
         _ index: Int, _ key: HotKeyWindow.Key, _ now: Int64, _ decisions: inout [Decision]
     ) {
         let wanted = copies(for: key)
@@ -269,7 +269,7 @@ public struct PromotionPolicy: Sendable {
             tracked[index].promotedAt = now
             tracked[index].copies = wanted
             decide(index, .promote, now, reason(key, index), &decisions)
-        } else if isWritten(index) {
+        } else if isWriteHeavy(index) {
             holdBack(index, key, now, &decisions)
         } else if wanted > tracked[index].copies {
             tracked[index].copies = wanted
@@ -279,7 +279,7 @@ public struct PromotionPolicy: Sendable {
 
     /// Handles a key that is below the demotion thresholds or was not seen in this sub-window.
     private mutating func cool(_ index: Int, _ now: Int64, _ decisions: inout [Decision]) {
-        if tracked[index].pinned != nil { return followPin(index, nil, now, &decisions) }
+        if tracked[index].pinned != nil { return evaluatePin(index, nil, now, &decisions) }
         guard tracked[index].state != .warm else { return }
         let since = tracked[index].coolSince ?? now
         tracked[index].coolSince = since

@@ -78,7 +78,7 @@ public struct LoadRun: Sendable {
         var wasInterrupted = false
         while state.ended.load(ordering: .acquiring) < threads.count {
             let phase = watch.phase
-            let pause = watch.look(at: monotonicNanoseconds(), onProgress)
+            let pause = watch.poll(at: monotonicNanoseconds(), onProgress)
             if watch.phase > phase { onPhase(plan.phases[watch.phase].name) }
             if signals.wait(nanoseconds: min(pause, Self.lookNanoseconds)) {
                 wasInterrupted = true

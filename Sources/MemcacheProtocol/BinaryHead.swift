@@ -20,8 +20,8 @@ public struct BinaryHead: Equatable, Sendable {
         self.code = code
         self.opaque = opaque
         let sent = BinaryOpcode(rawValue: code)
-        opcode = sent?.loud ?? .noop
-        isQuiet = sent.map { $0 != $0.loud } ?? false
+        opcode = sent?.nonQuiet ?? .noop
+        isQuiet = sent.map { $0 != $0.nonQuiet } ?? false
     }
 
     /// Creates the head of a read, which has opcode 0x00 or 0x0C, or their quiet forms 0x09 or

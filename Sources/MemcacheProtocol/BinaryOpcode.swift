@@ -42,7 +42,7 @@ public enum BinaryOpcode: UInt8, Equatable, Sendable, CaseIterable {
 
     /// The same command in its non-quiet form.
     @inlinable
-    public var loud: BinaryOpcode {
+    public var nonQuiet: BinaryOpcode {
         switch self {
         case .getQuietly: .get
         case .getWithKeyQuietly: .getWithKey
@@ -65,7 +65,7 @@ public enum BinaryOpcode: UInt8, Equatable, Sendable, CaseIterable {
     /// The equivalent classic command, which this command is counted as in the statistics, or nil
     /// if there is none.
     public var verb: Verb? {
-        switch loud {
+        switch nonQuiet {
         case .get, .getWithKey: .gets
         case .getAndTouch, .getAndTouchWithKey: .gats
         case .touch: .touch

@@ -66,7 +66,7 @@ public struct BinaryRequestParser: Sendable {
                 return status
             }
             head = BinaryHead(code: header.code, opaque: header.opaque)
-            if let refusal = judge(header, head) {
+            if let refusal = validate(header, head) {
                 return refuse(header, refusal, start, &command, &head)
             }
             let lineCount =
@@ -115,7 +115,7 @@ public struct BinaryRequestParser: Sendable {
     /// Returns the error status for an invalid header and how the connection should proceed, or nil
     /// if the header is valid.
     @inline(__always)
-    private func judge(
+    private func validate(
         _ header: BinaryHeader, _ head: BinaryHead
     ) -> (status: BinaryStatus, then: BinaryParseStatus)? {
         let (key, extras) = (Int(header.keyCount), Int(header.extrasCount))

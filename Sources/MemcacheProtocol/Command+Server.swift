@@ -15,7 +15,7 @@ extension Command {
 
     /// True if errors are reported to the client; unlike `noreply`, the meta flag `q` does not
     /// suppress errors.
-    public var tellsErrors: Bool {
+    public var reportsErrors: Bool {
         switch verb {
         case .metaGet, .metaSet, .metaDelete, .metaArithmetic: true
         default: !noreply

@@ -55,7 +55,7 @@ public struct ProtocolLimits: Equatable, Sendable {
     ///
     /// Unlike clients, nodes may send base64 keys of up to ``longKeyBytes`` and the flag for
     /// ``MetaArguments/ignoresStubs``.
-    public var areOfNodes = false
+    public var isForPeers = false
 
     /// Creates limits for values of at most `valueBytes` bytes, by default 1 MiB.
     public init(valueBytes: Int = 1 << 20) {

@@ -12,7 +12,7 @@ extension RequestParser {
         if command.key.count > ProtocolLimits.keyBytes, isRefused(command.key, line) {
             return ProtocolError(.keyTooLong)
         }
-        var flags = MetaFlagReader(key: command.key, isOfNode: limits.areOfNodes)
+        var flags = MetaFlagReader(key: command.key, isOfNode: limits.isForPeers)
         if let reason = flags.read(&line, wordsBefore: 2) { return ProtocolError(reason) }
         if flags.opaqueIsTooLong { return ProtocolError(.opaqueTooLong) }
         command.meta = flags.meta
@@ -35,7 +35,7 @@ extension RequestParser {
         }
         command.arguments = line.rest()
         var flags = MetaFlagReader(
-            key: command.key, takesFence: true, isOfNode: limits.areOfNodes)
+            key: command.key, takesFence: true, isOfNode: limits.isForPeers)
         let start = line.cursor
         if let reason = flags.read(&line, wordsBefore: 3) {
             line.cursor = start
@@ -75,7 +75,7 @@ extension RequestParser {
         if command.key.isEmpty { return ProtocolError(.badFormat) }
         command.arguments = line.rest()
         let start = line
-        var flags = MetaFlagReader(key: command.key, isOfNode: limits.areOfNodes)
+        var flags = MetaFlagReader(key: command.key, isOfNode: limits.isForPeers)
         let reason = flags.read(&line, wordsBefore: 2)
         if reason == .strayWord { return ProtocolError(.strayWord) }
         if reason != nil
@@ -98,7 +98,7 @@ extension RequestParser {
     /// Only other nodes may send such keys, in base64 with the flag `b`.
     @inline(never)
     private func isRefused(_ key: Range<Int>, _ line: LineReader) -> Bool {
-        guard limits.areOfNodes && key.count <= ProtocolLimits.longKeyBytes else { return true }
+        guard limits.isForPeers && key.count <= ProtocolLimits.longKeyBytes else { return true }
         var rest = line
         while true {
             let word = rest.next()
@@ -178,7 +178,7 @@ struct MetaFlagReader {
                 return .duplicateFlag
             }
             let argument = Range(uncheckedBounds: (word.lowerBound &+ 1, word.upperBound))
-            if !take(letter, argument, line.base) { return .invalidFlag }
+            if !readFlag(letter, argument, line.base) { return .invalidFlag }
             meta.insert(letter)
         }
     }
@@ -213,7 +213,7 @@ struct MetaFlagReader {
 
     /// Reads one flag; returns false if the letter is unknown.
     @inline(__always)
-    private mutating func take(
+    private mutating func readFlag(
         _ letter: UInt8, _ argument: Range<Int>, _ base: UnsafeRawPointer
     ) -> Bool {
         switch letter {

@@ -161,7 +161,7 @@ extension RequestParser {
         if word.count >= 2 && last.count >= 5 && line.matches(scheme, "HTTP/") {
             return ProtocolError(.httpRequest, .close)
         }
-        if let recovery = blockBehind(word, line, &command) {
+        if let recovery = recoveryForDataBlock(word, line, &command) {
             return ProtocolError(.unknownCommand, recovery)
         }
         command.noreply = line.isNoreply(last)

@@ -16,7 +16,7 @@ extension RequestParser {
             takeEnd(&line, &command)
         else {
             line.cursor = start
-            return unsound(&line, &command)
+            return malformedStorage(&line, &command)
         }
         return accept(flags, exptime, length, &command)
     }
@@ -56,7 +56,9 @@ extension RequestParser {
     /// shifts the numbers by one word, in which case the last number is the length. If there is any
     /// other doubt, the connection is closed.
     @inline(never)
-    private func unsound(_ line: inout LineReader, _ command: inout Command) -> ProtocolError? {
+    private func malformedStorage(_ line: inout LineReader, _ command: inout Command)
+        -> ProtocolError?
+    {
         let words = StorageWords(&line, hasUnique: command.verb == .cas)
         command.noreply = false
         guard let length = DecimalNumber.length(line.base, words.length) else {
@@ -86,7 +88,7 @@ extension RequestParser {
     /// follows.
     ///
     /// For example, a client that sends `SET` gets ERROR but still sends the value.
-    func blockBehind(
+    func recoveryForDataBlock(
         _ word: Range<Int>, _ line: LineReader, _ command: inout Command
     ) -> ProtocolError.Recovery? {
         var rest = line

@@ -21,7 +21,7 @@ public struct RequestParser: Sendable {
     /// A copy of this parser that accepts commands from other nodes.
     public var forNodes: RequestParser {
         var parser = self
-        parser.limits.areOfNodes = true
+        parser.limits.isForPeers = true
         return parser
     }
 

@@ -41,7 +41,7 @@ public struct RegionCounts {
     ///   - body: Called with each sampled key's hash.
     /// - Returns: The number of samples available, capped at ``ringCount`` regardless of what
     ///   readers claim.
-    public mutating func take(limit: Int, _ body: (KeyHash) -> Void) -> Int {
+    public mutating func consumeSamples(limit: Int, _ body: (KeyHash) -> Void) -> Int {
         let tail = near_load_acquire(counts + Int(NEAR_COUNTS_TAIL))
         let offered = Int(min(tail &- taken, UInt64(Self.ringCount)))
         taken = tail

@@ -13,12 +13,12 @@ public struct RegionHeader {
     /// - Parameters:
     ///   - address: The address of ``RegionShape/regionBytes`` zeroed bytes.
     ///   - shape: The region's layout.
-    ///   - life: The node's boot ID.
+    ///   - bootID: The node's boot ID.
     ///   - secret: Mixed into all hashes, so that an attacker cannot make keys collide in a bucket.
     ///   - timeNamespace: The Linux time namespace of the node's clock, or 0 if there is none.
     ///   - clockOffset: That namespace's clock offset in nanoseconds, or nil if it is unknown.
     public init(
-        writing address: UInt, _ shape: RegionShape, life: UInt64,
+        writing address: UInt, _ shape: RegionShape, bootID: UInt64,
         secret: UInt64, timeNamespace: UInt32, clockOffset: Int? = nil
     ) {
         let region = UnsafeMutableRawPointer.at(address)
@@ -42,7 +42,7 @@ public struct RegionHeader {
         for (place, value) in words { near_store_relaxed(region + place, UInt64(value)) }
         near_store_relaxed(
             region + Int(NEAR_AT_CLOCK_OFFSET), UInt64(truncatingIfNeeded: clockOffset ?? 0))
-        near_store_relaxed(region + Int(NEAR_AT_LIFE), life)
+        near_store_relaxed(region + Int(NEAR_AT_LIFE), bootID)
         near_store_relaxed(region + Int(NEAR_AT_SECRET), secret)
         near_store_release(region + Int(NEAR_AT_STATE), UInt64(NEAR_OPEN))
     }

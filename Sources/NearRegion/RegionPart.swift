@@ -109,7 +109,7 @@ public struct RegionPart: ~Copyable {
         afterStep?()
         value.withUnsafeBytes { item.copy($0, at: valueStart) }
         afterStep?()
-        lead(to: place, copy.hash)
+        addToIndex(to: place, copy.hash)
         return true
     }
 
@@ -179,7 +179,7 @@ public struct RegionPart: ~Copyable {
     }
 
     /// Points an index word at the item at `place`, evicting an entry if the bucket is full.
-    private mutating func lead(to place: Int, _ hash: KeyHash) {
+    private mutating func addToIndex(to place: Int, _ hash: KeyHash) {
         let bucket = bucket(of: hash)
         var slot = slot(of: hash, in: bucket)
         if slot == nil {
@@ -244,7 +244,7 @@ public struct RegionPart: ~Copyable {
             let byteCount = byteCount(at: place)
             (log + end).copyMemory(from: log + place, byteCount: byteCount)
             afterStep?()
-            lead(to: end, KeyHash(value: near_load_relaxed(log + end + Int(NEAR_ITEM_HASH))))
+            addToIndex(to: end, KeyHash(value: near_load_relaxed(log + end + Int(NEAR_ITEM_HASH))))
             end += byteCount
         }
         kept.removeAll(keepingCapacity: true)

@@ -11,7 +11,7 @@ internal import SWIM
 internal import TLS
 
 /// The cluster's view of the items saved by this node's previous process.
-package protocol FormerItems {
+package protocol InheritedItems {
     /// Returns the boot ID that saved the items, or discards them and returns 0 if the cluster
     /// cannot know that process.
     func heritage(in cluster: UInt64, _ logger: Logger) -> UInt64
@@ -65,7 +65,7 @@ package final class ClusterStart {
     package init(
         _ told: ClusterConfiguration, client: Listener, sockets: PeerSockets,
         pages: (_ host: String) -> NodeAddress?, _ clock: NodeClock, loops: Int, isNear: Bool,
-        former: (any FormerItems)?, _ logger: Logger
+        former: (any InheritedItems)?, _ logger: Logger
     ) throws(NodeError) {
         var member = try Self.member(told, client, sockets)
         member.isNear = isNear
@@ -73,19 +73,19 @@ package final class ClusterStart {
         // The boot ID is the start time. With a data directory, it increases even if the clock was
         // set back.
         let date = UInt64(clamping: clock.wallMicroseconds / 1_000)
-        var identity = Identity(name: member.name, life: date)
+        var identity = Identity(name: member.name, bootID: date)
         var persisted: RaftInstance.PersistedState?
         if let path = told.dataDirectory {
             let directory = try DataDirectory.open(path: path)
-            try identity.goOn(from: directory.identity, in: path)
+            try identity.resume(from: directory.identity, in: path)
             member.heirOf = former?.heritage(in: identity.cluster, logger) ?? 0
-            cluster = try ClusterShared(told, member: member, life: identity.life, loops: loops)
+            cluster = try ClusterShared(told, member: member, bootID: identity.bootID, loops: loops)
             let (thread, state) = try DiskThread.start(directory, cluster)
             disk = thread
             persisted = state
         } else {
             _ = former?.heritage(in: 0, logger)
-            cluster = try ClusterShared(told, member: member, life: identity.life, loops: loops)
+            cluster = try ClusterShared(told, member: member, bootID: identity.bootID, loops: loops)
             disk = nil
         }
         self.sockets = sockets
@@ -115,12 +115,12 @@ package final class ClusterStart {
         _ told: ClusterConfiguration, client: Listener, sockets: PeerSockets
     ) throws(NodeError) {
         let member = try member(told, client, sockets)
-        var identity = Identity(name: member.name, life: 1)
+        var identity = Identity(name: member.name, bootID: 1)
         if let path = told.dataDirectory {
-            try identity.goOn(from: DataDirectory.check(path: path), in: path)
+            try identity.resume(from: DataDirectory.check(path: path), in: path)
         }
         let keyring = try ClusterKeyring(
-            file: told.keyFile, name: member.name, life: identity.life)
+            file: told.keyFile, name: member.name, bootID: identity.bootID)
         if told.linkProof != nil { _ = try PeerTLS(told.peerTLS, keyring, node: member.name) }
         try check(member, start(told), identity)
     }
@@ -179,13 +179,13 @@ package final class ClusterStart {
 
 extension Identity {
     /// Continues the identity stored in a data directory; `known` is nil for a new directory.
-    fileprivate mutating func goOn(from known: Identity?, in path: String) throws(NodeError) {
+    fileprivate mutating func resume(from known: Identity?, in path: String) throws(NodeError) {
         guard let known else { return }
         guard known.name == name else {
             throw .foreignDataDirectory(path: path, name: known.name, wanted: name)
         }
         cluster = known.cluster
-        life = max(life, known.life + 1)
+        bootID = max(bootID, known.bootID + 1)
         incarnation = known.incarnation + 1
         isVoteVoid = known.isVoteVoid
     }

@@ -23,9 +23,9 @@ package protocol ControlledNode: Sendable {
     var clusterStatistics: [(String, String)] { get }
 
     /// Leaves an order in a loop's mailbox.
-    func tell(_ order: LoopOrder, loop: Int)
+    func send(_ order: LoopOrder, loop: Int)
     /// Wakes an event loop so that it sends the replies to completed requests.
-    func ring(loop: Int)
+    func wake(loop: Int)
     /// Returns a key's display name.
     func shownName(_ key: [UInt8]) -> String
     /// Returns the nodes that are to hold copies of a hot key, of this node or another.

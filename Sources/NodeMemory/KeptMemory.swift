@@ -20,7 +20,7 @@ extension ServiceManager {
         if let first = kept.first { return first }
         let descriptor = kiln_memory_file(Self.memoryName)
         if descriptor >= 0 {
-            tell("FDSTORE=1\nFDNAME=\(Self.memoryName)", with: descriptor)
+            notify("FDSTORE=1\nFDNAME=\(Self.memoryName)", with: descriptor)
         }
         return descriptor
     }
@@ -36,7 +36,7 @@ extension ServiceManager {
             _ = ftruncate(descriptor, 0)
             close(descriptor)
         }
-        tell("FDSTOREREMOVE=1\nFDNAME=\(Self.memoryName)")
+        notify("FDSTOREREMOVE=1\nFDNAME=\(Self.memoryName)")
     }
 
     /// Returns the inherited descriptors that are named `memoryName`.

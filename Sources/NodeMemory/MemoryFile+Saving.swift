@@ -67,7 +67,7 @@ extension MemoryFile {
         guard Self.hasRoom(descriptor, for: file.segments) else {
             throw .system("can't be written with 64 MiB left free", code: ENOSPC)
         }
-        noteClocks()
+        recordLastUse()
         // The magic number tells the next process that it may remove a partial file.
         var magic = SavedFile.magic
         try SavedFile.check(

@@ -32,8 +32,8 @@ package final class MemoryFile: Sendable {
 
     package let path: String
     /// True if the memory holds items of the previous process, or will load them.
-    private let warmth = Atomic(false)
-    package var isWarm: Bool { warmth.load(ordering: .relaxed) }
+    private let warmFlag = Atomic(false)
+    package var isWarm: Bool { warmFlag.load(ordering: .relaxed) }
     /// The node's clock, which continues from the previous process after a warm start.
     package let clock: NodeClock
     private let shape: LastingShape
@@ -169,7 +169,7 @@ package final class MemoryFile: Sendable {
         if length == shape.byteCount, !header.isNew {
             do throws(LastingRefusal) {
                 let isVolatile = descriptor.map { kiln_is_in_memory($0) != 0 } ?? false
-                let origin = try header.judge(
+                let origin = try header.validate(
                     shape, isAlone: isAlone, isVolatile: isVolatile, machine)
                 if header.isMarked, let descriptor,
                     CopyMark.place(on: descriptor, after: shape.byteCount) == .added
@@ -181,10 +181,10 @@ package final class MemoryFile: Sendable {
                 {
                     throw .outdated
                 }
-                header.goOn(since: origin, machine)
+                header.resume(since: origin, machine)
                 clock = NodeClock(origin: origin)
                 savedItems = nil
-                warmth.store(true, ordering: .relaxed)
+                warmFlag.store(true, ordering: .relaxed)
                 // The saved items are no newer than those in the memory file.
                 if let path = settings.saveFile {
                     SavedItems.discard(path, logger)
@@ -196,13 +196,13 @@ package final class MemoryFile: Sendable {
             try Self.empty(descriptor, range, shape)
         }
         if let file = settings.saveFile,
-            let (items, origin) = SavedItems.take(
+            let (items, origin) = SavedItems.open(
                 file, shape, isAlone: isAlone, machine, into: range.start, logger)
         {
             header.takeOver(shape, since: origin, machine)
             clock = NodeClock(origin: origin)
             savedItems = items
-            warmth.store(true, ordering: .relaxed)
+            warmFlag.store(true, ordering: .relaxed)
             if let refusal { logger.notice("loading the saved items: \(path) \(refusal.reason)") }
             markInUse()
             return
@@ -283,12 +283,12 @@ package final class MemoryFile: Sendable {
     /// If the items do not belong to `cluster`, they are discarded and the result is 0.
     package func heritage(in cluster: UInt64, _ logger: Logger) -> UInt64 {
         let owner = header.owner
-        if isWarm, cluster != 0, owner.cluster == cluster { return owner.life }
+        if isWarm, cluster != 0, owner.cluster == cluster { return owner.bootID }
         // This keeps a standalone node from using the items that will be stored here.
         defer { header.owner = (.max, 0) }
         guard isWarm else { return 0 }
         logger.notice("the cache begins empty: \(path) is not from this cluster")
-        warmth.store(false, ordering: .relaxed)
+        warmFlag.store(false, ordering: .relaxed)
         savedItems?.release()
         let (secret, machine) = (header.secret, NodeClock.machine)
         do throws(Problem) { try Self.empty(descriptor, range, shape) } catch {
@@ -305,7 +305,7 @@ package final class MemoryFile: Sendable {
     package var knownFlush: UInt64 { isWarm ? shape.knownFlush(in: range.start) : 0 }
 
     /// Logs the items that are lost because the previous process had not loaded them yet.
-    package func reportDiscarded(_ remains: [Remains]) {
+    package func reportDiscarded(_ remains: [InheritedSegments]) {
         let count = remains.reduce(0) { $0 + $1.discardedItems }
         guard count > 0 else { return }
         logger.warning("\(count) items are lost: the previous process ended before it loaded them")
@@ -341,7 +341,7 @@ package final class MemoryFile: Sendable {
     }
 
     /// Records the time of the last use; called a few times a second.
-    package func noteClocks() { header.note(NodeClock.machine) }
+    package func recordLastUse() { header.recordTime(NodeClock.machine) }
 
     /// Records a graceful stop, after which the items don't change and the file may be copied.
     package func markStopped() {

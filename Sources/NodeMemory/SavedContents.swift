@@ -37,7 +37,7 @@ struct SavedContents {
         let header = LastingHeader(at: address)
         let origin: Int64
         do throws(LastingRefusal) {
-            origin = try header.judge(shape, isAlone: isAlone, isCopy: true, clocks)
+            origin = try header.validate(shape, isAlone: isAlone, isCopy: true, clocks)
         } catch { throw .refused(error) }
         let saved = header.shape
         guard (1...file.headBytes).contains(saved.shardCount), saved.infos == file.headBytes else {

@@ -48,7 +48,7 @@ package final class SavedItems: Sendable {
     ///   - logger: Receives the reason if a file exists but can't be used.
     /// - Returns: The items and the reading of the machine's clock at which the node's clock was 0,
     ///   or nil if there are no usable items.
-    package static func take(
+    package static func open(
         _ path: String, _ shape: LastingShape, isAlone: Bool, _ clocks: MachineClocks,
         into head: UInt, _ logger: Logger
     ) -> (SavedItems, origin: Int64)? {
@@ -111,7 +111,7 @@ package final class SavedItems: Sendable {
     // MARK: Reading
 
     /// Tells each shard what it will receive; call this before the shards are opened.
-    package func announce(to remains: inout [Remains]) {
+    package func announce(to remains: inout [InheritedSegments]) {
         if records == nil {
             for segment in contents.segments { remains[segment.shard].expect(segment) }
         } else {

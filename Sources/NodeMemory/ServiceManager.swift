@@ -10,7 +10,7 @@ package struct ServiceManager {
     private var addressBytes: socklen_t
     private let descriptor: Int32
     /// The watchdog timeout after which the manager kills the process; 0 if there is none.
-    private let patienceNanoseconds: Int64
+    private let watchdogNanoseconds: Int64
 
     /// Finds the manager that `NOTIFY_SOCKET` names, or returns nil if there is none.
     package init?() {
@@ -28,11 +28,11 @@ package struct ServiceManager {
         let wanted = getenv("WATCHDOG_USEC").flatMap { Int64(String(cString: $0)) } ?? 0
         let receiver = getenv("WATCHDOG_PID").flatMap { Int32(String(cString: $0)) }
         let isMeant = receiver == nil || receiver == getpid()
-        patienceNanoseconds = isMeant ? min(max(wanted, 0), Int64.max / 1000) * 1000 : 0
+        watchdogNanoseconds = isMeant ? min(max(wanted, 0), Int64.max / 1000) * 1000 : 0
     }
 
     /// Sends a notification, ignoring errors because the node can run without its manager.
-    package func tell(_ state: String) {
+    package func notify(_ state: String) {
         var address = address
         let bytes = Array(state.utf8)
         _ = withUnsafePointer(to: &address) { pointer in
@@ -43,7 +43,7 @@ package struct ServiceManager {
     }
 
     /// Sends a notification together with a file descriptor.
-    package func tell(_ state: String, with file: Int32) {
+    package func notify(_ state: String, with file: Int32) {
         let bytes = Array(state.utf8)
         _ = withUnsafePointer(to: address) {
             kiln_send_descriptor(descriptor, bytes, UInt(bytes.count), file, $0, addressBytes)
@@ -51,15 +51,15 @@ package struct ServiceManager {
     }
 
     /// Reports that the settings are being reloaded; `READY=1` reports the end of the reload.
-    package func tellReloading() {
+    package func notifyReloading() {
         var now = timespec()
         clock_gettime(CLOCK_MONOTONIC, &now)
-        tell("RELOADING=1\nMONOTONIC_USEC=\(now.tv_sec * 1_000_000 + now.tv_nsec / 1000)")
+        notify("RELOADING=1\nMONOTONIC_USEC=\(now.tv_sec * 1_000_000 + now.tv_nsec / 1000)")
     }
 
     /// Asks the manager to wait at least `seconds` from now before it kills a stopping process.
     package func extendTimeout(seconds: Int) {
-        tell("EXTEND_TIMEOUT_USEC=\(seconds * 1_000_000)")
+        notify("EXTEND_TIMEOUT_USEC=\(seconds * 1_000_000)")
     }
 
     /// Pings the watchdog unless an event loop is stuck, so that the manager kills a hung process.
@@ -67,9 +67,9 @@ package struct ServiceManager {
     /// - Parameters:
     ///   - turns: The start of each loop's last iteration; 0 for a loop that has not started.
     ///   - now: The current time.
-    package func tellAlive(_ turns: [Int64], at now: Int64) {
-        guard patienceNanoseconds > 0 else { return }
-        let isAlive = turns.allSatisfy { $0 == 0 || now - $0 < patienceNanoseconds / 2 }
-        if isAlive { tell("WATCHDOG=1") }
+    package func pingWatchdog(_ turns: [Int64], at now: Int64) {
+        guard watchdogNanoseconds > 0 else { return }
+        let isAlive = turns.allSatisfy { $0 == 0 || now - $0 < watchdogNanoseconds / 2 }
+        if isAlive { notify("WATCHDOG=1") }
     }
 }

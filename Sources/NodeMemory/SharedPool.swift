@@ -158,15 +158,15 @@ package final class SharedPool: Sendable {
     }
 
     /// Records for the next process which cluster and boot ID the items belong to.
-    package func noteOwner(cluster: UInt64, life: UInt64) {
-        guard let file, file.header.owner != (cluster, life) else { return }
-        file.header.owner = (cluster, life)
+    package func recordOwner(cluster: UInt64, bootID: UInt64) {
+        guard let file, file.header.owner != (cluster, bootID) else { return }
+        file.header.owner = (cluster, bootID)
     }
 
     /// The time of a delayed flush, kept for the next process; 0 for none.
     package var flushDue: Int64 { file?.header.flushDue ?? 0 }
 
-    package func noteFlush(due: Int64) { file?.header.flushDue = due }
+    package func recordFlush(due: Int64) { file?.header.flushDue = due }
 
     package func charge(_ bytes: Int) {
         state.withLock { $0.pool.charge(bytes) }
@@ -199,7 +199,7 @@ package final class SharedPool: Sendable {
     ///
     /// - Parameter done: The end address of the memory prepared so far.
     package func prepareMemory(_ done: inout UInt) {
-        file?.noteClocks()
+        file?.recordLastUse()
         updateCapacity()
         defer { for _ in 0..<Self.pagesAtOnce { collapseNext() } }
         let size = UInt(AddressRange.hugePageBytes)
@@ -229,7 +229,7 @@ package final class SharedPool: Sendable {
     /// The number of huge pages created per tenth of a second; each takes a millisecond or more.
     private static let pagesAtOnce = 4
     /// The number of candidates examined in one search for a huge page to create.
-    private static let pagesPerLook = 512
+    private static let pagesPerSearch = 512
     /// After this many failures in a row, the kernel is assumed to be older than Linux 6.1 or to
     /// lack huge pages.
     private static let mostRefusals = 16
@@ -245,7 +245,7 @@ package final class SharedPool: Sendable {
         let page = state.withLock { state -> Int? in
             guard state.refusals < Self.mostRefusals else { return nil }
             let end = state.pool.usedEnd / count
-            for _ in 0..<min(end, Self.pagesPerLook) {
+            for _ in 0..<min(end, Self.pagesPerSearch) {
                 let page = state.nextPage < end ? state.nextPage : 0
                 state.nextPage = page + 1
                 guard !state.collapsed.contains(page),

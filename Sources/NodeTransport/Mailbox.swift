@@ -4,7 +4,7 @@ internal import Glibc
 internal import Synchronization
 
 /// An eventfd that wakes a thread blocked in epoll or in ``wait()``.
-package final class Bell: Sendable {
+package final class Wakeup: Sendable {
     /// The eventfd, which is readable from the first ``ring()`` until ``wait()``.
     package let descriptor: Int32
 
@@ -37,12 +37,12 @@ package final class Bell: Sendable {
 package final class Mailbox<Message: Sendable>: Sendable {
     private let messages = Mutex<[Message]>([])
     /// Signals the receiving thread while messages are waiting.
-    package let bell: Bell
+    package let wakeup: Wakeup
 
     /// Creates a mailbox for a thread that polls the bell's descriptor or, if `isPolled` is false,
     /// blocks in ``takeAll()``.
     package init(isPolled: Bool = true) throws(NodeError) {
-        bell = try Bell(isPolled: isPolled)
+        wakeup = try Wakeup(isPolled: isPolled)
     }
 
     /// Appends a message if `admits` returns true.
@@ -57,13 +57,13 @@ package final class Mailbox<Message: Sendable>: Sendable {
             waiting.append(message)
             return true
         }
-        if isTaken { bell.ring() }
+        if isTaken { wakeup.ring() }
         return isTaken
     }
 
     /// Removes and returns all queued messages.
     package func takeAll() -> [Message] {
-        bell.wait()
+        wakeup.wait()
         return messages.withLock { waiting in
             defer { waiting = [] }
             return waiting

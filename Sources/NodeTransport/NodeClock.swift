@@ -50,7 +50,7 @@ package struct NodeClock: Sendable {
     }
 
     /// A hash of the kernel's boot ID, or 0 if that can't be read.
-    private static let boot: UInt64 = {
+    private static let machineBootID: UInt64 = {
         guard let file = fopen("/proc/sys/kernel/random/boot_id", "r") else { return 0 }
         defer { fclose(file) }
         var text = [UInt8](repeating: 0, count: 36)
@@ -61,7 +61,8 @@ package struct NodeClock: Sendable {
     /// The machine's clocks, for memory that survives a restart.
     package static var machine: MachineClocks {
         MachineClocks(
-            boot: boot, sinceBoot: nanoseconds(CLOCK_BOOTTIME), date: nanoseconds(CLOCK_REALTIME))
+            machineBootID: machineBootID, sinceBoot: nanoseconds(CLOCK_BOOTTIME),
+            date: nanoseconds(CLOCK_REALTIME))
     }
 
     private static func nanoseconds(_ clock: clockid_t) -> Int64 {

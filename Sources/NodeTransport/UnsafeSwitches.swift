@@ -41,7 +41,7 @@ package struct UnsafeSwitches: OptionSet, Sendable {
     static let forgivesAtOnce = UnsafeSwitches(rawValue: 64)
 
     /// Use the peer protocol of an older release.
-    static let speaksFormerProtocol = UnsafeSwitches(rawValue: 128)
+    static let usesPreviousProtocol = UnsafeSwitches(rawValue: 128)
 
     /// Start each epoch with the shards' version counters nearly exhausted.
     static let hasFewVersions = UnsafeSwitches(rawValue: 256)
@@ -52,7 +52,7 @@ package struct UnsafeSwitches: OptionSet, Sendable {
             ("answer-before-round", .answersBeforeRound), ("old-copies", .servesOldCopies),
             ("ignore-epochs", .ignoresEpochs), ("ignore-deadlines", .ignoresDeadlines),
             ("ignore-fences", .ignoresFences), ("forgive-at-once", .forgivesAtOnce),
-            ("former-protocol", .speaksFormerProtocol), ("few-versions", .hasFewVersions),
+            ("former-protocol", .usesPreviousProtocol), ("few-versions", .hasFewVersions),
         ]
 
         /// The switches that the environment sets; read once.

@@ -4,7 +4,7 @@ package import Primitives
 extension HandOff: ProtobufMessage {
     package static var blank: Self {
         Self(
-            id: 0, arcs: [], source: NodeID(0), sourceLife: 0, target: NodeID(0), targetLife: 0,
+            id: 0, arcs: [], source: NodeID(0), sourceBootID: 0, target: NodeID(0), targetBootID: 0,
             phase: .copying)
     }
 
@@ -12,9 +12,9 @@ extension HandOff: ProtobufMessage {
         try fields.varint(1, &id)
         try fields.parts(2, &arcs, limit: Self.arcLimit)
         try fields.id(3, &source)
-        try fields.varint(4, &sourceLife)
+        try fields.varint(4, &sourceBootID)
         try fields.id(5, &target)
-        try fields.varint(6, &targetLife)
+        try fields.varint(6, &targetBootID)
         // An unknown phase is an error, because the phase determines who owns the arcs.
         try fields.code(7, &phase)
         try fields.require(7)

@@ -25,11 +25,11 @@ public struct HandOff: Hashable, Sendable {
     /// The member that has the items.
     public var source: NodeID
     /// The boot ID of the source, because the items are lost if the source restarts.
-    public var sourceLife: UInt64
+    public var sourceBootID: UInt64
     /// The member that gets the arcs.
     public var target: NodeID
     /// The boot ID of the target.
-    public var targetLife: UInt64
+    public var targetBootID: UInt64
     /// The current phase.
     public var phase: Phase
 
@@ -38,23 +38,23 @@ public struct HandOff: Hashable, Sendable {
         self.id = id
         self.arcs = arcs
         self.source = source.id
-        sourceLife = source.incarnation
+        sourceBootID = source.bootID
         self.target = target.id
-        targetLife = target.incarnation
+        targetBootID = target.bootID
         phase = .copying
     }
 
     /// Creates a hand-off from the fields stored in a table.
     init(
-        id: UInt64, arcs: [Arc], source: NodeID, sourceLife: UInt64, target: NodeID,
-        targetLife: UInt64, phase: Phase
+        id: UInt64, arcs: [Arc], source: NodeID, sourceBootID: UInt64, target: NodeID,
+        targetBootID: UInt64, phase: Phase
     ) {
         self.id = id
         self.arcs = arcs
         self.source = source
-        self.sourceLife = sourceLife
+        self.sourceBootID = sourceBootID
         self.target = target
-        self.targetLife = targetLife
+        self.targetBootID = targetBootID
         self.phase = phase
     }
 }

@@ -8,10 +8,10 @@ public struct HandOffReport: Equatable, Sendable {
     /// The hand-off's ID.
     public var id: UInt64
     /// The state being reported.
-    public var news: News
+    public var status: Status
 
     /// The states of a hand-off that a node can report.
-    public enum News: UInt8, Equatable, Sendable {
+    public enum Status: UInt8, Equatable, Sendable {
         /// Sent by the source when the remaining data can be transferred in a few milliseconds.
         case caughtUp = 1
         /// Sent by the target when it has received everything and the source has stopped serving.
@@ -24,8 +24,8 @@ public struct HandOffReport: Equatable, Sendable {
     }
 
     /// Creates a report on the hand-off `id`.
-    public init(id: UInt64, news: News) {
+    public init(id: UInt64, news: Status) {
         self.id = id
-        self.news = news
+        self.status = news
     }
 }

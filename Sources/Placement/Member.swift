@@ -40,7 +40,7 @@ public struct Member: Hashable, Sendable {
     /// The member's unique name, which is hashed to place its virtual nodes.
     public var name: String
     /// The boot ID of the node's process; a restart loses the items unless `heirOf` says otherwise.
-    public var incarnation: UInt64
+    public var bootID: UInt64
     /// The boot ID of the previous process whose items this process inherited, or 0 if there is
     /// none.
     public var heirOf: UInt64 = 0
@@ -62,12 +62,12 @@ public struct Member: Hashable, Sendable {
 
     /// Creates a member, deriving its ID from its name unless `id` is given.
     public init(
-        name: String, id: NodeID? = nil, incarnation: UInt64 = 1, weight: Int = 1,
+        name: String, id: NodeID? = nil, bootID: UInt64 = 1, weight: Int = 1,
         zone: String = "", client: NodeAddress, peer: NodeAddress, http: NodeAddress? = nil
     ) {
         self.id = id ?? Self.id(ofName: name)
         self.name = name
-        self.incarnation = incarnation
+        self.bootID = bootID
         self.weight = weight
         self.zone = zone
         self.client = client

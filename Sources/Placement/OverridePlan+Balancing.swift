@@ -21,7 +21,7 @@ extension OverridePlan {
     /// because clients compute the owners themselves.
     public mutating func balance(_ bounds: LoadBounds) {
         guard topology.ring.kind != .ketama else { return }
-        var accounts = Accounts(members: topology.members, loads: loads, bounds)
+        var accounts = LoadLedger(members: topology.members, loads: loads, bounds)
         guard isDivisible else { return level(&accounts) }
         var held = piecesByOwner()
         for giver in accounts.aboveCap {
@@ -49,7 +49,7 @@ extension OverridePlan {
     /// Raises `receiver` to its floor by taking load from the members farthest above their fair
     /// share.
     private mutating func fill(
-        _ receiver: Int, _ accounts: inout Accounts, _ held: inout [[Int]]
+        _ receiver: Int, _ accounts: inout LoadLedger, _ held: inout [[Int]]
     ) {
         for giver in accounts.bySurplus where giver != receiver {
             let amount = min(accounts.deficit(receiver), accounts.surplus(giver))
@@ -61,7 +61,7 @@ extension OverridePlan {
     /// Moves `amount` of load from `giver` to `receiver`, or to any member with spare capacity if
     /// `receiver` is nil.
     private mutating func shed(
-        _ giver: Int, _ amount: UInt64, to receiver: Int?, _ accounts: inout Accounts,
+        _ giver: Int, _ amount: UInt64, to receiver: Int?, _ accounts: inout LoadLedger,
         _ held: inout [[Int]]
     ) {
         var rest = amount
@@ -87,7 +87,7 @@ extension OverridePlan {
     /// Moves up to `rest` of a piece's load away from its owner, spreading it clockwise over
     /// several members if necessary.
     private mutating func giveAll(
-        _ index: Int, to receiver: Int?, _ rest: inout UInt64, _ accounts: inout Accounts,
+        _ index: Int, to receiver: Int?, _ rest: inout UInt64, _ accounts: inout LoadLedger,
         _ held: inout [[Int]]
     ) {
         let giver = pieces[index].owner
@@ -103,7 +103,7 @@ extension OverridePlan {
     /// spare capacity.
     private mutating func give(
         _ index: Int, to receiver: Int, _ rest: inout UInt64, _ isChosen: Bool,
-        _ accounts: inout Accounts, _ held: inout [[Int]]
+        _ accounts: inout LoadLedger, _ held: inout [[Int]]
     ) {
         let room = isChosen ? rest : accounts.room(receiver)
         let amount = min(pieces[index].load, rest, room)
@@ -124,7 +124,7 @@ extension OverridePlan {
     }
 
     /// Returns the first member clockwise from a piece among those that need load most urgently.
-    private func nextWithRoom(from index: Int, _ accounts: Accounts) -> Int? {
+    private func nextWithRoom(from index: Int, _ accounts: LoadLedger) -> Int? {
         guard accounts.hasRoom else { return nil }
         let position = ArcLayout.position(of: pieces[index].mark, topology.ring)
         let start = ring.pointIndex(at: position)
@@ -139,7 +139,7 @@ extension OverridePlan {
 extension OverridePlan {
     /// Moves ranges one at a time from the most loaded member to the least loaded, for as long as
     /// that improves the balance.
-    private mutating func level(_ accounts: inout Accounts) {
+    private mutating func level(_ accounts: inout LoadLedger) {
         // Each member's pieces, sorted by load and then by index.
         var held = [[Int]](repeating: [], count: topology.members.count)
         for index in pieces.indices.sorted(by: { isLighter($0, than: $1) })

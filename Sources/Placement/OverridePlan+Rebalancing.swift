@@ -9,7 +9,7 @@ extension OverridePlan {
 
     /// Returns true if every member is within its bounds.
     public func isWithin(_ bounds: LoadBounds) -> Bool {
-        let accounts = Accounts(members: topology.members, loads: loads, bounds)
+        let accounts = LoadLedger(members: topology.members, loads: loads, bounds)
         return accounts.aboveCap.isEmpty && accounts.belowFloor.isEmpty
     }
 }
@@ -32,7 +32,7 @@ extension Arc {
 
     /// Returns what remains after removing `part` from the start of the arc, or nil if nothing
     /// remains.
-    public func rest(behind part: Arc) -> Arc? {
+    public func rest(after part: Arc) -> Arc? {
         guard part != self, case .positions(_, let last) = self,
             case .positions(_, let end) = part
         else { return nil }

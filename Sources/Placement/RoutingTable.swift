@@ -139,7 +139,7 @@ public struct RoutingTable: Sendable {
     /// The lowest version that is valid in any arc, including the arcs of removed owners that may
     /// come back.
     public var lowestVersion: Version {
-        let former = topology.formerOwners.flatMap(\.holdings).map(\.minVersion)
+        let former = topology.previousOwners.flatMap(\.holdings).map(\.minVersion)
         return (records.map(\.minVersion) + former).min() ?? Version(value: 0)
     }
 
@@ -202,7 +202,7 @@ public struct RoutingTable: Sendable {
     }
 
     /// Returns a copy of the table with a new set of hot keys.
-    public func advised(_ hotSet: HotSet) -> RoutingTable {
+    public func withHotSet(_ hotSet: HotSet) -> RoutingTable {
         var table = self
         table.hotSet = hotSet
         return table

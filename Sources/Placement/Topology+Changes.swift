@@ -116,7 +116,7 @@ extension Topology {
     /// In that case, other nodes' copies of those items stay valid too.
     public func keepsAll(of id: NodeID, in after: Topology) -> Bool {
         guard let index = memberIndex(of: id), let later = after.memberIndex(of: id),
-            members[index].incarnation == after.members[later].incarnation
+            members[index].bootID == after.members[later].bootID
         else { return false }
         let marks = ArcLayout.union(layout.marks, after.layout.marks)
         let owners = owners(of: marks, in: after)
@@ -152,7 +152,7 @@ extension Topology {
         let places = ArcLayout.indices(of: after.members)
         let successors = members.map { member in
             places[member.id].flatMap {
-                after.members[$0].incarnation == member.incarnation ? $0 : nil
+                after.members[$0].bootID == member.bootID ? $0 : nil
             }
         }
         return (
@@ -170,7 +170,7 @@ extension Topology {
             epoch: epoch, ring: ring, members: members, overrides: overrides,
             records: ArcRecord.compact(records, limit: Self.recordLimit), handOffs: handOffs,
             after: self)
-        if !formerOwners.isEmpty { next.forgetFormerOwners() }
+        if !previousOwners.isEmpty { next.forgetPreviousOwners() }
         return next
     }
 }

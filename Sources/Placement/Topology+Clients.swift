@@ -3,21 +3,21 @@
 public import Primitives
 
 /// The IP address of a member that is advertised by a host name.
-public struct ToldAddress: Hashable, Sendable {
+public struct ReportedAddress: Hashable, Sendable {
     /// The maximum length of an address, reached by an IPv6 address with an embedded IPv4 address.
     public static let limitBytes = 45
 
     /// The member's ID.
     public let member: NodeID
     /// The boot ID of the process that reported the address, which may change after a restart.
-    public let life: UInt64
+    public let bootID: UInt64
     /// The numeric address; empty if the member has reported none.
     public let address: String
 
     /// Creates an entry, replacing `address` with an empty string if it is not a numeric address.
-    public init(member: NodeID, life: UInt64, address: String) {
+    public init(member: NodeID, bootID: UInt64, address: String) {
         self.member = member
-        self.life = life
+        self.bootID = bootID
         self.address =
             NodeAddress.isNumeric(address) && address.utf8.count <= Self.limitBytes ? address : ""
     }
@@ -45,13 +45,13 @@ extension NodeAddress {
 /// An entry in the node list that is sent to clients.
 public struct ClientNode: Hashable, Sendable {
     /// The address that the node advertises.
-    public var place: NodeAddress
+    public var advertised: NodeAddress
     /// The numeric address of the host, or the host itself if none is known.
     public var address: String
 
     /// Creates a node.
     public init(_ place: NodeAddress, address: String) {
-        (self.place, self.address) = (place, address)
+        (self.advertised, self.address) = (place, address)
     }
 }
 
@@ -63,8 +63,8 @@ extension Topology {
     public var clientNodes: [ClientNode] { clientNodes(withNear: false) }
 
     private func clientNodes(withNear: Bool) -> [ClientNode] {
-        var told: [NodeID: ToldAddress] = [:]
-        for address in toldAddresses where !address.address.isEmpty {
+        var told: [NodeID: ReportedAddress] = [:]
+        for address in reportedAddresses where !address.address.isEmpty {
             told[address.member] = address
         }
         let listed = members.filter {
@@ -73,7 +73,7 @@ extension Topology {
         return listed.map { member in
             let host = member.client.host
             guard !NodeAddress.isNumeric(host), let known = told[member.id],
-                known.life == member.incarnation
+                known.bootID == member.bootID
             else { return ClientNode(member.client, address: host) }
             return ClientNode(member.client, address: known.address)
         }
@@ -94,9 +94,11 @@ extension Topology {
     /// Returns the topology of the next epoch with these member addresses.
     ///
     /// - Throws: ``PlacementError/epochOutOfRange(epoch:limit:)`` if epochs are exhausted.
-    public func telling(_ addresses: [ToldAddress]) throws(PlacementError) -> Topology {
+    public func withReportedAddresses(_ addresses: [ReportedAddress]) throws(PlacementError)
+        -> Topology
+    {
         var next = try renewed()
-        next.toldAddresses = addresses
+        next.reportedAddresses = addresses
         next.numberClientList(after: self)
         return next
     }
@@ -112,7 +114,7 @@ extension Topology {
     /// does not know which members are near nodes, and it must arrive at the same number.
     mutating func numberClientList(after former: Topology?) {
         guard let former else { return clientListNumber = latestStart }
-        guard former.members != members || former.toldAddresses != toldAddresses,
+        guard former.members != members || former.reportedAddresses != reportedAddresses,
             former.clientNodes(withNear: true) != clientNodes(withNear: true)
         else { return }
         clientListNumber = min(max(former.clientListNumber + 1, latestStart), Self.clientListLimit)
@@ -123,7 +125,7 @@ extension Topology {
 
     /// The time of the latest member start, as a list number; a boot ID is a start time.
     private var latestStart: UInt64 {
-        Self.listNumber(atUnixMilliseconds: members.map(\.incarnation).max() ?? 0)
+        Self.listNumber(atUnixMilliseconds: members.map(\.bootID).max() ?? 0)
     }
 
     /// Converts a time to a list number, which counts half seconds since the start of 2026.
@@ -137,15 +139,15 @@ extension Topology {
     }
 }
 
-// Protobuf encoding; the schema is ToldAddress in proto/topology.proto.
-extension ToldAddress: ProtobufMessage {
-    package static var blank: Self { Self(member: NodeID(0), life: 0, address: "") }
+// Protobuf encoding; the schema is ReportedAddress in proto/topology.proto.
+extension ReportedAddress: ProtobufMessage {
+    package static var blank: Self { Self(member: NodeID(0), bootID: 0, address: "") }
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
-        var (member, life, address) = (member, life, address)
+        var (member, bootID, address) = (member, bootID, address)
         try fields.id(1, &member)
-        try fields.varint(2, &life)
+        try fields.varint(2, &bootID)
         try fields.string(3, &address, limit: Self.limitBytes)
-        if !fields.isWriting { self = Self(member: member, life: life, address: address) }
+        if !fields.isWriting { self = Self(member: member, bootID: bootID, address: address) }
     }
 }

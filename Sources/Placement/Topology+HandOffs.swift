@@ -67,7 +67,7 @@ extension Topology {
     /// This is used when the target will never receive the final changes.
     ///
     /// - Throws: ``PlacementError`` if a limit is exceeded or epochs are exhausted.
-    public func beginningCold(_ id: UInt64) throws(PlacementError) -> Topology? {
+    public func startingEmpty(_ id: UInt64) throws(PlacementError) -> Topology? {
         guard let lost = handOffs.first(where: { $0.id == id && $0.phase == .switched }) else {
             return nil
         }
@@ -154,11 +154,11 @@ extension HandOff {
 
 extension Member {
     fileprivate func isSource(of handOff: HandOff) -> Bool {
-        id == handOff.source && incarnation == handOff.sourceLife
+        id == handOff.source && bootID == handOff.sourceBootID
     }
 
     fileprivate func isTarget(of handOff: HandOff) -> Bool {
-        id == handOff.target && incarnation == handOff.targetLife
+        id == handOff.target && bootID == handOff.targetBootID
     }
 }
 

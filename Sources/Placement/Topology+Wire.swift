@@ -8,7 +8,7 @@ extension Topology {
     public var protobuf: [UInt8] {
         TopologyParts(
             epoch: epoch, ring: ring, members: members, overrides: overrides, records: records,
-            handOffs: handOffs, formerOwners: formerOwners, toldAddresses: toldAddresses,
+            handOffs: handOffs, formerOwners: previousOwners, toldAddresses: reportedAddresses,
             clientListNumber: clientListNumber
         ).protobuf
     }
@@ -42,8 +42,8 @@ private struct TopologyParts: ProtobufMessage {
     var overrides: [Override] = []
     var records: [ArcRecord] = []
     var handOffs: [HandOff] = []
-    var formerOwners: [FormerOwner] = []
-    var toldAddresses: [ToldAddress] = []
+    var formerOwners: [PreviousOwner] = []
+    var toldAddresses: [ReportedAddress] = []
     var clientListNumber: UInt64 = 0
 
     mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
@@ -53,7 +53,7 @@ private struct TopologyParts: ProtobufMessage {
         try fields.parts(4, &overrides, limit: Topology.overrideLimit)
         try fields.parts(5, &records, limit: Topology.recordLimit)
         try fields.parts(6, &handOffs, limit: HashRing.memberLimit)
-        try fields.parts(7, &formerOwners, limit: FormerOwner.limit)
+        try fields.parts(7, &formerOwners, limit: PreviousOwner.limit)
         try fields.parts(8, &toldAddresses, limit: HashRing.memberLimit)
         try fields.varint(9, &clientListNumber)
         try fields.require(2)
@@ -87,13 +87,13 @@ extension NodeAddress: ProtobufMessage {
 // Members and overrides are validated when the topology is built, not while they are decoded.
 extension Member: ProtobufMessage {
     package static var blank: Self {
-        Self(name: "", id: NodeID(0), incarnation: 0, weight: 0, client: .blank, peer: .blank)
+        Self(name: "", id: NodeID(0), bootID: 0, weight: 0, client: .blank, peer: .blank)
     }
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         try fields.id(1, &id)
         try fields.string(2, &name, limit: Self.textLimit)
-        try fields.varint(3, &incarnation)
+        try fields.varint(3, &bootID)
         try fields.int(4, &weight, limit: Self.weightLimit)
         try fields.string(5, &zone, limit: Self.textLimit)
         try fields.part(6, &client)

@@ -27,9 +27,9 @@ public struct Topology: Equatable, Sendable {
     /// The hand-offs in progress, sorted by ID.
     public let handOffs: [HandOff]
     /// The members that were removed and may come back with their items, oldest first.
-    public internal(set) var formerOwners: [FormerOwner]
+    public internal(set) var previousOwners: [PreviousOwner]
     /// The IP addresses of members that advertise host names; either empty or one entry per member.
-    public internal(set) var toldAddresses: [ToldAddress]
+    public internal(set) var reportedAddresses: [ReportedAddress]
     /// The version number of the client node list; see ``clientListNumber(ofCluster:)``.
     public internal(set) var clientListNumber: UInt64
     /// The arcs derived from the fields above, cached because every change and every routing table
@@ -53,14 +53,14 @@ public struct Topology: Equatable, Sendable {
     ///   a limit.
     public init(
         epoch: UInt64, ring: RingSettings, members: [Member], overrides: [Override],
-        records: [ArcRecord], handOffs: [HandOff] = [], formerOwners: [FormerOwner] = [],
-        toldAddresses: [ToldAddress] = [], clientListNumber: UInt64 = 0
+        records: [ArcRecord], handOffs: [HandOff] = [], formerOwners: [PreviousOwner] = [],
+        toldAddresses: [ReportedAddress] = [], clientListNumber: UInt64 = 0
     ) throws(PlacementError) {
         try self.init(
             epoch: epoch, ring: ring, members: members, overrides: overrides, records: records,
             handOffs: handOffs, after: nil)
-        self.formerOwners = formerOwners
-        self.toldAddresses = toldAddresses
+        self.previousOwners = formerOwners
+        self.reportedAddresses = toldAddresses
         self.clientListNumber = min(clientListNumber, Self.clientListLimit)
     }
 
@@ -76,8 +76,8 @@ public struct Topology: Equatable, Sendable {
         self.overrides = overrides.sorted { $0.mark < $1.mark }
         self.records = records.sorted { $0.mark < $1.mark }
         self.handOffs = handOffs.sorted { $0.id < $1.id }
-        formerOwners = former?.formerOwners ?? []
-        toldAddresses = former?.toldAddresses ?? []
+        previousOwners = former?.previousOwners ?? []
+        reportedAddresses = former?.reportedAddresses ?? []
         clientListNumber = former?.clientListNumber ?? 0
         guard (1...Version.epochLimit).contains(epoch) else {
             throw .epochOutOfRange(epoch: epoch, limit: Version.epochLimit)

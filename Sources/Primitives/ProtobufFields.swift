@@ -112,7 +112,7 @@ package struct ProtobufFields {
     }
 
     /// Returns the current field's key if the field has this number, and marks it as decoded.
-    private mutating func take(_ number: Int) -> ProtobufField? {
+    private mutating func claimField(_ number: Int) -> ProtobufField? {
         guard case .reading(let field) = step, field.number == number else { return nil }
         isTaken = true
         known |= 1 << UInt64(number)
@@ -134,7 +134,7 @@ extension ProtobufFields {
         _ number: Int, _ value: inout UInt64
     ) throws(ProtobufError) {
         if isWriting { return writer.varint(value, field: number) }
-        if let field = take(number) { value = try reader.varint(field) }
+        if let field = claimField(number) { value = try reader.varint(field) }
     }
 
     /// Encodes or decodes an optional unsigned integer.
@@ -142,7 +142,7 @@ extension ProtobufFields {
         _ number: Int, _ value: inout UInt64?
     ) throws(ProtobufError) {
         if let value, isWriting { return writer.presentVarint(value, field: number) }
-        if let field = take(number) { value = try reader.varint(field) }
+        if let field = claimField(number) { value = try reader.varint(field) }
     }
 
     /// Encodes or decodes an integer; decoding fails if it exceeds `limit`.
@@ -150,7 +150,7 @@ extension ProtobufFields {
         _ number: Int, _ value: inout some FixedWidthInteger, limit: Int = .max
     ) throws(ProtobufError) {
         if isWriting { return writer.varint(UInt64(value), field: number) }
-        if let field = take(number) { value = .init(try reader.int(field, limit: limit)) }
+        if let field = claimField(number) { value = .init(try reader.int(field, limit: limit)) }
     }
 
     /// Encodes or decodes a count; decoding clamps it to the type's maximum.
@@ -158,7 +158,7 @@ extension ProtobufFields {
         _ number: Int, _ value: inout some FixedWidthInteger
     ) throws(ProtobufError) {
         if isWriting { return writer.varint(UInt64(max(0, value)), field: number) }
-        if let field = take(number) { value = .init(clamping: try reader.varint(field)) }
+        if let field = claimField(number) { value = .init(clamping: try reader.varint(field)) }
     }
 
     /// Encodes or decodes an optional count.
@@ -168,7 +168,7 @@ extension ProtobufFields {
         if let value, isWriting {
             return writer.presentVarint(UInt64(max(0, value)), field: number)
         }
-        if let field = take(number) { value = .init(clamping: try reader.varint(field)) }
+        if let field = claimField(number) { value = .init(clamping: try reader.varint(field)) }
     }
 
     /// Encodes or decodes a signed integer.
@@ -176,7 +176,7 @@ extension ProtobufFields {
         _ number: Int, _ value: inout Int64
     ) throws(ProtobufError) {
         if isWriting { return writer.zigZag(value, field: number) }
-        if let field = take(number) { value = try reader.zigZag(field) }
+        if let field = claimField(number) { value = try reader.zigZag(field) }
     }
 
     /// Encodes or decodes a `fixed64`, which suits numbers that use all their bits.
@@ -184,7 +184,7 @@ extension ProtobufFields {
         _ number: Int, _ value: inout UInt64
     ) throws(ProtobufError) {
         if isWriting { return writer.fixed64(value, field: number) }
-        if let field = take(number) { value = try reader.fixed64(field) }
+        if let field = claimField(number) { value = try reader.fixed64(field) }
     }
 
     /// Encodes or decodes a signed integer as a `fixed64`.
@@ -201,7 +201,7 @@ extension ProtobufFields {
         _ number: Int, _ values: inout [UInt64], limit: Int
     ) throws(ProtobufError) {
         if isWriting { return writer.packedFixed64(values, field: number) }
-        if let field = take(number) {
+        if let field = claimField(number) {
             try reader.fixed64s(field, into: &values, limit: limit)
         }
     }
@@ -209,7 +209,7 @@ extension ProtobufFields {
     /// Encodes or decodes a Boolean.
     package mutating func bool(_ number: Int, _ value: inout Bool) throws(ProtobufError) {
         if isWriting { return writer.bool(value, field: number) }
-        if let field = take(number) { value = try reader.bool(field) }
+        if let field = claimField(number) { value = try reader.bool(field) }
     }
 
     /// Encodes or decodes an enumeration; decoding fails for a case that this release does not
@@ -218,7 +218,7 @@ extension ProtobufFields {
         _ number: Int, _ value: inout Code
     ) throws(ProtobufError) where Code.RawValue == UInt8 {
         if isWriting { return writer.varint(UInt64(value.rawValue), field: number) }
-        guard let field = take(number) else { return }
+        guard let field = claimField(number) else { return }
         let found = try reader.varint(field)
         guard let code = UInt8(exactly: found).flatMap({ Code(rawValue: $0) }) else {
             throw .outOfRange(field: number, value: found, offset: reader.offset)
@@ -234,7 +234,7 @@ extension ProtobufFields {
     /// Encodes or decodes an optional node ID.
     package mutating func id(_ number: Int, _ value: inout NodeID?) throws(ProtobufError) {
         if let value, isWriting { return writer.presentFixed64(value.value, field: number) }
-        if let field = take(number) { value = NodeID(try reader.fixed64(field)) }
+        if let field = claimField(number) { value = NodeID(try reader.fixed64(field)) }
     }
 
     /// Encodes or decodes a list of at most `limit` node IDs.
@@ -255,7 +255,7 @@ extension ProtobufFields {
         _ number: Int, _ value: inout [UInt8], limit: Int
     ) throws(ProtobufError) {
         if isWriting { return writer.bytes(value, field: number) }
-        if let field = take(number) { value = try reader.bytes(field, limit: limit) }
+        if let field = claimField(number) { value = try reader.bytes(field, limit: limit) }
     }
 
     /// Encodes or decodes an optional byte string.
@@ -263,7 +263,7 @@ extension ProtobufFields {
         _ number: Int, _ value: inout [UInt8]?, limit: Int
     ) throws(ProtobufError) {
         if let value, isWriting { return writer.presentBytes(value, field: number) }
-        if let field = take(number) { value = try reader.bytes(field, limit: limit) }
+        if let field = claimField(number) { value = try reader.bytes(field, limit: limit) }
     }
 
     /// Encodes or decodes a list of at most `limit` byte strings, each at most `length` bytes long.
@@ -271,7 +271,7 @@ extension ProtobufFields {
         _ number: Int, _ values: inout [[UInt8]], limit: Int, length: Int
     ) throws(ProtobufError) {
         if isWriting { for value in values { writer.presentBytes(value, field: number) } }
-        guard let field = take(number) else { return }
+        guard let field = claimField(number) else { return }
         try reader.expectRoom(in: values.count, limit: limit, field)
         values.append(try reader.bytes(field, limit: length))
     }
@@ -281,7 +281,7 @@ extension ProtobufFields {
         _ number: Int, _ value: inout String, limit: Int
     ) throws(ProtobufError) {
         if isWriting { return writer.string(value, field: number) }
-        if let field = take(number) { value = try reader.string(field, limit: limit) }
+        if let field = claimField(number) { value = try reader.string(field, limit: limit) }
     }
 
     /// Encodes or decodes a nested message.
@@ -289,7 +289,7 @@ extension ProtobufFields {
         _ number: Int, _ value: inout some ProtobufPart
     ) throws(ProtobufError) {
         if isWriting { return writer.part(value, field: number) }
-        if let field = take(number) { value = try reader.part(field) }
+        if let field = claimField(number) { value = try reader.part(field) }
     }
 
     /// Encodes or decodes an optional nested message.
@@ -297,7 +297,7 @@ extension ProtobufFields {
         _ number: Int, _ value: inout (some ProtobufPart)?
     ) throws(ProtobufError) {
         if let value, isWriting { return writer.part(value, field: number) }
-        if let field = take(number) { value = .some(try reader.part(field)) }
+        if let field = claimField(number) { value = .some(try reader.part(field)) }
     }
 
     /// Encodes or decodes a list of at most `limit` nested messages.
@@ -305,7 +305,7 @@ extension ProtobufFields {
         _ number: Int, _ values: inout [Part], limit: Int
     ) throws(ProtobufError) {
         if isWriting { for value in values { writer.part(value, field: number) } }
-        guard let field = take(number) else { return }
+        guard let field = claimField(number) else { return }
         try reader.expectRoom(in: values.count, limit: limit, field)
         values.append(try reader.part(field))
     }

@@ -76,7 +76,7 @@ extension RaftInstance {
     }
 
     /// A confirmed read that waits for this server to apply its index.
-    struct RipeningRead: Sendable {
+    struct ConfirmedRead: Sendable {
         let ticket: UInt64
         let index: LogIndex
         let deadline: Instant

@@ -20,7 +20,7 @@ extension RaftInstance {
         for index in first...reached {
             leadership?.uncommittedBytes -= log.entry(at: index)?.weight ?? 0
         }
-        nameReads(at: now, &effects)
+        assignReadIndexes(at: now, &effects)
         // Tells followers at once, so that they apply the entries before the next heartbeat.
         sendAppends(evenEmpty: true, at: now, &effects)
         leaveIfRemoved(at: now, &effects)

@@ -5,7 +5,7 @@ import Primitives
 
 extension RaftInstance {
     /// Returns the members after `change`, or the reason why the leader must not append it now.
-    func judge(_ change: MembershipChange) -> Result<Configuration, Rejection> {
+    func validate(_ change: MembershipChange) -> Result<Configuration, Rejection> {
         guard let leading = leadership else { return .failure(.notLeader) }
         // Otherwise, uncommitted changes from two different terms could produce disjoint
         // majorities.
@@ -34,7 +34,7 @@ extension RaftInstance {
         _ first: NodeID, _ second: NodeID, at now: Instant, _ effects: inout [Effect]
     ) -> ProposalOutcome {
         for learner in [first, second] {
-            if case .failure(let reason) = judge(.promote(learner)) { return .rejected(reason) }
+            if case .failure(let reason) = validate(.promote(learner)) { return .rejected(reason) }
         }
         guard configuration.voters == [id],
             let members = configuration.applying(.promote(first))?.applying(.promote(second))

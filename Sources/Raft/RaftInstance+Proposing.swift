@@ -43,7 +43,7 @@ extension RaftInstance {
             else { return .rejected(.busy) }
             payload = .command(bytes)
         case .change(let change):
-            switch judge(change) {
+            switch validate(change) {
             case .failure(let reason): return .rejected(reason)
             case .success(let members): payload = .configuration(members)
             }
@@ -71,7 +71,7 @@ extension RaftInstance {
             guard let index else {
                 return effects.append(.readFailed(ticket: ticket, .notLeader))
             }
-            ripen(ticket, index, at: now, &effects)
+            answerWhenApplied(ticket, index, at: now, &effects)
         default: break
         }
     }

@@ -56,7 +56,7 @@ extension RaftInstance {
     }
 
     /// Sets the index of reads that came before this term's first entry was committed.
-    mutating func nameReads(at now: Instant, _ effects: inout [Effect]) {
+    mutating func assignReadIndexes(at now: Instant, _ effects: inout [Effect]) {
         guard let leading = leadership, commitIndex >= leading.firstIndex else { return }
         for position in leading.reads.indices where leading.reads[position].index == nil {
             leadership?.reads[position].index = commitIndex
@@ -68,7 +68,7 @@ extension RaftInstance {
         _ asker: PendingRead.Asker, _ index: LogIndex, at now: Instant, _ effects: inout [Effect]
     ) {
         switch asker {
-        case .local(let ticket): ripen(ticket, index, at: now, &effects)
+        case .local(let ticket): answerWhenApplied(ticket, index, at: now, &effects)
         case .remote(let node, let request):
             send(.readResponse(request, index: index), to: node, &effects)
         }
@@ -91,14 +91,14 @@ extension RaftInstance {
     }
 
     /// Answers a read once the entry at its index is applied here.
-    mutating func ripen(
+    mutating func answerWhenApplied(
         _ ticket: UInt64, _ index: LogIndex, at now: Instant, _ effects: inout [Effect]
     ) {
         guard ripeningReads.count < settings.readLimit else {
             return effects.append(.readFailed(ticket: ticket, .busy))
         }
         ripeningReads.append(
-            RipeningRead(
+            ConfirmedRead(
                 ticket: ticket, index: index,
                 deadline: now.advanced(by: .milliseconds(settings.forwardMilliseconds))))
     }

@@ -177,7 +177,7 @@ extension RaftInstance {
         guard let peer = leadership?.peers[position], lastIndex < peer.match,
             configuration.learners.contains(peer.id)
         else { return false }
-        leadership?.peers[position] = peer.begunAnew(from: lastIndex + 1, at: now)
+        leadership?.peers[position] = peer.reset(from: lastIndex + 1, at: now)
         return true
     }
 
@@ -190,13 +190,13 @@ extension RaftInstance {
             let position = leadership?.position(of: peer),
             let known = leadership?.peers[position]
         else { return }
-        leadership?.peers[position] = known.begunAnew(from: known.match + 1, at: now)
+        leadership?.peers[position] = known.reset(from: known.match + 1, at: now)
     }
 }
 
 extension RaftInstance.Progress {
     /// Returns this peer's progress reset to an unknown log, probing at the entry before `next`.
-    fileprivate func begunAnew(from next: RaftInstance.LogIndex, at now: Instant) -> Self {
+    fileprivate func reset(from next: RaftInstance.LogIndex, at now: Instant) -> Self {
         var fresh = Self(id: id, next: next, at: now)
         fresh.round = round
         return fresh

@@ -78,7 +78,7 @@ extension RaftInstance {
         toPeerAt position: Int, at now: Instant, _ effects: inout [Effect]
     ) {
         guard let peer = leadership?.peers[position], case .installing(let transfer) = peer.mode,
-            now >= transfer.sentAt.advanced(by: settings.chunkPatience)
+            now >= transfer.sentAt.advanced(by: settings.chunkTimeout)
         else { return }
         sendAgain(transfer, toPeerAt: position, at: now, &effects)
     }

@@ -156,7 +156,7 @@ public struct RaftInstance: Sendable {
     let session: UInt64
     var nextSequence: UInt64 = 1
     /// Reads that wait until the entry at their index is applied.
-    var ripeningReads: [RipeningRead] = []
+    var ripeningReads: [ConfirmedRead] = []
     /// The applied index at which a snapshot was last requested.
     var snapshotAskedAt: LogIndex
 

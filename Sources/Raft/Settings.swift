@@ -134,6 +134,6 @@ extension RaftInstance {
         }
 
         /// The time after which an unanswered chunk of a snapshot is sent again.
-        var chunkPatience: Duration { .milliseconds(4 * heartbeatMilliseconds) }
+        var chunkTimeout: Duration { .milliseconds(4 * heartbeatMilliseconds) }
     }
 }

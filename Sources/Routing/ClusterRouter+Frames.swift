@@ -34,7 +34,7 @@ extension ClusterRouter {
                 tell(effects)
             default:
                 if let request = try forwarder.receive(frame, payload, over: link, at: heardAt) {
-                    fills.take(
+                    fills.handleReply(
                         PeerReply(payload), to: request, frame.identifier, from: node, &forwarder)
                 }
             }
@@ -59,7 +59,7 @@ extension ClusterRouter {
         for message in answers {
             let (sender, time) = (message.sender, now.instant)
             switch message.body {
-            case .lease(let lease): host.useLeases(of: sender) { _ = $0.take(lease, from: sender) }
+            case .lease(let lease): host.useLeases(of: sender) { _ = $0.apply(lease, from: sender) }
             case .copy(let copy): copies.store(copy, at: now)
             case .acknowledged(let copy):
                 if deferred.acknowledge(copy, by: sender) { runQueue(copy.hash) }
@@ -68,11 +68,11 @@ extension ClusterRouter {
                     sessions.forgotten(session, by: sender)
                     return sessions.isRecallDone(at: time)
                 }
-                if isDone { host.tell(.copiesRecalled) }
+                if isDone { host.notify(.copiesRecalled) }
             case .fillOver(let hash, wasHeld: true): fills.endings.note(hash)
             case .fillOver(let hash, wasHeld: false): fills.reads.leaseIsUnknown(hash, at: time)
             // Only a node with hot key detection disabled replies directly on the link.
-            case .account: _ = host.take(message)
+            case .account: _ = host.handle(message)
             default: break
             }
         }
@@ -82,7 +82,7 @@ extension ClusterRouter {
     // MARK: Messages on incoming links
 
     /// Handles a coherence or hand-off message from another node, and appends the reply.
-    public mutating func take(
+    public mutating func handleMessage(
         _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, of node: NodeID,
         over connection: ConnectionNumber, answer output: inout ByteWriter
     ) throws(PeerFrameError) {
@@ -125,7 +125,7 @@ extension ClusterRouter {
         case .fillGivenUp(let hash, let request):
             fills.release(hash, of: connection, request: request, at: time)
             return nil
-        default: return host.take(message)
+        default: return host.handle(message)
         }
     }
 
@@ -196,7 +196,7 @@ extension ClusterRouter {
     // MARK: Other event loops
 
     /// Handles a message from another event loop.
-    public mutating func take(_ mail: RouterMail) {
+    public mutating func handleMail(_ mail: RouterMail) {
         switch mail {
         case .results(let results): for result in results { complete(result) }
         case .fillOver(let hash): fills.endings.note(hash)
@@ -213,7 +213,7 @@ extension ClusterRouter {
         }
         for loop in Set(results.compactMap(\.loop)).sorted() {
             let mail = RouterMail.results(results.filter { $0.loop == loop })
-            if loop == host.loop { take(mail) } else { host.tell(.mail(mail, loop: loop)) }
+            if loop == host.loop { handleMail(mail) } else { host.notify(.mail(mail, loop: loop)) }
         }
     }
 

@@ -35,7 +35,7 @@ public struct ClusterRouter: ~Copyable {
 
     let host: any RouterHost
     /// The node's boot ID.
-    private let life: UInt64
+    private let bootID: UInt64
     /// Decides where each key is served, or nil if the node is standalone or has not joined a
     /// cluster yet.
     ///
@@ -61,15 +61,15 @@ public struct ClusterRouter: ~Copyable {
     /// - Parameters:
     ///   - host: The event loop's access to its node.
     ///   - id: The node's ID.
-    ///   - life: The node's boot ID.
+    ///   - bootID: The node's boot ID.
     ///   - balance: How to choose among the nodes that can answer a read.
     ///   - parser: Parses the commands that other nodes refuse and send back.
     public init(
-        _ host: any RouterHost, id: NodeID, life: UInt64, balance: ReadBalance = .twoChoices,
+        _ host: any RouterHost, id: NodeID, bootID: UInt64, balance: ReadBalance = .twoChoices,
         parser: RequestParser = RequestParser()
     ) {
         self.host = host
-        self.life = life
+        self.bootID = bootID
         forwarder = Forwarder(of: id, parser: parser)
         copies = CopyKeeper(host, balance)
         deferred = DeferredCommands(host)
@@ -155,7 +155,7 @@ public struct ClusterRouter: ~Copyable {
         }
         if fills.waitMilliseconds != nil { fills.finishTurn(at: now, hasRoom: hasRoom, &forwarder) }
         guard gate != nil else { return }
-        copies.renewLeases(life: life, &forwarder)
+        copies.renewLeases(bootID: bootID, &forwarder)
         forwarder.resend()
         if slowed.isActive { slowed.release(&forwarder) }
         if handOffs.isActive { handOffs.drive(host, forwarder) }
@@ -195,7 +195,7 @@ public struct ClusterRouter: ~Copyable {
     public mutating func install(_ next: ServeGate, _ own: OwnHandOffs, _ flushes: ClusterFlushes) {
         var areCopied = false
         host.forEach(of: host.loop, among: host.loops) { if $0.learn(flushes) { areCopied = true } }
-        if areCopied { host.tell(.flushedCopies) }
+        if areCopied { host.notify(.flushedCopies) }
         guard next.table.epoch != forwarder.epoch else { return }
         forwarder.install(next.table)
         line.resize(to: next.table.topology.members.count)
@@ -233,6 +233,6 @@ public struct ClusterRouter: ~Copyable {
     }
 
     func tell(_ effects: [LoopHandOffs.Effect]) {
-        for effect in effects { host.tell(.handOff(effect)) }
+        for effect in effects { host.notify(.handOff(effect)) }
     }
 }

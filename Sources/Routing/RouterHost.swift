@@ -54,14 +54,14 @@ public protocol RouterHost: AnyObject, ShardSet, SharedHandOffProgress {
     ) -> (result: CommandResult, isRetrieval: Bool)
 
     /// Handles another node's message about hot keys or load, and returns the reply, if any.
-    func take(_ message: CoherenceMessage) -> CoherenceMessage.Body?
+    func handle(_ message: CoherenceMessage) -> CoherenceMessage.Body?
 
     /// Delivers a notification synchronously.
-    func tell(_ news: RouterNews)
+    func notify(_ news: RouterEvent)
 }
 
 /// A notification from a router to the rest of its node.
-public enum RouterNews: Sendable {
+public enum RouterEvent: Sendable {
     /// A message to deliver to another event loop.
     case mail(RouterMail, loop: Int)
     /// A hand-off has produced an effect.

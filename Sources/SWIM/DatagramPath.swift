@@ -10,23 +10,23 @@ struct DatagramPath: Equatable, Sendable {
     /// warned.
     ///
     /// With 10 % packet loss, this happens by chance about once an hour.
-    static let patience = 5
+    static let lossLimit = 5
 
     /// The sequence number of the last datagram ping, or nil once it has been acked.
     private var pending: UInt64?
     private var isHeardOverStream = false
-    /// The number of consecutive lost pings, capped at ``patience``.
+    /// The number of consecutive lost pings, capped at ``lossLimit``.
     private(set) var losses = 0
 
     /// True if messages to the member should also be sent over a stream.
-    var isDoubted: Bool { losses > 0 }
+    var isLossy: Bool { losses > 0 }
     /// True if the path seems to lose all datagrams.
-    var isBlocked: Bool { losses == Self.patience }
+    var isBlocked: Bool { losses == Self.lossLimit }
 
     /// Records a new ping, and counts the previous ping as lost if it was answered only over a
     /// stream.
     mutating func pinged(_ sequence: UInt64) {
-        if pending != nil, isHeardOverStream { losses = min(losses + 1, Self.patience) }
+        if pending != nil, isHeardOverStream { losses = min(losses + 1, Self.lossLimit) }
         pending = sequence
         isHeardOverStream = false
     }

@@ -29,7 +29,7 @@ struct LocalHealth: Equatable, Sendable {
         self.limit = limit
     }
 
-    mutating func note(_ event: Event) {
+    mutating func record(_ event: Event) {
         let change = event == .probeSucceeded ? -1 : 1
         score = min(max(score + change, 0), limit - 1)
     }

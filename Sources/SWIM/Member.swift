@@ -12,7 +12,7 @@ extension SWIMInstance {
         /// The boot ID of the member's process.
         ///
         /// A restarted process has a higher boot ID and inherits no membership state.
-        public internal(set) var life: UInt64
+        public internal(set) var bootID: UInt64
         /// The member's status, as far as the local member knows.
         public internal(set) var status: Status
         /// The metadata that the member has published.
@@ -51,30 +51,30 @@ extension SWIMInstance {
         /// An incarnation of one process.
         struct Claim: Comparable, Sendable {
             var incarnation: UInt64
-            var life: UInt64
+            var bootID: UInt64
 
             static func < (lhs: Self, rhs: Self) -> Bool {
-                (lhs.incarnation, lhs.life) < (rhs.incarnation, rhs.life)
+                (lhs.incarnation, lhs.bootID) < (rhs.incarnation, rhs.bootID)
             }
         }
 
         init(
-            id: NodeID, incarnation: UInt64, life: UInt64, status: Status = .alive,
+            id: NodeID, incarnation: UInt64, bootID: UInt64, status: Status = .alive,
             metadata: Metadata, since: Instant
         ) {
             self.id = id
             self.incarnation = incarnation
-            self.life = life
+            self.bootID = bootID
             self.status = status
             self.metadata = metadata
             textBytes = metadata.textBytes
             self.since = since
-            metadataClaim = Claim(incarnation: incarnation, life: life)
+            metadataClaim = Claim(incarnation: incarnation, bootID: bootID)
         }
 
         /// The rank that an update about the member must exceed to be accepted.
         public var precedence: Precedence {
-            Precedence(incarnation: incarnation, status: status, life: life)
+            Precedence(incarnation: incarnation, status: status, bootID: bootID)
         }
 
         /// The members whose probes of this member failed, up to the number that shortens the
@@ -96,10 +96,11 @@ extension SWIMInstance {
 
         /// Returns an update about the member, omitting the metadata to save space unless it is
         /// needed.
-        func update(withFacts: Bool) -> Update {
+        func update(withMetadata: Bool) -> Update {
             Update(
-                id: id, incarnation: incarnation, life: life, status: status, accusers: accusers,
-                metadata: withFacts || status == .alive ? metadata : nil)
+                id: id, incarnation: incarnation, bootID: bootID, status: status,
+                accusers: accusers,
+                metadata: withMetadata || status == .alive ? metadata : nil)
         }
     }
 }

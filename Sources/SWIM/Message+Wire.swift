@@ -9,7 +9,7 @@ extension SWIMInstance.Message {
         writer.varint(UInt64(SWIMInstance.WireLimits.version), field: 1)
         writer.varint(UInt64(SWIMInstance.WireLimits.version), field: 2)
         writer.fixed64(sender.value, field: 3)
-        writer.varint(life, field: 4)
+        writer.varint(bootID, field: 4)
         writer.fixed64(cluster, field: 5)
         writer.varint(UInt64(stored), field: 6)
         body.write(&writer)
@@ -29,12 +29,12 @@ extension SWIMInstance.Message {
         }
         var reader = ProtobufReader(bytes)
         var body: SWIMInstance.Body?
-        self.init(sender: NodeID(0), life: 0, body: .gossip)
+        self.init(sender: NodeID(0), bootID: 0, body: .gossip)
         while let field = try reader.nextField() {
             switch field.number {
             case 2: _ = try reader.int(field, limit: SWIMInstance.WireLimits.version)
             case 3: sender = NodeID(try reader.fixed64(field))
-            case 4: life = try reader.varint(field)
+            case 4: bootID = try reader.varint(field)
             case 5: cluster = try reader.fixed64(field)
             case 6: stored = UInt32(try reader.int(field, limit: Int(UInt32.max)))
             case 7...14:
@@ -93,7 +93,7 @@ extension SWIMInstance.Body {
         case .gossip: writer.message(field: 11) { _ in }
         case .pushPullRequest: writer.message(field: 12) { _ in }
         case .pushPullResponse: writer.message(field: 13) { _ in }
-        case .nameTaken(let life): writer.message(field: 14) { $0.varint(life, field: 1) }
+        case .nameTaken(let bootID): writer.message(field: 14) { $0.varint(bootID, field: 1) }
         }
     }
 
@@ -121,7 +121,7 @@ extension SWIMInstance.Body {
         case 12 where sequence != 0: self = .streamPing(sequence: sequence, target: target)
         case 12: self = .pushPullRequest
         case 13: self = .pushPullResponse
-        default: self = .nameTaken(life: sequence)
+        default: self = .nameTaken(bootID: sequence)
         }
     }
 }

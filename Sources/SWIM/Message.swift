@@ -11,7 +11,7 @@ extension SWIMInstance {
         /// The sender's ID.
         public var sender: NodeID
         /// The sender's boot ID.
-        public var life: UInt64
+        public var bootID: UInt64
         /// The sender's cluster ID, or 0 if the sender does not know it yet.
         public var cluster: UInt64
         /// The amount of data that the sender stores, in a unit chosen by the caller.
@@ -25,11 +25,11 @@ extension SWIMInstance {
 
         /// Creates a message.
         public init(
-            sender: NodeID, life: UInt64, cluster: UInt64 = 0, stored: UInt32 = 0, body: Body,
+            sender: NodeID, bootID: UInt64, cluster: UInt64 = 0, stored: UInt32 = 0, body: Body,
             updates: [Update] = []
         ) {
             self.sender = sender
-            self.life = life
+            self.bootID = bootID
             self.cluster = cluster
             self.stored = stored
             self.body = body
@@ -56,11 +56,11 @@ extension SWIMInstance {
         case pushPullRequest
         /// Answers ``pushPullRequest`` with the sender's full member list.
         case pushPullResponse
-        /// Tells the process with boot ID `life` to stop, because an earlier process with the same
+        /// Tells the process with `bootID` to stop, because an earlier process with the same
         /// name is still running.
         ///
         /// The boot ID ensures that a delayed or duplicated message cannot stop a later process.
-        case nameTaken(life: UInt64)
+        case nameTaken(bootID: UInt64)
     }
 }
 

@@ -7,7 +7,7 @@ extension SWIMInstance {
     /// Creates a message from this member, without adding queued updates.
     func message(_ body: Body, updates: [Update] = []) -> Message {
         Message(
-            sender: id, life: myself.life, cluster: cluster, stored: myself.stored, body: body,
+            sender: id, bootID: myself.bootID, cluster: cluster, stored: myself.stored, body: body,
             updates: updates)
     }
 
@@ -26,31 +26,33 @@ extension SWIMInstance {
     ) {
         var updates = first
         if let index = index(of: receiver), members[index].status != .alive,
-            !isKeptBack(members[index])
+            !isAccusationWithheld(members[index])
         {
-            updates.append(members[index].update(withFacts: false))
+            updates.append(members[index].update(withMetadata: false))
         }
         var room = settings.datagramLimitBytes - settings.envelopeBytes - body.datagramBytesBound
         for update in updates { room -= update.wireBytesBound }
-        takeNews(room: room, for: receiver, into: &updates)
+        appendUpdates(room: room, for: receiver, into: &updates)
         let message = message(body, updates: updates)
         effects.append(isStream ? .sendStream(message, to: address) : .send(message, to: address))
     }
 
     /// Appends as many queued updates as fit in `room` bytes.
-    private mutating func takeNews(room: Int, for receiver: NodeID, into updates: inout [Update]) {
-        guard !news.isEmpty else { return }
+    private mutating func appendUpdates(
+        room: Int, for receiver: NodeID, into updates: inout [Update]
+    ) {
+        guard !gossipQueue.isEmpty else { return }
         var room = room
         var sent: [Int] = []
         var dropped: [Int] = []
         var misfits = 0
-        for position in news.entries.indices {
+        for position in gossipQueue.entries.indices {
             if sent.count == Self.updatesPerDatagram || misfits == Self.misfitLimit { break }
-            let subject = news.entries[position].id
+            let subject = gossipQueue.entries[position].id
             guard subject != receiver, !updates.contains(where: { $0.id == subject }) else {
                 continue
             }
-            guard isTellable(subject) else {
+            guard mayGossip(subject) else {
                 dropped.append(position)
                 continue
             }
@@ -63,7 +65,7 @@ extension SWIMInstance {
             sent.append(position)
         }
         if sent.isEmpty && dropped.isEmpty { return }
-        news.settle(sent: sent, dropped: dropped, limit: retransmitLimit)
+        gossipQueue.settle(sent: sent, dropped: dropped, limit: retransmitLimit)
     }
 
     /// The maximum number of updates per datagram, which is about the number of accusations that
@@ -84,9 +86,11 @@ extension SWIMInstance {
     /// A member that suspects most of the cluster has probably lost its own link, so it sends each
     /// accusation only to the accused. Gossiping the accusations after the link recovers would make
     /// every member refute at once, and false death reports would be believed.
-    private func isTellable(_ subject: NodeID) -> Bool {
+    private func mayGossip(_ subject: NodeID) -> Bool {
         if subject == id { return true }
-        guard let index = index(of: subject), !isKeptBack(members[index]) else { return false }
+        guard let index = index(of: subject), !isAccusationWithheld(members[index]) else {
+            return false
+        }
         guard isFrozen else { return true }
         let status = members[index].status
         return status != .suspect && status != .dead
@@ -95,12 +99,12 @@ extension SWIMInstance {
     /// Returns the update about `subject` if it fits in `room` bytes.
     private func update(about subject: NodeID, room: Int) -> Update? {
         if subject == id {
-            let update = myself.update(withFacts: true)
+            let update = myself.update(withMetadata: true)
             return update.wireBytesBound <= room ? update : nil
         }
         guard room >= Update.wireBytesMinimum, let index = index(of: subject) else { return nil }
         if members[index].status == .alive, members[index].textBytes > room { return nil }
-        let update = members[index].update(withFacts: false)
+        let update = members[index].update(withMetadata: false)
         return update.wireBytesBound <= room ? update : nil
     }
 
@@ -108,7 +112,7 @@ extension SWIMInstance {
     mutating func gossipIfDue(at now: Instant, _ effects: inout [Effect]) {
         guard now >= gossipAt else { return }
         gossipAt = now.advanced(by: settings.gossipInterval)
-        guard !news.isEmpty, isServing || phase != .member else { return }
+        guard !gossipQueue.isEmpty, isServing || phase != .member else { return }
         var targets: [NodeID] = []
         for _ in 0..<min(settings.gossipFanOut, liveCount) {
             guard let target = nextInGossipOrder() else { break }
@@ -119,7 +123,7 @@ extension SWIMInstance {
             let before = effects.count
             send(
                 .gossip, to: member.id, at: member.metadata.peer,
-                isStream: member.datagrams.isDoubted, &effects)
+                isStream: member.datagrams.isLossy, &effects)
             // Drop the message if it is only about the receiver, since pings carry that update.
             switch effects[before] {
             case .send(let message, _), .sendStream(let message, _):
@@ -148,8 +152,8 @@ extension SWIMInstance {
     mutating func reconnectIfDue(at now: Instant, _ effects: inout [Effect]) {
         guard now >= reconnectAt else { return }
         reconnectAt = now.advanced(by: settings.reconnectInterval)
-        guard mayJudge else { return }
-        askStrangeSeed(at: now, &effects)
+        guard mayProbe else { return }
+        contactUnknownSeed(at: now, &effects)
         // Every live member runs this code, so a random draw keeps the total ping rate per dead
         // member constant.
         let wanted = deadCount * settings.caretakers
@@ -177,7 +181,7 @@ extension SWIMInstance {
     /// code, so a random draw keeps the total rate constant. The backoff is needed because a seed
     /// may never match a known address: it may be an alias of a member's address, or be gone for
     /// good.
-    private mutating func askStrangeSeed(at now: Instant, _ effects: inout [Effect]) {
+    private mutating func contactUnknownSeed(at now: Instant, _ effects: inout [Effect]) {
         guard now >= strangersAt, !isJoining else { return }
         let strangers = seeds.filter { seed in
             !members.contains { $0.status.isLive && $0.metadata.peer == seed }

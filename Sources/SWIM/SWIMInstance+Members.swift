@@ -19,11 +19,11 @@ extension SWIMInstance {
         if members.count == settings.memberLimit - 1, !forgetOldestDead(&effects) { return }
         let index = insertionIndex(of: member.id)
         members.insert(member, at: index)
-        noteSuspicion(at: index)
+        updateSuspicionDeadline(at: index)
         count(member.status, 1)
         addToRounds(member.id)
         resetStrangers()
-        news.add(member.id)
+        gossipQueue.add(member.id)
         effects.append(.memberChanged(member))
     }
 
@@ -40,19 +40,19 @@ extension SWIMInstance {
         let before = members[index].status
         count(before, -1)
         members[index].incarnation = precedence.incarnation
-        members[index].life = precedence.life
+        members[index].bootID = precedence.bootID
         members[index].status = precedence.status
         if let deadline = members[index].suspicion?.deadline, deadline == suspicionsDue {
             suspicionsDue = nil
         }
         members[index].suspicion = suspicion
-        noteSuspicion(at: index)
+        updateSuspicionDeadline(at: index)
         count(precedence.status, 1)
         if precedence.status != before {
             members[index].since = now
             statusChanged(from: before, at: index, now: now)
         }
-        news.add(members[index].id)
+        gossipQueue.add(members[index].id)
         effects.append(.memberChanged(members[index]))
     }
 
@@ -155,7 +155,7 @@ extension SWIMInstance {
         let id = members[index].id
         count(members[index].status, -1)
         members.remove(at: index)
-        news.remove(id)
+        gossipQueue.remove(id)
         effects.append(.memberForgotten(id))
     }
 
@@ -163,7 +163,7 @@ extension SWIMInstance {
     static var housekeepingInterval: Duration { .seconds(1) }
 
     /// Removes members that died long ago, and ends expired trial periods.
-    mutating func keepHouseIfDue(at now: Instant, _ effects: inout [Effect]) {
+    mutating func runHousekeepingIfDue(at now: Instant, _ effects: inout [Effect]) {
         guard now >= housekeepingAt else { return }
         housekeepingAt = now.advanced(by: Self.housekeepingInterval)
         for index in members.indices.reversed() {

@@ -5,11 +5,11 @@ import Primitives
 extension SWIMInstance {
     /// Merges one update.
     mutating func apply(_ update: Update, at now: Instant, _ effects: inout [Effect]) {
-        guard update.id != id else { return hearOfMyself(update, at: now, &effects) }
+        guard update.id != id else { return handleUpdateAboutSelf(update, at: now, &effects) }
         guard let index = index(of: update.id) else {
             return meet(update, at: now, &effects)
         }
-        let isNewFact = takeFacts(update, at: index)
+        let isNewFact = mergeMetadata(update, at: index)
         if update.precedence > members[index].precedence {
             let wasLive = members[index].status.isLive
             let suspicion =
@@ -31,7 +31,7 @@ extension SWIMInstance {
     private mutating func meet(_ update: Update, at now: Instant, _ effects: inout [Effect]) {
         guard update.status.isLive, let metadata = update.metadata else { return }
         var member = Member(
-            id: update.id, incarnation: update.incarnation, life: update.life,
+            id: update.id, incarnation: update.incarnation, bootID: update.bootID,
             status: update.status, metadata: metadata, since: now)
         if update.status == .suspect {
             member.suspicion = suspicion(by: update.accusers, at: now)
@@ -44,8 +44,8 @@ extension SWIMInstance {
     ///
     /// This is separate from the status, because a new status can arrive before the matching
     /// metadata.
-    private mutating func takeFacts(_ update: Update, at index: Int) -> Bool {
-        let claim = Member.Claim(incarnation: update.incarnation, life: update.life)
+    private mutating func mergeMetadata(_ update: Update, at index: Int) -> Bool {
+        let claim = Member.Claim(incarnation: update.incarnation, bootID: update.bootID)
         guard let metadata = update.metadata, claim >= members[index].metadataClaim else {
             return false
         }
@@ -74,26 +74,26 @@ extension SWIMInstance {
         at index: Int, now: Instant, _ effects: inout [Effect]
     ) {
         let dice = Int.random(in: 0..<clusterSize, using: &random)
-        guard now >= bridgeAt, mayJudge, dice < settings.caretakers else { return }
+        guard now >= bridgeAt, mayProbe, dice < settings.caretakers else { return }
         bridgeAt = now.advanced(by: .seconds(1))
         sendPushPull(.pushPullRequest, to: members[index].metadata.peer, &effects)
     }
 
     /// Handles an update about this member, refuting it with a higher incarnation if it outranks
     /// the member's own state.
-    private mutating func hearOfMyself(
+    private mutating func handleUpdateAboutSelf(
         _ update: Update, at now: Instant, _ effects: inout [Effect]
     ) {
-        if update.life != myself.life { hearOfNamesake(update, at: now, &effects) }
+        if update.bootID != myself.bootID { handleNameConflict(update, at: now, &effects) }
         guard update.precedence > myself.precedence, phase == .member else {
-            return repeatMyself(to: update)
+            return repeatRefutation(to: update)
         }
         guard isServing else {
             unansweredAccusation = max(update.incarnation, unansweredAccusation ?? 0)
             return
         }
         // An update about an earlier process with this name does not count against our health.
-        if update.life == myself.life, update.status != .alive { health.note(.refuted) }
+        if update.bootID == myself.bootID, update.status != .alive { health.record(.refuted) }
         raiseIncarnation(above: update.incarnation, &effects)
     }
 
@@ -101,11 +101,11 @@ extension SWIMInstance {
     ///
     /// A member that repeats an already refuted accusation has missed the refutation, perhaps
     /// because no messages got through while it was being gossiped.
-    private mutating func repeatMyself(to update: Update) {
+    private mutating func repeatRefutation(to update: Update) {
         guard update.status == .suspect || update.status == .dead, phase == .member, isServing,
             update.precedence < myself.precedence
         else { return }
-        news.add(id)
+        gossipQueue.add(id)
     }
 
     /// Announces that this member is alive, with an incarnation above `incarnation`.
@@ -113,7 +113,7 @@ extension SWIMInstance {
         let floor = max(incarnation, myself.incarnation)
         guard floor < Update.incarnationLimit else { return }
         myself.incarnation = floor + 1
-        news.add(id)
+        gossipQueue.add(id)
         effects.append(.incarnationRaised(myself.incarnation))
     }
 }

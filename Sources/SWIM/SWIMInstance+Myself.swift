@@ -29,7 +29,7 @@ extension SWIMInstance {
         myself.status = .left
         probes.removeAll()
         urgent.removeAll()
-        news.add(id)
+        gossipQueue.add(id)
         gossipAt = now
         gossipIfDue(at: now, &effects)
     }
@@ -44,30 +44,32 @@ extension SWIMInstance {
     ///
     /// That process is either a predecessor that has exited or a duplicate that is still running.
     /// If both are running, the earlier one tells the later one to stop.
-    mutating func hearOfNamesake(
+    mutating func handleNameConflict(
         _ update: Update, at now: Instant, _ effects: inout [Effect]
     ) {
-        guard update.life > myself.life, update.status.isLive, let metadata = update.metadata
+        guard update.bootID > myself.bootID, update.status.isLive, let metadata = update.metadata
         else { return }
-        claimName(from: metadata.peer, life: update.life, at: now, &effects)
+        claimName(from: metadata.peer, bootID: update.bootID, at: now, &effects)
     }
 
     /// Tells a later process with the same name that it must stop.
     mutating func claimName(
-        from rival: Address, life: UInt64, at now: Instant, _ effects: inout [Effect]
+        from rival: Address, bootID: UInt64, at now: Instant, _ effects: inout [Effect]
     ) {
         guard phase == .member, now >= nameTakenAt else { return }
         nameTakenAt = now.advanced(by: .seconds(1))
-        effects.append(.send(message(.nameTaken(life: life)), to: rival))
+        effects.append(.send(message(.nameTaken(bootID: bootID)), to: rival))
     }
 
     /// Stops this member because an earlier process with the same name is still running.
     mutating func receiveNameTaken(
-        _ meant: UInt64, life: UInt64, from sender: NodeID, _ address: Address,
+        _ meant: UInt64, bootID: UInt64, from sender: NodeID, _ address: Address,
         _ effects: inout [Effect]
     ) {
         // Older releases send 0 instead of the boot ID of the process that must stop.
-        guard sender == id, life < myself.life, meant == 0 || meant == myself.life else { return }
+        guard sender == id, bootID < myself.bootID, meant == 0 || meant == myself.bootID else {
+            return
+        }
         phase = .silent
         effects.append(.nameTaken(by: address))
     }

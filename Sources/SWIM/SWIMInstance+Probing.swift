@@ -10,7 +10,7 @@ extension SWIMInstance {
     mutating func startProbeIfDue(at now: Instant, _ effects: inout [Effect]) {
         guard now >= probeAt else { return }
         probeAt = now.advanced(by: settings.period * health.multiplier)
-        guard mayJudge else { return }
+        guard mayProbe else { return }
         // The loop is bounded because every member in the list may already have a probe in flight.
         for _ in 0...probeOrder.count {
             guard let target = nextInProbeOrder() else { return }
@@ -55,7 +55,7 @@ extension SWIMInstance {
     }
 
     mutating func startUrgentProbes(at now: Instant, _ effects: inout [Effect]) {
-        guard mayJudge else { return urgent.removeAll() }
+        guard mayProbe else { return urgent.removeAll() }
         while !urgent.isEmpty, probes.count < settings.probeLimit {
             let target = urgent.removeFirst()
             guard isLive(target), !probes.contains(where: { $0.target == target }) else {
@@ -69,8 +69,8 @@ extension SWIMInstance {
         of target: NodeID, at now: Instant, _ effects: inout [Effect]
     ) {
         guard probes.count < settings.probeLimit, let index = index(of: target) else { return }
-        let sequence = takeSequence()
-        noteDatagram(sequence, at: index, &effects)
+        let sequence = nextSequenceNumber()
+        recordDatagramPing(sequence, at: index, &effects)
         let member = members[index]
         probes.append(
             Probe(
@@ -78,11 +78,11 @@ extension SWIMInstance {
                 indirectAt: now.advanced(by: settings.timeout * health.multiplier),
                 deadline: now.advanced(by: settings.period * health.multiplier)))
         send(.ping(sequence: sequence, target: target), to: member, &effects)
-        guard member.datagrams.isDoubted else { return }
+        guard member.datagrams.isLossy else { return }
         askOverStream(forProbeAt: probes.count - 1, &effects)
     }
 
-    mutating func takeSequence() -> UInt64 {
+    mutating func nextSequenceNumber() -> UInt64 {
         nextSequence += 1
         return nextSequence
     }
@@ -123,9 +123,9 @@ extension SWIMInstance {
             target.incarnation == probe.incarnation
         else { return }
         // If the target is already suspect, its silence says nothing about this member's health.
-        if target.status == .alive { health.note(.probeFailed) }
-        if !probe.silentRelays.isEmpty { health.note(.nackMissed) }
-        noteSilence(since: probe.began, &effects)
+        if target.status == .alive { health.record(.probeFailed) }
+        if !probe.silentRelays.isEmpty { health.record(.nackMissed) }
+        recordFailedProbe(since: probe.began, &effects)
         accuse(target, at: now, &effects)
     }
 
@@ -133,7 +133,7 @@ extension SWIMInstance {
     mutating func receiveAck(
         _ sequence: UInt64, from sender: NodeID, at now: Instant, _ effects: inout [Effect]
     ) {
-        noteAnswer(from: sender, to: sequence, at: now, &effects)
+        recordReply(from: sender, to: sequence, at: now, &effects)
         if let index = probes.firstIndex(where: {
             $0.sequence == sequence || $0.streamSequence == sequence
         }) {
@@ -142,9 +142,9 @@ extension SWIMInstance {
             probes.remove(at: index)
             if let target = self.index(of: probe.target) {
                 if sequence == probe.streamSequence { members[target].datagrams.heardOverStream() }
-                note(.answers, at: target, &effects)
+                recordEvidence(.answers, at: target, &effects)
             }
-            health.note(.probeSucceeded)
+            health.record(.probeSucceeded)
             startUrgentProbes(at: now, &effects)
         } else if let index = relays.firstIndex(where: { $0.sequence == sequence }) {
             let relay = relays[index]
@@ -161,7 +161,7 @@ extension SWIMInstance {
     mutating func receiveNack(
         _ sequence: UInt64, from sender: NodeID, at now: Instant, _ effects: inout [Effect]
     ) {
-        noteAnswer(from: sender, to: sequence, at: now, &effects)
+        recordReply(from: sender, to: sequence, at: now, &effects)
         guard let index = probes.firstIndex(where: { $0.sequence == sequence }) else { return }
         probes[index].silentRelays.removeAll { $0 == sender }
     }
@@ -173,7 +173,7 @@ extension SWIMInstance {
     ) {
         guard isServing, target != id, relays.count < settings.relayLimit else { return }
         let relay = Relay(
-            sequence: takeSequence(), target: target, requester: requester,
+            sequence: nextSequenceNumber(), target: target, requester: requester,
             requesterAddress: requesterAddress, requesterSequence: sequence,
             nackAt: now.advanced(by: settings.nackDelay),
             deadline: now.advanced(by: settings.period * settings.healthLimit))

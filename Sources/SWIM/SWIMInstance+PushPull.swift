@@ -35,7 +35,7 @@ extension SWIMInstance {
     mutating func pushPullIfDue(at now: Instant, _ effects: inout [Effect]) {
         guard now >= pushPullAt else { return }
         pushPullAt = now.advanced(by: settings.pushPullInterval(size: clusterSize))
-        guard mayJudge else { return }
+        guard mayProbe else { return }
         for partner in randomMembers(1, where: { $1 == .alive }) {
             sendPushPull(.pushPullRequest, to: partner.metadata.peer, &effects)
         }
@@ -47,11 +47,11 @@ extension SWIMInstance {
     }
 
     mutating func sendPushPull(_ body: Body, to address: Address, _ effects: inout [Effect]) {
-        var updates = [myself.update(withFacts: true)]
+        var updates = [myself.update(withMetadata: true)]
         updates.reserveCapacity(1 + members.count)
         for member in members where !isFrozen || member.status == .alive {
-            if isKeptBack(member) { continue }
-            updates.append(member.update(withFacts: true))
+            if isAccusationWithheld(member) { continue }
+            updates.append(member.update(withMetadata: true))
         }
         effects.append(.sendStream(message(body, updates: updates), to: address))
     }

@@ -16,7 +16,7 @@ extension SWIMInstance {
         if let index = index(of: message.sender) {
             members[index].stored = message.stored
         } else {
-            meetStranger(message, at: address, now: now, &effects)
+            syncWithUnknownMember(message, at: address, now: now, &effects)
         }
         if message.body == .pushPullRequest || message.body == .pushPullResponse {
             return receivePushPull(message, from: address, at: now, &effects)
@@ -56,10 +56,10 @@ extension SWIMInstance {
 
     /// Starts a push-pull with an unknown member of this cluster, since it may know other members
     /// that are unknown here.
-    private mutating func meetStranger(
+    private mutating func syncWithUnknownMember(
         _ message: Message, at address: Address, now: Instant, _ effects: inout [Effect]
     ) {
-        guard now >= bridgeAt, mayJudge, !message.body.needsStream else { return }
+        guard now >= bridgeAt, mayProbe, !message.body.needsStream else { return }
         bridgeAt = now.advanced(by: settings.reconnectInterval)
         sendPushPull(.pushPullRequest, to: address, &effects)
     }
@@ -70,7 +70,7 @@ extension SWIMInstance {
         of message: Message, from address: Address, at now: Instant, _ effects: inout [Effect]
     ) {
         guard cluster == 0, message.cluster != 0, now >= bridgeAt,
-            let known = member(message.sender), mayJudge
+            let known = member(message.sender), mayProbe
         else { return }
         bridgeAt = now.advanced(by: settings.reconnectInterval)
         sendPushPull(.pushPullRequest, to: known.metadata.peer, &effects)
@@ -83,12 +83,12 @@ extension SWIMInstance {
     /// about that process.
     func corrections(of message: Message) -> [Update] {
         if message.updates.contains(where: { $0.id == id && $0.precedence < myself.precedence }) {
-            return [myself.update(withFacts: true)]
+            return [myself.update(withMetadata: true)]
         }
         guard let index = index(of: message.sender), members[index].status == .alive,
-            members[index].life != message.life
+            members[index].bootID != message.bootID
         else { return [] }
-        return [members[index].update(withFacts: false)]
+        return [members[index].update(withMetadata: false)]
     }
 
     /// Handles a message sent under this member's own name, which either looped back or came from a
@@ -98,11 +98,11 @@ extension SWIMInstance {
     ) {
         if case .nameTaken(let meant) = message.body {
             return receiveNameTaken(
-                meant, life: message.life, from: message.sender, address, &effects)
+                meant, bootID: message.bootID, from: message.sender, address, &effects)
         }
-        guard message.life > myself.life else { return }
+        guard message.bootID > myself.bootID else { return }
         let own = message.updates.first { $0.id == id }
         claimName(
-            from: own?.metadata?.peer ?? address, life: message.life, at: now, &effects)
+            from: own?.metadata?.peer ?? address, bootID: message.bootID, at: now, &effects)
     }
 }

@@ -6,16 +6,16 @@ import Primitives
 extension SWIMInstance {
     /// Pings a member by datagram, and also over a stream if datagrams to it were recently lost.
     mutating func ping(_ member: Member, _ effects: inout [Effect]) {
-        send(.ping(sequence: takeSequence(), target: member.id), to: member, &effects)
-        guard member.datagrams.isDoubted else { return }
-        pingOverStream(member, sequence: takeSequence(), &effects)
+        send(.ping(sequence: nextSequenceNumber(), target: member.id), to: member, &effects)
+        guard member.datagrams.isLossy else { return }
+        pingOverStream(member, sequence: nextSequenceNumber(), &effects)
     }
 
     /// Pings the target of a probe again, over a stream.
     mutating func askOverStream(forProbeAt index: Int, _ effects: inout [Effect]) {
         guard probes[index].streamSequence == nil, let target = member(probes[index].target)
         else { return }
-        let sequence = takeSequence()
+        let sequence = nextSequenceNumber()
         probes[index].streamSequence = sequence
         pingOverStream(target, sequence: sequence, &effects)
     }
@@ -27,7 +27,7 @@ extension SWIMInstance {
         // carries it.
         send(
             .streamPing(sequence: sequence, target: member.id), to: member.id,
-            at: member.metadata.peer, first: [myself.update(withFacts: true)], isStream: true,
+            at: member.metadata.peer, first: [myself.update(withMetadata: true)], isStream: true,
             &effects)
     }
 
@@ -52,7 +52,7 @@ extension SWIMInstance {
     }
 
     /// Records a new datagram ping to the member at `index`.
-    mutating func noteDatagram(_ sequence: UInt64, at index: Int, _ effects: inout [Effect]) {
+    mutating func recordDatagramPing(_ sequence: UInt64, at index: Int, _ effects: inout [Effect]) {
         let before = members[index].datagrams
         members[index].datagrams.pinged(sequence)
         let after = members[index].datagrams
@@ -67,7 +67,7 @@ extension SWIMInstance {
     }
 
     /// Records a direct ack from the member at `index`.
-    private mutating func noteDatagramAck(
+    private mutating func recordDatagramAck(
         _ sequence: UInt64, at index: Int, _ effects: inout [Effect]
     ) {
         let wasBlocked = members[index].datagrams.isBlocked
@@ -80,10 +80,10 @@ extension SWIMInstance {
 
     /// The number of consecutive failed probes, with no answer from any member, after which this
     /// member assumes that it is the one at fault.
-    static var deafness: Int { 3 }
+    static var isolationThreshold: Int { 3 }
 
     /// True if no member has answered this one for a while.
-    public var isDeaf: Bool { unheardProbes >= Self.deafness }
+    public var isIsolated: Bool { unheardProbes >= Self.isolationThreshold }
 
     /// Returns true if an accusation must not be gossiped, because this member is the only accuser
     /// and is getting no answers from any member.
@@ -91,36 +91,36 @@ extension SWIMInstance {
     /// Otherwise a member that cannot send, for example because DNS fails or a firewall drops its
     /// packets, would accuse all the others again and again. This does not apply with only two
     /// members, since neither can tell which is at fault.
-    func isKeptBack(_ member: Member) -> Bool {
+    func isAccusationWithheld(_ member: Member) -> Bool {
         unheardProbes > 0 && member.status == .suspect && member.accusers == [id]
     }
 
     /// Counts a failed probe as a sign of isolation, unless some other member has answered since
     /// the probe started.
-    mutating func noteSilence(since began: Instant, _ effects: inout [Effect]) {
+    mutating func recordFailedProbe(since began: Instant, _ effects: inout [Effect]) {
         guard answeredAt < began, liveCount > 1 else { return }
         unheardProbes += 1
-        if unheardProbes == Self.deafness { effects.append(.deaf(true)) }
+        if unheardProbes == Self.isolationThreshold { effects.append(.deaf(true)) }
     }
 
     /// Records an ack or nack for one of this member's requests.
-    mutating func noteAnswer(
+    mutating func recordReply(
         from sender: NodeID, to sequence: UInt64, at now: Instant, _ effects: inout [Effect]
     ) {
         // Ignore replies with an unknown sequence number or sender.
         guard sequence <= nextSequence, nextSequence - sequence < Self.answerWindow,
             let index = index(of: sender)
         else { return }
-        noteDatagramAck(sequence, at: index, &effects)
-        note(.answers, at: index, &effects)
+        recordDatagramAck(sequence, at: index, &effects)
+        recordEvidence(.answers, at: index, &effects)
         answeredAt = now
         guard unheardProbes > 0 else { return }
-        let wasDeaf = isDeaf
+        let wasDeaf = isIsolated
         unheardProbes = 0
         for index in members.indices where members[index].status == .suspect {
             // Restart the suspicion timeouts, since no refutation could reach an isolated member.
             if wasDeaf { members[index].suspicion?.restart(at: now) }
-            news.add(members[index].id)
+            gossipQueue.add(members[index].id)
         }
         suspicionsDue = nil
         if wasDeaf { effects.append(.deaf(false)) }

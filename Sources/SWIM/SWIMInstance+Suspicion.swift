@@ -8,10 +8,10 @@ extension SWIMInstance {
     mutating func accuse(_ target: Member, at now: Instant, _ effects: inout [Effect]) {
         apply(
             Update(
-                id: target.id, incarnation: target.incarnation, life: target.life,
+                id: target.id, incarnation: target.incarnation, bootID: target.bootID,
                 status: .suspect, accusers: [id]),
             at: now, &effects)
-        if let index = index(of: target.id) { note(.isSilent, at: index, &effects) }
+        if let index = index(of: target.id) { recordEvidence(.isSilent, at: index, &effects) }
     }
 
     /// Creates the suspicion state for a member that `accusers` have just reported as suspect.
@@ -28,7 +28,7 @@ extension SWIMInstance {
 
     /// Records whether a suspect answers this member, which determines whether requests avoid the
     /// suspect.
-    mutating func note(
+    mutating func recordEvidence(
         _ evidence: Suspicion.Evidence, at index: Int, _ effects: inout [Effect]
     ) {
         guard members[index].status == .suspect else { return }
@@ -47,8 +47,8 @@ extension SWIMInstance {
         if members[index].isAvoided != wasAvoided {
             effects.append(.memberChanged(members[index]))
         }
-        noteSuspicion(at: index)
-        news.add(members[index].id)
+        updateSuspicionDeadline(at: index)
+        gossipQueue.add(members[index].id)
     }
 
     /// The earliest deadline of any suspect, found by scanning all members.
@@ -62,7 +62,7 @@ extension SWIMInstance {
 
     /// Updates ``suspicionsDue`` after a suspicion of the member at `index` was created or
     /// shortened.
-    mutating func noteSuspicion(at index: Int) {
+    mutating func updateSuspicionDeadline(at index: Int) {
         guard let due = suspicionsDue, let deadline = members[index].suspicion?.deadline
         else { return }
         suspicionsDue = min(due, deadline)
@@ -76,7 +76,7 @@ extension SWIMInstance {
     mutating func remindIfDue(at now: Instant, _ effects: inout [Effect]) {
         guard now >= remindAt else { return }
         remindAt = now.advanced(by: settings.period)
-        guard suspectCount > 0, mayJudge else { return }
+        guard suspectCount > 0, mayProbe else { return }
         for suspect in randomMembers(settings.probeLimit, where: { $1 == .suspect }) {
             let dice = Int.random(in: 0..<clusterSize, using: &random)
             guard dice < settings.caretakers else { continue }
@@ -89,7 +89,7 @@ extension SWIMInstance {
         guard suspectCount > 0 || isFrozen else { return }
         refreshFreeze(at: now, &effects)
         // A member that gets no answers at all has no evidence against any other member.
-        guard !isFrozen, unheardProbes == 0, mayJudge, now >= suspicionsDue ?? now else { return }
+        guard !isFrozen, unheardProbes == 0, mayProbe, now >= suspicionsDue ?? now else { return }
         for index in members.indices {
             guard let deadline = members[index].suspicion?.deadline, now >= deadline else {
                 continue

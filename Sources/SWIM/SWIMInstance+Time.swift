@@ -10,12 +10,12 @@ extension SWIMInstance {
     public var nextDeadline: Instant {
         guard phase != .silent else { return .distantFuture }
         var next = min(probeAt, pushPullAt, housekeepingAt)
-        if !news.isEmpty, liveCount > 0 { next = min(next, gossipAt) }
+        if !gossipQueue.isEmpty, liveCount > 0 { next = min(next, gossipAt) }
         if isJoining { next = min(next, joinAt) }
         next = min(next, reconnectAt, remindAt)
         for probe in probes { next = min(next, probe.nextDeadline) }
         for relay in relays { next = min(next, relay.nextDeadline) }
-        if suspectCount > 0, !isFrozen, unheardProbes == 0, mayJudge {
+        if suspectCount > 0, !isFrozen, unheardProbes == 0, mayProbe {
             next = min(next, suspicionsDue ?? firstSuspicionDeadline)
         }
         if case .leaving(let until) = phase { next = min(next, until) }
@@ -27,7 +27,7 @@ extension SWIMInstance {
 
     /// True if this member may probe and accuse others, which it may not do while it is leaving or
     /// its node is not serving.
-    var mayJudge: Bool { isServing && phase == .member }
+    var mayProbe: Bool { isServing && phase == .member }
 
     /// Extends all deadlines after a stall, such as a stopped process or a busy or suspended
     /// machine.
@@ -36,10 +36,10 @@ extension SWIMInstance {
     /// the stall have not been read yet, so all deadlines move by the length of the stall plus some
     /// time for reading. Lifeguard (section IV) infers slowness from missing replies, but a missed
     /// deadline reveals it sooner.
-    mutating func forgiveOversleeping(at now: Instant) {
+    mutating func extendDeadlinesAfterStall(at now: Instant) {
         let late = awakeBy.duration(to: now)
         guard late > settings.oversleepLimit else { return }
-        health.note(.overslept)
+        health.record(.overslept)
         shift(by: late + settings.oversleepLimit)
     }
 

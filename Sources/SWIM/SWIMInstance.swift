@@ -123,7 +123,7 @@ public struct SWIMInstance: Sendable {
     /// different members.
     var gossipOrder: [NodeID] = []
     var gossipPosition = 0
-    var news = NewsQueue()
+    var gossipQueue = GossipQueue()
 
     var seeds: [Address] = []
     var seedPosition = 0
@@ -164,7 +164,7 @@ public struct SWIMInstance: Sendable {
     ///
     /// - Parameters:
     ///   - id: This member's ID, derived from its unique name.
-    ///   - life: The boot ID, which must be higher than that of any earlier process with this name,
+    ///   - bootID: Must be higher than that of any earlier process with this name,
     ///     such as the start time. It distinguishes a restart from a name conflict.
     ///   - incarnation: The initial incarnation: above the last value reported by
     ///     ``Effect/incarnationRaised(_:)``, or 1.
@@ -176,7 +176,7 @@ public struct SWIMInstance: Sendable {
     ///   - now: The current time.
     /// - Throws: ``SWIMError`` if the settings, metadata or incarnation are out of range.
     public init(
-        id: NodeID, life: UInt64, incarnation: UInt64 = 1, metadata: Metadata,
+        id: NodeID, bootID: UInt64, incarnation: UInt64 = 1, metadata: Metadata,
         settings: Settings = Settings(), cluster: UInt64 = 0, seed: UInt64, at now: Instant
     ) throws(SWIMError) {
         try settings.validate()
@@ -187,7 +187,7 @@ public struct SWIMInstance: Sendable {
         self.settings = settings
         self.cluster = cluster
         myself = Member(
-            id: id, incarnation: incarnation, life: life, metadata: metadata, since: now)
+            id: id, incarnation: incarnation, bootID: bootID, metadata: metadata, since: now)
         random = SeededGenerator(seed: seed)
         // Start at a random number, so that acks meant for an earlier process do not match.
         nextSequence = random.next() &>> 1
@@ -221,7 +221,7 @@ public struct SWIMInstance: Sendable {
         precondition(now >= lastInstant, "time ran backwards: \(lastInstant) to \(now)")
         lastInstant = now
         guard phase != .silent else { return }
-        forgiveOversleeping(at: now)
+        extendDeadlinesAfterStall(at: now)
         defer {
             if suspicionsDue == nil { suspicionsDue = firstSuspicionDeadline }
             awakeBy = max(nextDeadline, now)
@@ -254,7 +254,7 @@ public struct SWIMInstance: Sendable {
         joinIfDue(at: now, &effects)
         pushPullIfDue(at: now, &effects)
         reconnectIfDue(at: now, &effects)
-        keepHouseIfDue(at: now, &effects)
+        runHousekeepingIfDue(at: now, &effects)
         finishLeavingIfDue(at: now, &effects)
     }
 }
@@ -282,5 +282,5 @@ extension SWIMInstance {
     public var clusterSize: Int { liveCount + 1 }
 
     /// The number of updates that are still being spread.
-    public var newsCount: Int { news.entries.count }
+    public var pendingUpdateCount: Int { gossipQueue.entries.count }
 }

@@ -36,11 +36,11 @@ extension SWIMInstance {
         /// The status; within an incarnation, the worse status wins.
         public var status: Status
         /// The boot ID; of two processes with the same name, the later one wins.
-        public var life: UInt64
+        public var bootID: UInt64
 
         /// Compares the incarnation first, then the status, then the boot ID.
         public static func < (lhs: Self, rhs: Self) -> Bool {
-            (lhs.incarnation, lhs.status, lhs.life) < (rhs.incarnation, rhs.status, rhs.life)
+            (lhs.incarnation, lhs.status, lhs.bootID) < (rhs.incarnation, rhs.status, rhs.bootID)
         }
     }
 }

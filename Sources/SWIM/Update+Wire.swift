@@ -22,13 +22,13 @@ extension SWIMInstance.Update {
 
 extension SWIMInstance.Update: ProtobufMessage {
     package static var blank: Self {
-        Self(id: NodeID(0), incarnation: 0, life: 0, status: .alive)
+        Self(id: NodeID(0), incarnation: 0, bootID: 0, status: .alive)
     }
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         try fields.id(1, &id)
         try fields.int(2, &incarnation, limit: Int(Self.incarnationLimit))
-        try fields.varint(3, &life)
+        try fields.varint(3, &bootID)
         try fields.code(4, &status)
         try fields.ids(5, &accusers, limit: Self.accuserLimit)
         try fields.part(6, &metadata)

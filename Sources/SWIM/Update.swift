@@ -19,7 +19,7 @@ extension SWIMInstance {
         /// The member's incarnation that the status applies to.
         public var incarnation: UInt64
         /// The member's boot ID.
-        public var life: UInt64
+        public var bootID: UInt64
         /// The reported status.
         public var status: Status
         /// The members whose probes of a suspect failed, which count as independent confirmations
@@ -31,12 +31,12 @@ extension SWIMInstance {
 
         /// Creates an update.
         public init(
-            id: NodeID, incarnation: UInt64, life: UInt64, status: Status,
+            id: NodeID, incarnation: UInt64, bootID: UInt64, status: Status,
             accusers: [NodeID] = [], metadata: Metadata? = nil
         ) {
             self.id = id
             self.incarnation = incarnation
-            self.life = life
+            self.bootID = bootID
             self.status = status
             self.accusers = accusers
             self.metadata = metadata
@@ -44,7 +44,7 @@ extension SWIMInstance {
 
         /// The rank that decides whether this update overrides another.
         public var precedence: Precedence {
-            Precedence(incarnation: incarnation, status: status, life: life)
+            Precedence(incarnation: incarnation, status: status, bootID: bootID)
         }
     }
 }

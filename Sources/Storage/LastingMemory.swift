@@ -50,15 +50,15 @@ public struct LastingShape: Equatable, Sendable {
 /// The readings of a machine's clocks.
 public struct MachineClocks: Equatable, Sendable {
     /// Identifies this boot of the machine; 0 if the kernel's boot ID can't be read.
-    public var boot: UInt64
+    public var machineBootID: UInt64
     /// Nanoseconds since the machine booted.
     public var sinceBoot: Int64
     /// Nanoseconds since 1970.
     public var date: Int64
 
     /// Creates a set of readings.
-    public init(boot: UInt64, sinceBoot: Int64, date: Int64) {
-        self.boot = boot
+    public init(machineBootID: UInt64, sinceBoot: Int64, date: Int64) {
+        self.machineBootID = machineBootID
         self.sinceBoot = sinceBoot
         self.date = date
     }
@@ -102,11 +102,11 @@ public struct LastingHeader {
 
     /// The header's words; those up to `checksum` are written only at startup.
     private enum Word: Int {
-        case magic, layout, segmentBytes, slotCount, shardCount, secret, boot, origin
+        case magic, layout, segmentBytes, slotCount, shardCount, secret, machineBootID, origin
         case checksum
         // The following words change while the process runs.
         case limitBytes = 16
-        case sinceBoot, date, slotEnd, cluster, life, flushDue, isMarked
+        case sinceBoot, date, slotEnd, cluster, bootID, flushDue, isMarked
     }
 
     private let words: UnsafeMutablePointer<UInt64>
@@ -164,14 +164,14 @@ public struct LastingHeader {
 
     /// The cluster ID and the boot ID of the process that stored the items; 0 for a standalone
     /// node.
-    public var owner: (cluster: UInt64, life: UInt64) {
-        get { (self[.cluster], self[.life]) }
+    public var owner: (cluster: UInt64, bootID: UInt64) {
+        get { (self[.cluster], self[.bootID]) }
         nonmutating set {
             // Clear the boot ID first, so that a crash cannot pair the new cluster with the old
             // one.
-            self[.life] = 0
+            self[.bootID] = 0
             self[.cluster] = newValue.cluster
-            self[.life] = newValue.life
+            self[.bootID] = newValue.bootID
         }
     }
 
@@ -191,13 +191,13 @@ public struct LastingHeader {
         slotEnd = 1
         owner = (0, 0)
         self[.magic] = Self.magic
-        goOn(since: origin, clocks)
+        resume(since: origin, clocks)
     }
 
     /// Resumes using a previous process's memory, with a node clock that was 0 at `origin`.
-    public func goOn(since origin: Int64, _ clocks: MachineClocks) {
-        note(clocks)
-        self[.boot] = clocks.boot
+    public func resume(since origin: Int64, _ clocks: MachineClocks) {
+        recordTime(clocks)
+        self[.machineBootID] = clocks.machineBootID
         self[.origin] = UInt64(bitPattern: origin)
         self[.checksum] = checksum
     }
@@ -205,7 +205,7 @@ public struct LastingHeader {
     /// Records the current time; called a few times a second.
     ///
     /// A killed process leaves a slightly old time, which can only make items expire early.
-    public func note(_ clocks: MachineClocks) {
+    public func recordTime(_ clocks: MachineClocks) {
         self[.sinceBoot] = UInt64(bitPattern: clocks.sinceBoot)
         self[.date] = UInt64(bitPattern: clocks.date)
     }
@@ -228,7 +228,7 @@ public struct LastingHeader {
     /// - clocks: The current clock readings.
     /// - Returns: The machine's clock reading at which the node's clock was 0, the base for expiry.
     /// - Throws: ``LastingRefusal`` if the memory cannot be used.
-    public func judge(
+    public func validate(
         _ shape: LastingShape, isAlone: Bool = true, isCopy: Bool = false,
         isVolatile: Bool = false, _ clocks: MachineClocks
     ) throws(LastingRefusal) -> Int64 {
@@ -239,7 +239,9 @@ public struct LastingHeader {
         guard !isAlone || owner.cluster == 0 else { throw .otherNode }
         guard slotEnd >= 1, slotEnd - 1 <= self.shape.slotCount else { throw .damaged }
         if !isCopy && !isSameBoot(clocks) {
-            guard clocks.boot == 0 || self[.boot] == 0 else { throw .machineRestarted }
+            guard clocks.machineBootID == 0 || self[.machineBootID] == 0 else {
+                throw .machineRestarted
+            }
             guard isVolatile else { throw .unknownBoot }
         }
         return try origin(by: clocks)
@@ -247,7 +249,7 @@ public struct LastingHeader {
 
     /// Returns true if the machine has certainly not rebooted; an unknown boot ID matches none.
     private func isSameBoot(_ clocks: MachineClocks) -> Bool {
-        clocks.boot != 0 && clocks.boot == self[.boot]
+        clocks.machineBootID != 0 && clocks.machineBootID == self[.machineBootID]
     }
 
     /// The shape of the memory that this header was written for.

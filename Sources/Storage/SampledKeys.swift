@@ -22,7 +22,7 @@ public struct SampledKeys: Sendable {
     public var weight: Double { keys.isEmpty ? 0 : Double(count) / Double(keys.count) }
 
     /// Offers a key to the sample.
-    public mutating func note(_ key: UnsafeRawBufferPointer) {
+    public mutating func offer(_ key: UnsafeRawBufferPointer) {
         count &+= 1
         guard count & (gap &- 1) == 0 else { return }
         keys.append(Array(key))

@@ -45,7 +45,7 @@ public struct SavedSegment: Sendable {
     }
 }
 
-extension Remains {
+extension InheritedSegments {
     /// Records that a segment will arrive (``Arrival``).
     public mutating func expect(_ segment: SavedSegment) {
         awaitsMore = true

@@ -162,7 +162,7 @@ extension Store {
         if let now { counts.evictedSeconds = Self.second(now) &- layout.accessSecond }
         if !layout.wasFetched { counts.evictedUnfetched &+= 1 }
         if frequency > 0 { counts.evictedActive &+= 1 }
-        evictedKeys.note(layout.key)
+        evictedKeys.offer(layout.key)
         evictionLog?.append(layout)
     }
 

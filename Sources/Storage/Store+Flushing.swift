@@ -52,7 +52,7 @@ extension Store {
         precondition(
             prefix.isEmpty || hasRoom(forFlushOf: prefix), "a flush would be forgotten")
         add(PrefixFlush(prefix, number: 0, epoch: 0), below: minVersion)
-        reckonFloor()
+        updateFloor()
     }
 
     /// Adds a flush, recording it in persistent memory first if there is any.
@@ -93,7 +93,7 @@ extension Store {
             let done = flushSweep.done
             forget { $0.minVersion <= done && !flushes.lists($0.flush) }
         }
-        reckonFloor()
+        updateFloor()
     }
 
     /// Returns true if an item with this key and version was flushed.
@@ -119,7 +119,7 @@ extension Store {
         return word != nil || !isStored
     }
 
-    mutating func reckonFloor() {
+    mutating func updateFloor() {
         floor = hasUnsweptFlushes ? max(minVersion, flushed.newest) : minVersion
     }
 
@@ -166,7 +166,7 @@ extension Store {
         let done = flushSweep.done
         // Cluster flushes are kept after the sweep, to check items that arrive from other nodes.
         forget { $0.minVersion <= done && $0.flush.number == 0 }
-        reckonFloor()
+        updateFloor()
     }
 
     private mutating func removeFlushed(from bucket: Int) {

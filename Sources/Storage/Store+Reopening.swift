@@ -39,7 +39,7 @@ struct Reopening {
 }
 
 /// The segments that the previous process left for one shard.
-public struct Remains: Sendable {
+public struct InheritedSegments: Sendable {
     /// The first slots of its segments.
     var slots: [UInt32] = []
     /// The highest version recorded in the segments' infos.
@@ -61,8 +61,8 @@ extension SegmentPool {
     /// - infos: The address of the info table.
     /// - slotEnd: One past the highest slot ever used.
     /// - Returns: Each shard's segments, for ``Store/reopen(_:)``.
-    public mutating func reopen(infos: UInt, slotEnd: Int) -> [Remains] {
-        var remains = Array(repeating: Remains(), count: shardCount)
+    public mutating func reopen(infos: UInt, slotEnd: Int) -> [InheritedSegments] {
+        var remains = Array(repeating: InheritedSegments(), count: shardCount)
         guard let start = UnsafeMutableRawPointer(bitPattern: infos) else { return remains }
         // The memory limit may have been higher for a while.
         extend(to: slotEnd - 1)
@@ -127,7 +127,7 @@ extension Store {
     /// first.
     ///
     /// Afterwards, ``latestVersion`` is higher than all versions of that process.
-    public mutating func reopen(_ remains: Remains) {
+    public mutating func reopen(_ remains: InheritedSegments) {
         guard let record else { return }
         let flushes = record.flushes
         let lowest = record.minVersion
@@ -244,7 +244,7 @@ extension Store {
             }
             for entry in 0..<batch.count {
                 let item = batch.items[entry]
-                take(ItemPosition(slot: slot, offset: item.offset), item.mixed)
+                indexLoadedItem(ItemPosition(slot: slot, offset: item.offset), item.mixed)
             }
         }
         info.pointee.usedBytes = UInt32(offset)
@@ -277,7 +277,7 @@ extension Store {
     }
 
     /// Adds a valid item to the index.
-    private mutating func take(_ position: ItemPosition, _ mixed: UInt64) {
+    private mutating func indexLoadedItem(_ position: ItemPosition, _ mixed: UInt64) {
         let layout = layout(at: position)
         let known = locate(layout.key, mixed)
         // A duplicate: the item was being moved or replaced when the process was killed.

@@ -25,7 +25,7 @@ public struct Store: ~Copyable {
     public var minVersion = Version.lowest {
         didSet {
             record?.minVersion = minVersion
-            reckonFloor()
+            updateFloor()
         }
     }
 

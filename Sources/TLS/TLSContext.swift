@@ -126,7 +126,7 @@ public final class TLSContext: Sendable {
     }
 
     /// Returns true if this endpoint's own certificate contains `name`; see
-    /// ``TLSStream/isFarEnd(named:)``.
+    /// ``TLSStream/isPeer(named:)``.
     public func isNamed(_ name: String) -> Bool {
         kiln_tls_is_named(SSL_CTX_get0_certificate(pointer), name, UInt(name.utf8.count)) == 1
     }

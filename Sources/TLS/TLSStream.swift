@@ -32,7 +32,7 @@ public final class TLSStream {
     /// Encrypted bytes that the socket has not accepted yet.
     private var unsent: [UInt8] = []
     /// The number of buffered bytes that ``takeGrowth()`` has reported so far.
-    private var toldBytes = 0
+    private var reportedBytes = 0
     /// The number of plaintext bytes that ``unsent`` represents; they count as sent once `unsent`
     /// is empty.
     private var covered = 0
@@ -47,7 +47,7 @@ public final class TLSStream {
     /// reports.
     private var hasEnded = false
     /// Checks the sizes of a client's handshake messages until the handshake is complete.
-    private var opening: TLSOpening?
+    private var opening: HandshakeSizeCheck?
 
     /// Opens a session from `context`, or returns nil if memory runs out.
     ///
@@ -67,7 +67,7 @@ public final class TLSStream {
         self.session = session
         self.pipe = pipe
         self.workspace = workspace
-        if context.isServer { opening = TLSOpening() }
+        if context.isServer { opening = HandshakeSizeCheck() }
         if let server { _ = kiln_tls_expect(session, server) }
     }
 
@@ -87,8 +87,8 @@ public final class TLSStream {
     /// Returns the change in the number of buffered bytes since the last call, for callers that
     /// enforce a memory budget.
     public func takeGrowth() -> Int {
-        let growth = unread.count + unsent.count - toldBytes
-        toldBytes += growth
+        let growth = unread.count + unsent.count - reportedBytes
+        reportedBytes += growth
         return growth
     }
 
@@ -115,13 +115,13 @@ public final class TLSStream {
     /// the peer's certificate.
     ///
     /// Wildcards and common names do not count.
-    public func isFarEnd(named name: String) -> Bool {
+    public func isPeer(named name: String) -> Bool {
         kiln_tls_is_named(
             SSL_get0_peer_certificate(session), name, UInt(name.utf8.count)) == 1
     }
 
     /// The names in the peer's certificate, separated by spaces.
-    public var farEndNames: String { TLSContext.names(of: SSL_get0_peer_certificate(session)) }
+    public var peerNames: String { TLSContext.names(of: SSL_get0_peer_certificate(session)) }
 
     // MARK: Receiving
 
@@ -144,14 +144,14 @@ public final class TLSStream {
         guard count > 0 else { return count }
         hasReceived = true
         let input = UnsafeRawBufferPointer(start: workspace.input, count: count)
-        if opening != nil, !isWelcome(input) { return fail(EPROTO) }
+        if opening != nil, !isHandshakeSizeAllowed(input) { return fail(EPROTO) }
         return decrypt(input, base, room.count, descriptor)
     }
 
     /// Returns false if the client declares an oversized handshake message.
-    private func isWelcome(_ input: UnsafeRawBufferPointer) -> Bool {
+    private func isHandshakeSizeAllowed(_ input: UnsafeRawBufferPointer) -> Bool {
         let isNewest = SSL_version(session) == TLS1_3_VERSION
-        guard opening?.take(input, isNewest: isNewest) == false else {
+        guard opening?.inspect(input, isNewest: isNewest) == false else {
             if isReady || opening?.isOver == true { opening = nil }
             return true
         }
@@ -180,7 +180,7 @@ public final class TLSStream {
                 UnsafeRawBufferPointer(start: pipe.pointee.input, count: Int(pipe.pointee.unread)))
         }
         if !isReady { isReady = SSL_is_init_finished(session) != 0 }
-        if result == -2 { note() }
+        if result == -2 { recordFailure() }
         guard flush(descriptor, plain: 0) else { return -1 }
         if count > 0 {
             hasEnded = result == 0
@@ -215,7 +215,7 @@ public final class TLSStream {
                 let record = cursor.next(gatheringInto: workspace.record)
                 guard record.count > 0 else { break }
                 guard kiln_tls_write(session, record.baseAddress, Int32(record.count)) == 1 else {
-                    note()
+                    recordFailure()
                     return fail(EPROTO)
                 }
                 plain += record.count
@@ -235,10 +235,10 @@ public final class TLSStream {
     }
 
     /// Starts or continues the handshake; returns false if it has failed.
-    public func greet(_ descriptor: Int32) -> Bool {
+    public func handshake(_ descriptor: Int32) -> Bool {
         begin(UnsafeRawBufferPointer(start: nil, count: 0))
         let result = kiln_tls_greet(session)
-        if result == -2 { note() }
+        if result == -2 { recordFailure() }
         if result == 1 { isReady = true }
         return flush(descriptor, plain: 0) && result != -2
     }
@@ -306,7 +306,7 @@ public final class TLSStream {
         return true
     }
 
-    private func note() {
+    private func recordFailure() {
         isOver = true
         failure = TLSContext.reason
         if let complaint = kiln_tls_complaint(session) {

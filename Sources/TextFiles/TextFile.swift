@@ -77,7 +77,7 @@ extension TextFile {
         ///
         /// - Throws: ``TextProblem`` if the line is not valid UTF-8 or contains a zero byte.
         public func text() throws(TextProblem) -> String {
-            if let doubt { throw doubt }
+            if let encodingProblem { throw encodingProblem }
             let text = String(decoding: bytes, as: UTF8.self)
             guard !bytes.contains(0) else {
                 throw problem("it contains a zero byte, which is not valid in a text file")
@@ -89,7 +89,7 @@ extension TextFile {
         ///
         /// Keys and passwords may contain any bytes, so callers that accept such a line can use
         /// this as a warning.
-        public var doubt: TextProblem? {
+        public var encodingProblem: TextProblem? {
             guard String(validating: bytes, as: UTF8.self) == nil else { return nil }
             return problem("it isn't UTF-8, maybe Latin-1: save the file as UTF-8")
         }

@@ -24,7 +24,7 @@ struct Mebibytes: ExpressibleByArgument, Equatable {
 struct ByteSize: ExplainedArgument, Equatable {
     let bytes: Int
 
-    init(reading text: String) throws(WrongValue) {
+    init(reading text: String) throws(InvalidValue) {
         let unit: Int
         switch text.last {
         case "k", "K": unit = 1 << 10
@@ -34,7 +34,7 @@ struct ByteSize: ExplainedArgument, Equatable {
         let count = Int(unit == 1 ? text[...] : text.dropLast()) ?? -1
         let (bytes, overflow) = count.multipliedReportingOverflow(by: unit)
         guard count >= 0, !overflow else {
-            throw WrongValue("it must be a size from 1k through 1024m: bytes, KiB (k) or MiB (m)")
+            throw InvalidValue("it must be a size from 1k through 1024m: bytes, KiB (k) or MiB (m)")
         }
         self.bytes = bytes
     }
@@ -44,9 +44,9 @@ struct ByteSize: ExplainedArgument, Equatable {
 struct OctalMode: ExplainedArgument, Equatable {
     let value: Int
 
-    init(reading text: String) throws(WrongValue) {
+    init(reading text: String) throws(InvalidValue) {
         guard let value = Int(text, radix: 8), value >= 0 else {
-            throw WrongValue("it must be a mode in octal, from 0 through 777")
+            throw InvalidValue("it must be a mode in octal, from 0 through 777")
         }
         self.value = value
     }
@@ -56,9 +56,9 @@ struct OctalMode: ExplainedArgument, Equatable {
 struct PrefixDelimiter: ExplainedArgument, Equatable {
     let byte: UInt8
 
-    init(reading text: String) throws(WrongValue) {
+    init(reading text: String) throws(InvalidValue) {
         guard let byte = text.utf8.first, text.utf8.count == 1, (0x21...0x7E).contains(byte) else {
-            throw WrongValue("it must be one character that is valid in keys, such as : or /")
+            throw InvalidValue("it must be one character that is valid in keys, such as : or /")
         }
         self.byte = byte
     }
@@ -68,9 +68,9 @@ struct PrefixDelimiter: ExplainedArgument, Equatable {
 struct PositiveCount: ExplainedArgument, Equatable {
     let value: Int
 
-    init(reading text: String) throws(WrongValue) {
+    init(reading text: String) throws(InvalidValue) {
         guard let value = Int(text), value > 0 else {
-            throw WrongValue("it must be a number of at least 1")
+            throw InvalidValue("it must be a number of at least 1")
         }
         self.value = value
     }

@@ -59,7 +59,7 @@ struct AuthCommand: ParsableCommand {
         func run() throws {
             let prefix = try prefix.map(keyOptions.word)
             if prefix?.contains("*") == true {
-                complain("kiln: note: the * in --prefix is taken literally, not as a wildcard")
+                printError("kiln: note: the * in --prefix is taken literally, not as a wildcard")
             }
             try reporting { () throws(ConsoleError) in
                 let hash = PasswordHash(of: try Password.read(passwordFile, isNew: true))

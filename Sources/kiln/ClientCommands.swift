@@ -16,7 +16,7 @@ struct StatsCommand: ParsableCommand {
             """)
     var group: [String] = []
 
-    @OptionGroup var options: ReadingOptions
+    @OptionGroup var options: QueryOptions
 
     func validate() throws {
         for word in group where word.utf8.contains(where: { $0 <= 0x20 || $0 == 0x7F }) {
@@ -46,7 +46,7 @@ struct GetCommand: ParsableCommand {
 
     @OptionGroup var keyOptions: KeyOptions
 
-    @OptionGroup var options: ReadingOptions
+    @OptionGroup var options: QueryOptions
 
     func run() throws {
         let keys = try keys.map(keyOptions.textKey)
@@ -87,7 +87,7 @@ struct SetCommand: ParsableCommand {
 
     @OptionGroup var keyOptions: KeyOptions
 
-    @OptionGroup var options: ReadingOptions
+    @OptionGroup var options: QueryOptions
 
     func run() throws {
         let key = try keyOptions.textKey(key)
@@ -125,7 +125,7 @@ struct DeleteCommand: ParsableCommand {
 
     @OptionGroup var keyOptions: KeyOptions
 
-    @OptionGroup var options: ReadingOptions
+    @OptionGroup var options: QueryOptions
 
     func run() throws {
         let keys = try keys.map(keyOptions.textKey)

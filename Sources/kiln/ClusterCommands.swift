@@ -4,7 +4,7 @@ import NodeControl
 
 /// Asks a node about its cluster and prints the answer.
 func showCluster(
-    _ kind: ClusterReport.Kind, _ words: [String], _ options: ReadingOptions
+    _ kind: ClusterReport.Kind, _ words: [String], _ options: QueryOptions
 ) throws {
     try options.show { (client, server) throws(ConsoleError) in
         try ClusterReport(kind, try client.ask(words), server: server)
@@ -21,7 +21,7 @@ struct MembersCommand: ParsableCommand {
             are placed on the member.
             """)
 
-    @OptionGroup var options: ReadingOptions
+    @OptionGroup var options: QueryOptions
 
     func run() throws { try showCluster(.members, ["members"], options) }
 }
@@ -39,7 +39,7 @@ struct RingCommand: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "shares", abstract: "Show each member's share (the default).")
 
-        @OptionGroup var options: ReadingOptions
+        @OptionGroup var options: QueryOptions
 
         func run() throws { try showCluster(.ring, ["ring"], options) }
     }
@@ -54,7 +54,7 @@ struct RingCommand: ParsableCommand {
 
         @OptionGroup var keyOptions: KeyOptions
 
-        @OptionGroup var options: ReadingOptions
+        @OptionGroup var options: QueryOptions
 
         func run() throws {
             try showCluster(.locations, ["ring", "locate"] + keys.map(keyOptions.word), options)
@@ -76,7 +76,7 @@ struct RingCommand: ParsableCommand {
 
         @OptionGroup var keyOptions: KeyOptions
 
-        @OptionGroup var options: ReadingOptions
+        @OptionGroup var options: QueryOptions
 
         func run() throws {
             try showCluster(.change, ["ring", "split", keyOptions.word(key)], options)
@@ -90,7 +90,7 @@ struct RaftCommand: ParsableCommand {
         commandName: "raft",
         abstract: "Show a node's Raft state and, on the leader, its followers.")
 
-    @OptionGroup var options: ReadingOptions
+    @OptionGroup var options: QueryOptions
 
     func run() throws { try showCluster(.raft, ["raft"], options) }
 }
@@ -120,7 +120,7 @@ struct EventsCommand: ParsableCommand {
     @Option(help: ArgumentHelp("Show only events up to this time.", valueName: "time"))
     var until: PastTime?
 
-    @OptionGroup var options: ReadingOptions
+    @OptionGroup var options: QueryOptions
 
     func validate() throws {
         if let since, let until, since.unixSeconds > until.unixSeconds {
@@ -144,7 +144,7 @@ struct LeaveCommand: ParsableCommand {
             This is the same as sending SIGTERM. Requires a local connection or the admin right.
             """)
 
-    @OptionGroup var options: ReadingOptions
+    @OptionGroup var options: QueryOptions
 
     func run() throws { try showCluster(.leaving, ["leave"], options) }
 }
@@ -162,7 +162,7 @@ struct ForgetCommand: ParsableCommand {
     @Argument(help: "The member's name.")
     var name: String
 
-    @OptionGroup var options: ReadingOptions
+    @OptionGroup var options: QueryOptions
 
     func run() throws { try showCluster(.change, ["forget", name], options) }
 }

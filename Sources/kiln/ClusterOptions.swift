@@ -30,18 +30,18 @@ enum QuorumPolicy: String, CaseIterable, ExpressibleByArgument {
 struct NodeAddressList: ExplainedArgument {
     var addresses: [NodeAddress]
 
-    init(reading text: String) throws(WrongValue) {
+    init(reading text: String) throws(InvalidValue) {
         let parts = text.split(separator: ",").map { Self.address(String($0)) }
         guard !parts.isEmpty, !parts.contains(nil) else {
-            throw WrongValue(
+            throw InvalidValue(
                 "it must be HOST:PORT, or several separated by commas; the default port"
-                    + " is \(Self.usualPort)")
+                    + " is \(Self.defaultPort)")
         }
         addresses = parts.compactMap { $0 }
     }
 
     /// The default peer port of a node with the default client port.
-    private static let usualPort = 21_211
+    private static let defaultPort = 21_211
 
     private static func address(_ text: String) -> NodeAddress? {
         let colons = text.count { $0 == ":" }
@@ -52,7 +52,7 @@ struct NodeAddressList: ExplainedArgument {
         guard colons == 0 || hasBrackets || isBare else { return NodeAddress(text: text) }
         let host = hasBrackets ? String(text.dropFirst().dropLast()) : text
         guard colons == 0 && !hasBrackets ? !host.isEmpty : isIPv6(host[...]) else { return nil }
-        return NodeAddress(host: host, port: usualPort)
+        return NodeAddress(host: host, port: defaultPort)
     }
 
     private static func isIPv6(_ text: Substring) -> Bool {
@@ -66,10 +66,10 @@ struct NodeAddressList: ExplainedArgument {
 struct PeerListenAddress: ExplainedArgument {
     var address: ListenAddress
 
-    init(reading text: String) throws(WrongValue) {
+    init(reading text: String) throws(InvalidValue) {
         guard let colon = text.lastIndex(of: ":"), let port = Int(text[colon...].dropFirst()),
             (0...65_535).contains(port)
-        else { throw WrongValue("it must be HOST:PORT, with a port from 0 through 65535") }
+        else { throw InvalidValue("it must be HOST:PORT, with a port from 0 through 65535") }
         var host = text[..<colon]
         if host.first == "[", host.last == "]" { host = host.dropFirst().dropLast() }
         address = ListenAddress(host: host.isEmpty ? "127.0.0.1" : String(host), port: port)
@@ -80,13 +80,13 @@ struct PeerListenAddress: ExplainedArgument {
 struct HTTPAddress: ExplainedArgument {
     var listening: HTTPListening
 
-    init(reading text: String) throws(WrongValue) {
+    init(reading text: String) throws(InvalidValue) {
         if text == "off" {
             listening = .off
         } else if let place = PeerListenAddress(argument: text) {
             listening = .address(place.address)
         } else {
-            throw WrongValue("it must be off or HOST:PORT, with a port from 0 through 65535")
+            throw InvalidValue("it must be off or HOST:PORT, with a port from 0 through 65535")
         }
     }
 }
@@ -285,8 +285,8 @@ struct ClusterOptions: ParsableArguments {
             }
             do throws(TextProblem) {
                 let splits = try RangeSplits(file: rangeSplits)
-                if let doubt = splits.doubt {
-                    complain(
+                if let doubt = splits.warning {
+                    printError(
                         "--range-splits \(printable(rangeSplits)): \(doubt); using it unchanged")
                 }
                 return splits.keys

@@ -1,7 +1,7 @@
 import Glibc
 
 /// Writes `text` and `end` to standard error.
-func complain(_ text: String, end: String = "\n") {
+func printError(_ text: String, end: String = "\n") {
     var text = text + end
     text.withUTF8 { bytes in _ = write(STDERR_FILENO, bytes.baseAddress, bytes.count) }
 }

@@ -83,7 +83,7 @@ struct ContainerNode {
                 guard !needsPages, case .cannotConnect = error else { throw error }
             }
         }
-        guard let clients else { return try HealthCheck.isHealthy(HealthCommand.usualPages) }
+        guard let clients else { return try HealthCheck.isHealthy(HealthCommand.defaultAddress) }
         return try HealthCheck.answers(clients)
     }
 }

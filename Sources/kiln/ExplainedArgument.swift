@@ -1,7 +1,7 @@
 import ArgumentParser
 
 /// The reason why an option's value is invalid, and what is allowed.
-struct WrongValue: Error, Equatable {
+struct InvalidValue: Error, Equatable {
     let reason: String
 
     init(_ reason: String) { self.reason = reason }
@@ -9,17 +9,17 @@ struct WrongValue: Error, Equatable {
 
 /// An option value whose parser explains why a text is invalid.
 protocol ExplainedArgument: ExpressibleByArgument {
-    init(reading text: String) throws(WrongValue)
+    init(reading text: String) throws(InvalidValue)
 }
 
 extension ExplainedArgument {
     init?(argument: String) {
-        do throws(WrongValue) { try self.init(reading: argument) } catch { return nil }
+        do throws(InvalidValue) { try self.init(reading: argument) } catch { return nil }
     }
 
     /// Returns the problem with a value; nil if there is none.
     static func problem(with text: String) -> String? {
-        do throws(WrongValue) {
+        do throws(InvalidValue) {
             _ = try Self(reading: text)
             return nil
         } catch { return error.reason }
@@ -32,8 +32,8 @@ protocol RuledArgument: ExplainedArgument {
 }
 
 extension RuledArgument {
-    init(reading text: String) throws(WrongValue) {
-        guard let value = Self(argument: text) else { throw WrongValue(Self.rule) }
+    init(reading text: String) throws(InvalidValue) {
+        guard let value = Self(argument: text) else { throw InvalidValue(Self.rule) }
         self = value
     }
 }

@@ -9,29 +9,29 @@ struct ExtendedOptions: ExplainedArgument, Equatable {
     private(set) var tls = ExtendedTLSOptions()
     private(set) var ignored: [String] = []
 
-    init(reading text: String) throws(WrongValue) {
+    init(reading text: String) throws(InvalidValue) {
         for option in text.split(separator: ",").map({ $0.drop(while: \.isWhitespace) }) {
             let parts = option.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
             let (name, value) = (String(parts[0]), parts.count == 2 ? String(parts[1]) : nil)
-            if try tls.take(name, value) { continue }
+            if try tls.set(name, value) { continue }
             switch name {
             case "idle_timeout":
                 guard let seconds = value.flatMap({ Int($0) }), seconds >= 0 else {
-                    throw WrongValue("idle_timeout=SECONDS must be 0 or more; 0 means never")
+                    throw InvalidValue("idle_timeout=SECONDS must be 0 or more; 0 means never")
                 }
                 idleTimeoutSeconds = seconds
             case "track_sizes": tracksSizes = true
             // This is an error because a misspelled option could silently turn off certificate
             // verification.
             case _ where name.hasPrefix("ssl_") && !Self.known.contains(name):
-                throw WrongValue(Self.told(name, option))
-            default: ignored.append(Self.told(name, option))
+                throw InvalidValue(Self.describeIgnored(name, option))
+            default: ignored.append(Self.describeIgnored(name, option))
             }
         }
     }
 
     /// Describes an ignored option for the log, with an explanation where one helps.
-    private static func told(_ name: String, _ option: Substring) -> String {
+    private static func describeIgnored(_ name: String, _ option: Substring) -> String {
         switch name {
         case "ext_path": return "\(option) (there is no disk cache)"
         case "proxy_config": return "\(option) (there is no proxy)"
@@ -71,11 +71,11 @@ struct ExtendedTLSOptions: Equatable {
     ]
 
     /// Stores an `ssl_*` option that Kiln supports; returns false for any other option.
-    mutating func take(_ name: String, _ value: String?) throws(WrongValue) -> Bool {
+    mutating func set(_ name: String, _ value: String?) throws(InvalidValue) -> Bool {
         guard Self.names.contains(name) else { return false }
-        guard let value, !value.isEmpty else { throw WrongValue("\(name)= needs a value") }
+        guard let value, !value.isEmpty else { throw InvalidValue("\(name)= needs a value") }
         if let problem = Self.problem(name, value) {
-            throw WrongValue("\(name) must be \(problem)")
+            throw InvalidValue("\(name) must be \(problem)")
         }
         values[name] = value
         return true

@@ -21,16 +21,16 @@ struct HealthCommand: ParsableCommand {
     var pages: String?
 
     /// The default address of the admin pages.
-    static let usualPages = ServerAddress.network(host: "127.0.0.1", port: 31_211)
+    static let defaultAddress = ServerAddress.network(host: "127.0.0.1", port: 31_211)
 
     func run() throws {
         let isHealthy = try reporting { () throws(ConsoleError) in
             if let pages { return try HealthCheck.isHealthy(ServerAddress(pages)) }
             if let node = ContainerNode() { return try node.isHealthy() }
-            return try HealthCheck.isHealthy(Self.usualPages)
+            return try HealthCheck.isHealthy(Self.defaultAddress)
         }
         guard isHealthy else {
-            complain("kiln: an event loop hangs: restart the node")
+            printError("kiln: an event loop hangs: restart the node")
             throw ExitCode(1)
         }
     }

@@ -34,7 +34,7 @@ struct PinCommand: ParsableCommand {
 
     @OptionGroup var keyOptions: KeyOptions
 
-    @OptionGroup var options: ReadingOptions
+    @OptionGroup var options: QueryOptions
 
     func validate() throws {
         guard (1...64).contains(copies) else { throw ValidationError("--copies: 1 through 64") }
@@ -58,7 +58,7 @@ struct UnpinCommand: ParsableCommand {
 
     @OptionGroup var keyOptions: KeyOptions
 
-    @OptionGroup var options: ReadingOptions
+    @OptionGroup var options: QueryOptions
 
     func run() throws {
         try showCluster(.change, ["hotkeys", "unpin", keyOptions.word(key)], options)
@@ -108,7 +108,7 @@ struct HotKeyListCommand: ParsableCommand {
 
     @OptionGroup var keyOptions: KeyOptions
 
-    @OptionGroup var options: ReadingOptions
+    @OptionGroup var options: QueryOptions
 
     func validate() throws {
         guard (1...1000).contains(count) else { throw ValidationError("-n: 1 through 1000") }
@@ -165,7 +165,7 @@ struct WhyCommand: ParsableCommand {
 
     @OptionGroup var keyOptions: KeyOptions
 
-    @OptionGroup var options: ReadingOptions
+    @OptionGroup var options: QueryOptions
 
     func run() throws { try showCluster(.why, ["why", keyOptions.word(key)], options) }
 }
@@ -194,7 +194,7 @@ struct TopCommand: ParsableCommand {
             "Number of updates to print if the output is not a terminal.", valueName: "count"))
     var answers: Int?
 
-    @OptionGroup var server: AskedServer
+    @OptionGroup var server: ServerOption
 
     @OptionGroup var client: ClientSecurityOptions
 

@@ -51,7 +51,7 @@ struct KeyOptions: ParsableArguments {
                     + " \(bytes.count)")
         }
         if !encoded, Self.looksListed(argument) {
-            complain(
+            printError(
                 "kiln: note: \(printable(argument)) is taken literally; add --encoded if you"
                     + " copied it from Kiln's output")
         }

@@ -57,11 +57,11 @@ struct Kiln: ParsableCommand {
         } catch {
             let isUsage = exitCode(for: error) == .validationFailure
             if isUsage, let mistake = ServeSettings.mistake(in: arguments) {
-                complain("Error: \(mistake)\n  See 'kiln serve --help' for more information.")
+                printError("Error: \(mistake)\n  See 'kiln serve --help' for more information.")
                 exit(withError: ExitCode.validationFailure)
             }
             if isUsage, let stranger = unknownCommand(in: arguments) {
-                complain("kiln: \(stranger)")
+                printError("kiln: \(stranger)")
                 exit(withError: ExitCode.validationFailure)
             }
             exit(withError: error)

@@ -9,17 +9,17 @@ struct ListenList: ExplainedArgument, Equatable {
     /// The tags of listeners, as written; they have no effect here.
     let tags: [String]
 
-    init(reading text: String) throws(WrongValue) {
+    init(reading text: String) throws(InvalidValue) {
         var addresses: [ListenAddress] = []
         var tags: [String] = []
         for part in text.split(whereSeparator: { ",; ".contains($0) }) {
             var rest = part
             var address = ListenAddress(host: "")
-            while try Self.take(prefixOf: &rest, for: &address, &tags) {}
-            (address.host, address.port) = try Self.place(rest)
+            while try Self.consumePrefix(of: &rest, for: &address, &tags) {}
+            (address.host, address.port) = try Self.hostAndPort(rest)
             addresses.append(address)
         }
-        guard !addresses.isEmpty else { throw WrongValue("it must name at least one address") }
+        guard !addresses.isEmpty else { throw InvalidValue("it must name at least one address") }
         self.addresses = addresses
         self.tags = tags
     }
@@ -43,9 +43,9 @@ struct ListenList: ExplainedArgument, Equatable {
 
     /// Consumes one of memcached's address prefixes, such as `notls:`; returns false if there is
     /// none.
-    private static func take(
-        prefixOf rest: inout Substring, for address: inout ListenAddress, _ tags: inout [String]
-    ) throws(WrongValue) -> Bool {
+    private static func consumePrefix(
+        of rest: inout Substring, for address: inout ListenAddress, _ tags: inout [String]
+    ) throws(InvalidValue) -> Bool {
         for (word, check) in checks where rest.hasPrefix("\(word):") {
             rest = rest.dropFirst(word.count + 1)
             address.isPlain = check == nil
@@ -54,7 +54,7 @@ struct ListenList: ExplainedArgument, Equatable {
         }
         if let name = try bracketed("proto", "[", "]", &rest) {
             guard let known = protocols[String(name)] else {
-                throw WrongValue(
+                throw InvalidValue(
                     "proto[\(name)] is not supported: use proto[ascii], proto[binary] or"
                         + " proto[negotiating]")
             }
@@ -65,7 +65,7 @@ struct ListenList: ExplainedArgument, Equatable {
         if tag == nil { tag = try bracketed("tag", "_", "_", &rest) }
         guard let tag else { return false }
         guard (1...8).contains(tag.utf8.count) else {
-            throw WrongValue("the tag \(tag) must have 1 to 8 characters")
+            throw InvalidValue("the tag \(tag) must have 1 to 8 characters")
         }
         tags.append("tag[\(tag)]")
         return true
@@ -82,12 +82,12 @@ struct ListenList: ExplainedArgument, Equatable {
     /// something else.
     private static func bracketed(
         _ word: String, _ open: String, _ end: Character, _ rest: inout Substring
-    ) throws(WrongValue) -> Substring? {
+    ) throws(InvalidValue) -> Substring? {
         guard rest.hasPrefix(word + open) else { return nil }
         let inner = rest.dropFirst(word.count + 1)
         guard let close = inner.firstIndex(of: end),
             inner[inner.index(after: close)...].first == ":"
-        else { throw WrongValue("\(word)\(open)NAME must end with \(end): before the address") }
+        else { throw InvalidValue("\(word)\(open)NAME must end with \(end): before the address") }
         rest = inner[close...].dropFirst(2)
         return inner[..<close]
     }
@@ -97,29 +97,29 @@ struct ListenList: ExplainedArgument, Equatable {
     /// Returns the host and port of an address.
     ///
     /// Without a bracket, two colons mean a bare IPv6 address, which can have no port.
-    private static func place(_ text: Substring) throws(WrongValue) -> (String, Int?) {
+    private static func hostAndPort(_ text: Substring) throws(InvalidValue) -> (String, Int?) {
         if text.first == "[" {
             guard let end = text.firstIndex(of: "]") else {
-                throw WrongValue("\(text) is missing the closing bracket of an IPv6 address")
+                throw InvalidValue("\(text) is missing the closing bracket of an IPv6 address")
             }
             let host = text[..<end].dropFirst()
             let rest = text[end...].dropFirst()
             guard !host.isEmpty, rest.isEmpty || rest.first == ":" else {
-                throw WrongValue("\(text) is not a valid address: write [::1] or [::1]:11211")
+                throw InvalidValue("\(text) is not a valid address: write [::1] or [::1]:11211")
             }
             return (String(host), rest.isEmpty ? nil : try port(rest.dropFirst(), text))
         }
         let parts = text.split(separator: ":", omittingEmptySubsequences: false)
         guard !text.isEmpty, parts.count != 2 || !parts[0].isEmpty else {
-            throw WrongValue("the host is missing: give a name, an IP address, or * for all")
+            throw InvalidValue("the host is missing: give a name, an IP address, or * for all")
         }
         return parts.count == 2
             ? (String(parts[0]), try port(parts[1], text)) : (String(text), nil)
     }
 
-    private static func port(_ number: Substring, _ text: Substring) throws(WrongValue) -> Int {
+    private static func port(_ number: Substring, _ text: Substring) throws(InvalidValue) -> Int {
         guard let port = Int(number), (0...65_535).contains(port) else {
-            throw WrongValue("the port of \(text) must be a number from 0 through 65535")
+            throw InvalidValue("the port of \(text) must be a number from 0 through 65535")
         }
         return port
     }

@@ -31,7 +31,7 @@ struct LockCommand: ParsableCommand {
 
     @OptionGroup var keyOptions: KeyOptions
 
-    @OptionGroup var server: AskedServer
+    @OptionGroup var server: ServerOption
 
     @OptionGroup var client: ClientSecurityOptions
 
@@ -57,10 +57,10 @@ struct LockCommand: ParsableCommand {
         switch outcome {
         case .ended(let code): if code != 0 { throw ExitCode(code) }
         case .taken:
-            complain("kiln: another client holds the lock: try again later, or use --wait")
+            printError("kiln: another client holds the lock: try again later, or use --wait")
             throw ExitCode(LockedCommand.unavailable)
         case .lost:
-            complain("kiln: the lock was lost: the command was stopped")
+            printError("kiln: the lock was lost: the command was stopped")
             throw ExitCode(LockedCommand.unavailable)
         }
     }
@@ -80,7 +80,7 @@ struct LocksCommand: ParsableCommand {
             commandName: "list",
             abstract: "List the locks that are held and their waiters (the default).")
 
-        @OptionGroup var options: ReadingOptions
+        @OptionGroup var options: QueryOptions
 
         func run() throws { try showCluster(.locks, ["locks"], options) }
     }
@@ -101,7 +101,7 @@ struct LocksCommand: ParsableCommand {
 
         @OptionGroup var keyOptions: KeyOptions
 
-        @OptionGroup var options: ReadingOptions
+        @OptionGroup var options: QueryOptions
 
         func run() throws {
             try showCluster(.change, ["locks", "break", keyOptions.word(name)], options)

@@ -26,7 +26,7 @@ struct NearCommand: ParsableCommand {
         name: [.customShort("s"), .customLong("unix-socket")],
         help: ArgumentHelp(
             "Path of the Unix socket; its directory is created if needed. (default:"
-                + " \(Self.usualPath))",
+                + " \(Self.defaultPath))",
             valueName: "path"))
     var unixSocket: String?
 
@@ -77,7 +77,7 @@ struct NearCommand: ParsableCommand {
     }
 
     /// The default socket path, which the client libraries also use.
-    static let usualPath = "/run/kiln/near.sock"
+    static let defaultPath = "/run/kiln/near.sock"
 
     /// Returns the arguments for `kiln serve`, with near-node defaults for all unset options.
     static func arguments(_ given: [String], environment: [String: String]) throws -> [String] {
@@ -88,7 +88,7 @@ struct NearCommand: ParsableCommand {
             throw ValidationError("--join is required: give the peer address of a cluster member")
         }
         var defaults = [
-            ("weight", "0"), ("unix-socket", usualPath), ("unix-mask", "770"), ("threads", "1"),
+            ("weight", "0"), ("unix-socket", defaultPath), ("unix-mask", "770"), ("threads", "1"),
             ("listen", "127.0.0.1"), ("port", "0"), ("http-listen", "off"),
             ("node-name", "near-\(machineName)"),
         ]

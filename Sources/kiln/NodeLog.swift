@@ -49,15 +49,15 @@ struct NodeLog: LogHandler {
         let details = metadata.merging(event.metadata ?? [:]) { $1 }
         let text = line("\(event.message)", level: event.level, details: details, at: now)
         Self.lost.withLock { lost in
-            guard Self.isTaken else { return lost += 1 }
+            guard Self.isWritable else { return lost += 1 }
             if lost > 0 {
-                complain(
+                printError(
                     line(
                         "log lines were dropped because the reader was too slow", level: .warning,
                         details: ["count": "\(lost)"], at: now))
                 lost = 0
             }
-            complain(text)
+            printError(text)
         }
     }
 
@@ -68,7 +68,7 @@ struct NodeLog: LogHandler {
     ///
     /// Event loops and the control thread must not block on a stalled reader, such as a suspended
     /// terminal or a hung log collector.
-    private static var isTaken: Bool {
+    private static var isWritable: Bool {
         var log = pollfd(fd: STDERR_FILENO, events: Int16(POLLOUT), revents: 0)
         return poll(&log, 1, 0) == 1
     }

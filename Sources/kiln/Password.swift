@@ -8,7 +8,7 @@ enum Password {
     /// The maximum length of a typed password, which is more than any server accepts.
     private static let limitBytes = 1_024
     /// The timeout for the next key press.
-    private static let patienceMilliseconds: Int32 = 300_000
+    private static let timeoutMilliseconds: Int32 = 300_000
     /// Passwords read so far, because some commands read their settings twice.
     private static let known = Mutex<[String?: [UInt8]]>([:])
     /// The maximum size of a password file, which may have more text after the first line.
@@ -57,18 +57,18 @@ enum Password {
             let doubt =
                 hasMarks
                 ? line.problem("the password is surrounded by spaces or quotation marks")
-                : line.doubt
+                : line.encodingProblem
             if let doubt {
-                complain("--password-file \(printable(file)): \(doubt); using it unchanged")
+                printError("--password-file \(printable(file)): \(doubt); using it unchanged")
             }
             return Array(line.bytes)
         } catch { throw .noCredentials(reason: "--password-file \(printable(file)): \(error)") }
     }
 
     private static func ask(isNew: Bool) throws(ConsoleError) -> [UInt8] {
-        let password = try type("Password: ")
+        let password = try readHidden("Password: ")
         guard !password.isEmpty else { throw .noCredentials(reason: "the password is empty") }
-        if isNew, try type("Repeat password: ") != password {
+        if isNew, try readHidden("Repeat password: ") != password {
             throw .noCredentials(reason: "the passwords do not match: try again")
         }
         return password
@@ -78,7 +78,7 @@ enum Password {
     ///
     /// Keys are read one by one, so that the terminal can be restored before ctrl-C ends the
     /// process.
-    private static func type(_ prompt: String) throws(ConsoleError) -> [UInt8] {
+    private static func readHidden(_ prompt: String) throws(ConsoleError) -> [UInt8] {
         var before = termios()
         guard tcgetattr(STDIN_FILENO, &before) == 0 else {
             throw .streamFailed(name: "the terminal", reason: String(cString: strerror(errno)))
@@ -107,7 +107,7 @@ enum Password {
         while line.count < limitBytes {
             var terminal = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
             // A timeout counts as an empty password.
-            guard poll(&terminal, 1, patienceMilliseconds) != 0 else { return [] }
+            guard poll(&terminal, 1, timeoutMilliseconds) != 0 else { return [] }
             var key: UInt8 = 0
             let count = Glibc.read(STDIN_FILENO, &key, 1)
             if count < 0, errno == EINTR { continue }

@@ -21,7 +21,7 @@ struct FlushCommand: ParsableCommand {
 
     @OptionGroup var keyOptions: KeyOptions
 
-    @OptionGroup var options: ReadingOptions
+    @OptionGroup var options: QueryOptions
 
     func validate() throws {
         guard prefix.hasSuffix("*") else {
@@ -56,7 +56,7 @@ struct FlushCommand: ParsableCommand {
         let pattern = try keyOptions.pattern(prefix)
         // Keys made from URLs contain these characters, so their other uses are accepted.
         if !keyOptions.encoded, prefix.contains(where: "?[".contains) {
-            complain("kiln: note: ? and [ are taken literally; the only wildcard is the final *")
+            printError("kiln: note: ? and [ are taken literally; the only wildcard is the final *")
         }
         try showCluster(.flush, ["flush", pattern], options)
     }
@@ -79,7 +79,7 @@ struct UsageCommand: ParsableCommand {
 
     @OptionGroup var keyOptions: KeyOptions
 
-    @OptionGroup var options: ReadingOptions
+    @OptionGroup var options: QueryOptions
 
     func run() throws {
         let words = try prefix.map { $0.isEmpty ? [] : [try keyOptions.pattern($0)] } ?? []

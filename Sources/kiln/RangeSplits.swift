@@ -9,7 +9,7 @@ struct RangeSplits {
     /// The keys in order, without duplicates.
     let keys: [[UInt8]]
     /// A warning about the first line that may contain an error; its key is used unchanged.
-    let doubt: TextProblem?
+    let warning: TextProblem?
 
     /// Reads a file.
     init(file path: String) throws(TextProblem) {
@@ -28,16 +28,17 @@ struct RangeSplits {
             }
             if doubt == nil {
                 doubt =
-                    key.contains(where: Self.isNoPartOfKeys)
+                    key.contains(where: Self.isInvalidInKeys)
                     ? line.problem("a key must not contain spaces or control characters")
                     : TextFile.bare(key) == key
-                        ? line.doubt : line.problem("quotation marks would be part of the key")
+                        ? line.encodingProblem
+                        : line.problem("quotation marks would be part of the key")
             }
             keys.insert(Array(key))
         }
-        self.doubt = doubt
+        self.warning = doubt
         self.keys = keys.sorted { $0.lexicographicallyPrecedes($1) }
     }
 
-    private static func isNoPartOfKeys(_ byte: UInt8) -> Bool { byte <= 0x20 || byte == 0x7F }
+    private static func isInvalidInKeys(_ byte: UInt8) -> Bool { byte <= 0x20 || byte == 0x7F }
 }

@@ -16,7 +16,7 @@ struct RebalanceCommand: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "status", abstract: "Show running and pending moves (the default).")
 
-        @OptionGroup var options: ReadingOptions
+        @OptionGroup var options: QueryOptions
 
         func run() throws { try showCluster(.rebalancing, ["rebalance"], options) }
     }
@@ -33,7 +33,7 @@ struct RebalanceCommand: ParsableCommand {
         @Option(help: ArgumentHelp("Assume that this node has this weight.", valueName: "name:W"))
         var weight: [String] = []
 
-        @OptionGroup var options: ReadingOptions
+        @OptionGroup var options: QueryOptions
 
         func run() throws {
             let words = drain.map { "drain=\($0)" } + weight.map { "weight=\($0)" }
@@ -51,7 +51,7 @@ struct RebalanceCommand: ParsableCommand {
         @Flag(help: "Only show the running and pending moves.")
         var dryRun = false
 
-        @OptionGroup var options: ReadingOptions
+        @OptionGroup var options: QueryOptions
 
         func run() throws {
             if dryRun { return try showCluster(.rebalancing, ["rebalance"], options) }
@@ -69,7 +69,7 @@ struct RebalanceCommand: ParsableCommand {
         @Flag(help: "Only show what would move.")
         var dryRun = false
 
-        @OptionGroup var options: ReadingOptions
+        @OptionGroup var options: QueryOptions
 
         func run() throws {
             if dryRun { return try showCluster(.rebalancing, ["rebalance", "plan"], options) }
@@ -101,7 +101,7 @@ struct DrainCommand: ParsableCommand {
     @Flag(help: "Return without waiting for the drain to finish.")
     var noWait = false
 
-    @OptionGroup var options: ReadingOptions
+    @OptionGroup var options: QueryOptions
 
     /// The time between two queries of the node's share, in microseconds.
     private static let pause: UInt32 = 500_000
@@ -122,7 +122,7 @@ struct DrainCommand: ParsableCommand {
                 try progress.note(
                     try client.ask(["rebalance"]), after: Self.now - start, from: server)
                 let text = progress.text
-                if text != last, !progress.isDone, isatty(STDERR_FILENO) == 1 { complain(text) }
+                if text != last, !progress.isDone, isatty(STDERR_FILENO) == 1 { printError(text) }
                 last = text
             } while !progress.isDone
             return progress
@@ -154,7 +154,7 @@ struct WeightCommand: ParsableCommand {
     @Flag(help: "Only show what would move.")
     var dryRun = false
 
-    @OptionGroup var options: ReadingOptions
+    @OptionGroup var options: QueryOptions
 
     func run() throws {
         if dryRun {

@@ -37,12 +37,12 @@ enum ServeArguments {
     static var ofThisProcess: [String] {
         // Swift looks for the arguments next to the environment, which a preloaded library may have
         // moved.
-        let words = CommandLine.arguments.isEmpty ? systemsArguments : CommandLine.arguments
+        let words = CommandLine.arguments.isEmpty ? kernelArguments : CommandLine.arguments
         return rewriting(Array(words.dropFirst()), program: words.first)
     }
 
     /// The command line from the kernel; empty if it can't be read.
-    private static var systemsArguments: [String] {
+    private static var kernelArguments: [String] {
         guard let file = fopen("/proc/self/cmdline", "r") else { return [] }
         defer { fclose(file) }
         var bytes: [UInt8] = []
@@ -73,7 +73,7 @@ enum ServeArguments {
         let first = arguments.first ?? ""
         if first == "serve" || first == "memcached" { return arguments.dropFirst() }
         if program?.split(separator: "/").last == "memcached" { return arguments[...] }
-        return isOption(first) && !isOfTheParser(first) ? arguments[...] : nil
+        return isOption(first) && !isTopLevelOption(first) ? arguments[...] : nil
     }
 
     private static func isOption(_ word: String) -> Bool {
@@ -81,7 +81,7 @@ enum ServeArguments {
     }
 
     /// Returns true if an option before any command belongs to `kiln` itself.
-    private static func isOfTheParser(_ option: String) -> Bool {
+    private static func isTopLevelOption(_ option: String) -> Bool {
         var none: ArraySlice<String> = []
         return word(option, &none).contains("--help")
             || ["--help", "--version", "--generate-", "--experimental-", "---"].contains {

@@ -20,8 +20,8 @@ private struct Node: Sendable {
         var effects: [ControlPlaneInstance.Effect] = []
         let address = NodeAddress(host: "a", port: 1)
         let instance = try? ControlPlaneInstance(
-            identity: Identity(name: "a", cluster: 0, life: 5),
-            member: Member(name: "a", incarnation: 5, client: address, peer: address),
+            identity: Identity(name: "a", cluster: 0, bootID: 5),
+            member: Member(name: "a", bootID: 5, client: address, peer: address),
             start: votes ? .found(RingSettings(virtualNodes: 4)) : .join([addresses[1]]),
             disk: votes ? RaftInstance.PersistedState() : nil, seed: 1,
             at: Instant(nanoseconds: 0), effects: &effects)

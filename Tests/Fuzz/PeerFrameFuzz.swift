@@ -58,7 +58,7 @@ private func checkGreeting(_ payload: UnsafeRawBufferPointer) {
 /// Checks that only a challenge made with the cluster key is answered.
 private func checkChallenge(_ payload: UnsafeRawBufferPointer) {
     let greeting = PeerGreeting(
-        cluster: 1, life: 2, purpose: .data,
+        cluster: 1, bootID: 2, purpose: .data,
         nonce: [UInt8](repeating: 3, count: PeerGreeting.nonceBytes), name: "a")
     let nonce = Array(payload.prefix(PeerGreeting.nonceBytes))
     let right = PeerChallenge.make(greeting, .none, nonce: nonce)
@@ -73,14 +73,14 @@ private func checkChallenge(_ payload: UnsafeRawBufferPointer) {
 
 /// Checks that a server classifies a client's first bytes the same however they are split.
 private func checkOpening(_ stream: UnsafeRawBufferPointer, isNewest: Bool) {
-    var whole = TLSOpening()
-    let isTaken = whole.take(stream, isNewest: isNewest)
-    var opening = TLSOpening()
+    var whole = HandshakeSizeCheck()
+    let isTaken = whole.inspect(stream, isNewest: isNewest)
+    var opening = HandshakeSizeCheck()
     var isTakenInPieces = true
     var rest = stream[...]
     while isTakenInPieces && !opening.isOver && !rest.isEmpty {
         let piece = rest.prefix(1 + stream.count % 7)
-        isTakenInPieces = opening.take(
+        isTakenInPieces = opening.inspect(
             UnsafeRawBufferPointer(rebasing: piece), isNewest: isNewest)
         rest = rest.dropFirst(piece.count)
     }
@@ -91,7 +91,8 @@ private func checkOpening(_ stream: UnsafeRawBufferPointer, isNewest: Bool) {
         return
     }
     let announced = stream[6..<9].reduce(0) { $0 << 8 | Int($1) }
-    let limit = stream[5] == 1 ? TLSOpening.greetingLimitBytes : TLSOpening.limitBytes
+    let limit =
+        stream[5] == 1 ? HandshakeSizeCheck.clientHelloLimitBytes : HandshakeSizeCheck.limitBytes
     precondition(!isTaken || announced <= limit, "\(announced) bytes may be announced")
 }
 

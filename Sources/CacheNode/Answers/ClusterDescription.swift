@@ -19,7 +19,7 @@ struct ClusterDescription {
 
     private init(_ number: UInt64, _ nodes: [ClientNode]) {
         self.number = number
-        let list = nodes.map { "\($0.place.host)|\($0.address)|\($0.place.port)" }
+        let list = nodes.map { "\($0.advertised.host)|\($0.address)|\($0.advertised.port)" }
         text = Array("\(number)\n\(list.joined(separator: " "))\n".utf8)
     }
 

@@ -10,7 +10,7 @@ struct ServerAnswer: ~Copyable {
         /// Streams the reply in chunks.
         case stream(any ReplyStream)
         /// Sends a request to the control thread and relays its answer to the client.
-        case question(ControlQuestion)
+        case question(ControlQuery)
         /// Flushes a prefix and replies with `success` once all nodes have done so.
         case flush([UInt8], success: [UInt8])
         /// Closes the connection.

@@ -8,7 +8,7 @@ struct ClientMemory {
     /// The minimum of ``unreadLimit``, so that even the smallest node can send a few large values.
     private static let leastUnreadBytes = 16 << 20
     /// Consecutive seconds of refused stores after which even clients that still read are closed.
-    private static let patience: UInt32 = 2
+    private static let shortageGraceSeconds: UInt32 = 2
 
     /// The loop's share of the node's memory, in bytes.
     let share: Int
@@ -45,7 +45,7 @@ struct ClientMemory {
     }
 
     /// Adds `growth` bytes to the total of unread replies.
-    mutating func keep(_ growth: Int) {
+    mutating func addUnreadBytes(_ growth: Int) {
         bufferBytes += growth
         unreadBytes += growth
     }
@@ -68,5 +68,5 @@ struct ClientMemory {
     }
 
     /// True if the memory shortage is too recent to close clients that still read.
-    var sparesReaders: Bool { shortSeconds <= Self.patience }
+    var sparesReaders: Bool { shortSeconds <= Self.shortageGraceSeconds }
 }

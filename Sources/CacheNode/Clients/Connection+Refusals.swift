@@ -11,7 +11,7 @@ extension Connection {
     ///   Commands with bad arguments do not count, since applications may retry them. An oversized
     ///   value deletes the old item, so a client without write access gets a permission error
     ///   instead.
-    mutating func judge(
+    mutating func handleParseError(
         _ error: ProtocolError, _ command: Command, in bytes: UnsafeRawBufferPointer,
         at second: UInt32
     ) -> ProtocolError {
@@ -32,7 +32,7 @@ extension Connection {
         errorSecond = second
         let count = max(0, Int(errorCount) - forgiven) + 1
         errorCount = UInt8(truncatingIfNeeded: count)
-        isReviewed = true
+        needsPermissionCheck = true
         return count
     }
 
@@ -40,12 +40,12 @@ extension Connection {
     ///
     /// - Returns: The error if the command is forbidden.
     @inline(never)
-    mutating func review(
+    mutating func checkPermission(
         _ command: Command, in bytes: UnsafeRawBufferPointer
     ) -> ProtocolError? {
         errorCount = 0
         guard let limits else {
-            isReviewed = false
+            needsPermissionCheck = false
             return nil
         }
         return limits.refusal(of: command, in: bytes, isContinuing: continuing != nil)
@@ -61,7 +61,7 @@ extension Connection {
         swallowBytes = left - part
         if part == left { phase = .commands }
         // Binary protocol values have no line terminator.
-        guard part > left - 2, !isPeer, speech == .text else { return (part, true) }
+        guard part > left - 2, !isPeer, detectedProtocol == .text else { return (part, true) }
         return (part, (left < 2 || bytes[left - 2] == 13) && (part < left || bytes[left - 1] == 10))
     }
 }

@@ -73,7 +73,7 @@ extension Connection {
     }
 
     /// Sends a final message before the connection closes, without guaranteeing delivery.
-    func sendLastWords(_ bytes: UnsafeRawBufferPointer) {
+    func sendFinalMessage(_ bytes: UnsafeRawBufferPointer) {
         if let tls {
             _ = tls.send(descriptor, bytes)
         } else {

@@ -28,7 +28,7 @@ enum ConnectionPhase: UInt8 {
 }
 
 /// The protocol that a client speaks.
-enum Speech: UInt8 {
+enum DetectedProtocol: UInt8 {
     /// The text protocol.
     case text
     /// The binary protocol.
@@ -59,7 +59,7 @@ struct Connection: ~Copyable {
     let listener: Int
     let peer: PeerAddress
     var phase = ConnectionPhase.commands
-    var speech = Speech.text
+    var detectedProtocol = DetectedProtocol.text
     /// The events that epoll watches for.
     var interest: UInt32
     /// True if the connection already has an input window in this turn.
@@ -85,9 +85,9 @@ struct Connection: ~Copyable {
     /// The TLS session; nil for a plaintext connection.
     var tls: TLSStream?
     /// The client's account, if that account has restrictions.
-    var limits: Account? { didSet { isReviewed = limits != nil } }
+    var limits: Account? { didSet { needsPermissionCheck = limits != nil } }
     /// True if the next valid command must pass `review` before it is executed.
-    var isReviewed = false
+    var needsPermissionCheck = false
     /// The router's number for this connection, assigned on first use.
     var routed: ConnectionNumber?
     /// True if execution is paused because too many replies are pending or a peer has a newer

@@ -41,7 +41,7 @@ extension LoopClients {
 
     /// Receives like `recv`, decrypting if the connection uses TLS.
     @inline(__always)
-    mutating func take(
+    mutating func receive(
         _ connection: ConnectionPointer, _ start: UnsafeMutableRawPointer, _ room: Int
     ) -> Int {
         if connection.pointee.tls != nil { return decrypt(connection, start, room) }
@@ -110,7 +110,7 @@ extension LoopClients {
     }
 
     /// Returns true if a connection can process its buffered TLS input now; requeues it if busy.
-    mutating func mayGoOn(_ connection: ConnectionPointer) -> Bool {
+    mutating func canProcessBufferedInput(_ connection: ConnectionPointer) -> Bool {
         guard connection.pointee.phase != .closed, connection.pointee.phase != .closing,
             connection.pointee.tls?.hasUnread == true
         else { return false }

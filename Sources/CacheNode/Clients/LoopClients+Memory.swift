@@ -38,12 +38,12 @@ extension LoopClients {
     /// whole share of the node's memory.
     mutating func closeClientsOverBufferLimit() {
         while memory.isOverUnreadLimit {
-            guard closeGreediest(.copies, sparesReaders: !memory.isExhausted) else { return }
+            guard closeLargest(.copies, sparesReaders: !memory.isExhausted) else { return }
         }
     }
 
     /// Closes the connection that holds the most memory; returns false if none qualifies.
-    private mutating func closeGreediest(_ holding: Holding, sparesReaders: Bool) -> Bool {
+    private mutating func closeLargest(_ holding: Holding, sparesReaders: Bool) -> Bool {
         var worst: (connection: ConnectionPointer, bytes: Int)?
         for connection in all {
             let bytes = bytes(of: connection, holding)
@@ -76,7 +76,7 @@ extension LoopClients {
         guard memory.noteRefusedStores(refused, evicts: shared.configuration.evicts) else { return }
         // Clients that still read are closed only if closing the stalled ones did not help.
         while memory.pinnedBytes > memory.share / 4,
-            closeGreediest(.pins, sparesReaders: memory.sparesReaders)
+            closeLargest(.pins, sparesReaders: memory.sparesReaders)
         {}
         for connection in all {
             guard connection.pointee.phase == .uploading, !connection.pointee.isPeer,
@@ -129,10 +129,10 @@ extension LoopClients {
         }
         // Do not send the error if the client could mistake it for part of another reply.
         guard connection.pointee.output == nil, !hasOutstanding(connection),
-            connection.pointee.speech != .binary
+            connection.pointee.detectedProtocol != .binary
         else { return }
         let text: StaticString = "SERVER_ERROR out of memory reading request\r\n"
-        connection.pointee.sendLastWords(
+        connection.pointee.sendFinalMessage(
             UnsafeRawBufferPointer(start: text.utf8Start, count: text.utf8CodeUnitCount))
     }
 }

@@ -21,7 +21,7 @@ extension LoopClients {
     /// Moves the buffered replies into a connection's reply queue and returns the queue.
     mutating func prepareQueue(_ connection: ConnectionPointer) -> ConnectionNumber {
         let queue = replyQueue(of: connection)
-        takeReplies(for: connection)
+        assignReplyBuffer(for: connection)
         router.holdBack(&reply, of: queue)
         router.replies.review(queue)
         return queue
@@ -44,7 +44,7 @@ extension LoopClients {
     /// Sends the replies that are ready at the front of a connection's queue.
     mutating func sendReplies(_ number: ConnectionNumber) {
         var progress = router.replies.progress(of: number)
-        memory.keep(progress.growth)
+        memory.addUnreadBytes(progress.growth)
         guard let connection = ConnectionPointer(bitPattern: progress.client) else { return }
         guard !progress.isTooLong else { return close(connection, .error) }
         // The rest is sent once the socket is writable.
@@ -54,7 +54,7 @@ extension LoopClients {
             connection.pointee.phase != .closed
         {
             progress = router.replies.takeReplies(of: number, into: &reply.bytes)
-            memory.keep(progress.growth)
+            memory.addUnreadBytes(progress.growth)
             sendComposed(to: connection)
         }
         guard connection.pointee.phase != .closed else { return }
@@ -83,7 +83,7 @@ extension LoopClients {
     /// Drops a closed connection's reply queue and lets other clients fill the keys it was filling.
     mutating func dropQueue(_ connection: ConnectionPointer) {
         guard let number = connection.pointee.routed else { return }
-        memory.keep(router.disconnect(number))
+        memory.addUnreadBytes(router.disconnect(number))
         connection.pointee.routed = nil
     }
 
@@ -122,7 +122,7 @@ extension LoopClients {
     mutating func endWaitIfGone(_ connection: ConnectionPointer) {
         // Keep waiting if the client sent more commands after the read.
         guard let queue = connection.pointee.routed, router.awaitsFill(queue),
-            connection.pointee.input.count == 0, connection.pointee.saysNothingMore
+            connection.pointee.input.count == 0, connection.pointee.isAtEndOfInput
         else { return }
         connection.pointee.phase = .closing
         router.endWait(of: queue)
@@ -149,6 +149,6 @@ extension LoopClients {
         }
         setInterest(connection, connection.pointee.readInterest)
         if connection.pointee.phase == .streaming { hasRunnableStream = true }
-        goOn(connection)
+        scheduleBufferedCommands(connection)
     }
 }

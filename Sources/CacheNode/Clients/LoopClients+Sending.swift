@@ -14,7 +14,7 @@ extension LoopClients {
 
     /// Assigns the reply buffer to `connection`, first sending the previous owner's replies.
     @inline(__always)
-    mutating func takeReplies(for connection: ConnectionPointer) {
+    mutating func assignReplyBuffer(for connection: ConnectionPointer) {
         if replyOwner == connection { return }
         if replyOwner != nil { deliver() }
         replyOwner = connection
@@ -95,7 +95,7 @@ extension LoopClients {
             setInterest(connection, EPOLLOUT.rawValue | (isInLine ? EPOLLIN.rawValue : 0))
             counters.add(.blockedConnections, 1)
         }
-        memory.keep(reply.bytes.count)
+        memory.addUnreadBytes(reply.bytes.count)
         var pinned = 0
         if !reply.splices.isEmpty {
             // Pinning a value pins its whole segment.
@@ -136,14 +136,14 @@ extension LoopClients {
         }
         setInterest(connection, connection.pointee.readInterest)
         if connection.pointee.phase == .streaming { hasRunnableStream = true }
-        if !connection.pointee.isPaused { goOn(connection) }
+        if !connection.pointee.isPaused { scheduleBufferedCommands(connection) }
     }
 
     /// Frees a connection's pending output after it was sent or the connection closed.
     mutating func dropOutput(_ connection: ConnectionPointer) {
         guard let output = connection.pointee.output else { return }
         connection.pointee.output = nil
-        memory.keep(-output.pointee.bytes.count)
+        memory.addUnreadBytes(-output.pointee.bytes.count)
         memory.pinnedBytes -= output.pointee.pinnedBytes
         unpin(output.pointee.splices)
         output.deinitialize(count: 1)

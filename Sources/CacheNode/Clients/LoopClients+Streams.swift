@@ -25,7 +25,7 @@ extension LoopClients {
     /// Sends a request to the control thread once earlier commands finish, and replies with its
     /// answer, or with `success` if given and the request succeeded.
     mutating func ask(
-        _ question: ControlQuestion, _ connection: ConnectionPointer,
+        _ question: ControlQuery, _ connection: ConnectionPointer,
         isSilent: Bool = false, success: [UInt8]? = nil
     ) {
         let request = ControlRequest(question, loop: number)
@@ -52,7 +52,7 @@ extension LoopClients {
     }
 
     private mutating func run(_ connection: ConnectionPointer) {
-        takeReplies(for: connection)
+        assignReplyBuffer(for: connection)
         let step = connection.pointee.stream?.produce(shared, at: now, into: &reply.bytes)
         if let region = (connection.pointee.stream as? RegionStream)?.region {
             handOver(region, to: connection)
@@ -79,7 +79,7 @@ extension LoopClients {
         if phase == .closing && !connection.pointee.isBlocked { return close(connection) }
         guard !connection.pointee.isBlocked else { return }
         setInterest(connection, EPOLLIN.rawValue)
-        goOn(connection)
+        scheduleBufferedCommands(connection)
     }
 
     mutating func dropStream(_ connection: ConnectionPointer) {
@@ -105,7 +105,7 @@ extension LoopClients {
             return
         }
         let count = withUnsafeTemporaryAllocation(byteCount: Self.droppedBytes, alignment: 16) {
-            $0.baseAddress.map { take(connection, $0, Self.droppedBytes) } ?? 0
+            $0.baseAddress.map { receive(connection, $0, Self.droppedBytes) } ?? 0
         }
         if count == 0 { return finishSending(connection) }
         if count < 0 && errno != EAGAIN && errno != EINTR { close(connection) }

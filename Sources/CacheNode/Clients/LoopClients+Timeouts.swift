@@ -18,7 +18,8 @@ extension LoopClients {
         closeClientsOverBufferLimit()
         closeClientsPinningMemory()
         for connection in all {
-            if isUninvited(connection, second) || connection.pointee.hasStalled(at: second)
+            if hasMissedLoginDeadline(connection, second)
+                || connection.pointee.hasStalled(at: second)
                 || connection.pointee.isTooSlow(at: second)
             {
                 counters.add(.clientsGivenUp, 1)
@@ -51,7 +52,7 @@ extension LoopClients {
     // MARK: Unauthenticated connections
 
     /// Returns true if a connection has not yet completed its TLS handshake or login.
-    private func isStranger(_ connection: ConnectionPointer) -> Bool {
+    private func isUnauthenticated(_ connection: ConnectionPointer) -> Bool {
         guard connection.pointee.admissionSecond != 0 else { return false }
         let isKnown = shared.accounts == nil || connection.pointee.account != nil
         guard isKnown && connection.pointee.tls?.isReady != false else { return true }
@@ -60,8 +61,8 @@ extension LoopClients {
     }
 
     /// Returns true if a connection has missed the deadline for its TLS handshake or login.
-    private func isUninvited(_ connection: ConnectionPointer, _ second: UInt32) -> Bool {
-        guard isStranger(connection) else { return false }
+    private func hasMissedLoginDeadline(_ connection: ConnectionPointer, _ second: UInt32) -> Bool {
+        guard isUnauthenticated(connection) else { return false }
         // Do not time out a client while the node is checking its password.
         return second >= connection.pointee.admissionSecond
             && connection.pointee.phase != .streaming
@@ -72,7 +73,7 @@ extension LoopClients {
     mutating func makeRoom() {
         var strangers: [PeerAddress.Host?: [ConnectionPointer]] = [:]
         for connection in all {
-            guard isStranger(connection), connection.pointee.phase != .streaming,
+            guard isUnauthenticated(connection), connection.pointee.phase != .streaming,
                 now.second &+ LoopEncryption.admissionSeconds > connection.pointee.admissionSecond
             else { continue }
             strangers[connection.pointee.peer.host, default: []].append(connection)
@@ -91,12 +92,12 @@ extension LoopClients {
         let isAtCommand =
             connection.pointee.phase == .commands || connection.pointee.phase == .login
         guard input.first == BinaryHeader.requestMagic, isAtCommand,
-            connection.pointee.speech == .text, connection.pointee.output == nil,
+            connection.pointee.detectedProtocol == .text, connection.pointee.output == nil,
             !hasOutstanding(connection)
         else { return }
         var refusal = ByteWriter(capacity: 256)
         RefusedRequest(input).appendRefusal(to: &refusal)
-        connection.pointee.sendLastWords(refusal.unsafeBytes)
+        connection.pointee.sendFinalMessage(refusal.unsafeBytes)
         noteBinary(connection)
     }
 

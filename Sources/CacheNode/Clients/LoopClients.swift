@@ -63,7 +63,7 @@ struct LoopClients: ~Copyable {
         now = shared.clock.reading
         host = LoopHost(shared, loop: loop, parser)
         router = ClusterRouter(
-            host, id: shared.cluster?.member.id ?? NodeID(0), life: shared.cluster?.life ?? 0,
+            host, id: shared.cluster?.member.id ?? NodeID(0), bootID: shared.cluster?.bootID ?? 0,
             balance: shared.configuration.balance, parser: parser)
         isRouting = shared.cluster != nil
         memory = ClientMemory(shared.configuration)
@@ -75,7 +75,7 @@ struct LoopClients: ~Copyable {
     var all: ConnectionSequence { ConnectionSequence(upcoming: latest) }
 
     /// True if some connection has work to do without a new epoll event.
-    var mustGoOn: Bool {
+    var hasPendingWork: Bool {
         hasRunnableStream || !yielded.isEmpty || !closed.isEmpty || canDecrypt
     }
 
@@ -87,7 +87,7 @@ struct LoopClients: ~Copyable {
     }
 
     /// Schedules a connection's buffered commands.
-    mutating func goOn(_ connection: ConnectionPointer) {
+    mutating func scheduleBufferedCommands(_ connection: ConnectionPointer) {
         guard connection.pointee.phase != .streaming, !connection.pointee.isBatched,
             !connection.pointee.hasYielded, connection.pointee.input.count > 0
         else { return }
@@ -103,7 +103,7 @@ struct LoopClients: ~Copyable {
     }
 
     /// Charges buffer growth to the segment pool and shrinks an oversized reply buffer.
-    mutating func tendBuffers() {
+    mutating func maintainBuffers() {
         let growth = memory.takeGrowth()
         if growth != 0 { shared.shards.pool.charge(growth) }
         if reply.bytes.capacity > Self.keptReplyBytes && reply.count == 0 {
@@ -148,7 +148,10 @@ struct LoopClients: ~Copyable {
         let isEncrypted = !isPeer && shared.listeners[listener].usesTLS
         let logsIn = !isPeer && shared.accounts != nil
         if logsIn { connection.pointee.phase = .login }
-        if !isPeer { connection.pointee.speech = Speech(shared.listeners[listener].spoken) }
+        if !isPeer {
+            connection.pointee.detectedProtocol = DetectedProtocol(
+                shared.listeners[listener].spoken)
+        }
         if isEncrypted || logsIn {
             connection.pointee.admissionSecond = now.second + LoopEncryption.admissionSeconds
         }

@@ -28,7 +28,7 @@ struct PendingUpload: ~Copyable {
 
 extension PendingUpload {
     /// Copies the already received part of the value into storage.
-    mutating func take(_ bytes: UnsafeRawBufferPointer) {
+    mutating func copyReceived(_ bytes: UnsafeRawBufferPointer) {
         let destination = upload.destination
         let part = min(bytes.count, destination.count)
         if part > 0, let target = destination.baseAddress, let source = bytes.baseAddress {
@@ -73,7 +73,7 @@ extension PendingUpload {
                 at: Moment(time, notBefore: notBefore), reply: &reply)
             if !instance.watching.isEmpty {
                 key.withUnsafeBytes {
-                    tap.take(&instance, command.verb, $0, descriptor: descriptor, at: time)
+                    tap.collect(&instance, command.verb, $0, descriptor: descriptor, at: time)
                 }
             }
         }

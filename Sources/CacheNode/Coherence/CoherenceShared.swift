@@ -15,11 +15,12 @@ final class CoherenceShared: Sendable {
     /// The hot keys of other nodes, by owner.
     private let hotKeys = Mutex<HotDirectory>([])
 
-    init(life: UInt64) {
+    init(bootID: UInt64) {
         // No startup wait is needed: the leader counts this process's table installs only after the
         // previous process's leases have expired.
         let longAgo = Instant(nanoseconds: -ReadSessions.longestLease * 2)
-        sessions = Mutex(ReadSessions(life: life, at: longAgo, bans: UnsafeSwitches.active.bans))
+        sessions = Mutex(
+            ReadSessions(bootID: bootID, at: longAgo, bans: UnsafeSwitches.active.bans))
     }
 
     /// Returns the nodes that should hold copies of another node's key.

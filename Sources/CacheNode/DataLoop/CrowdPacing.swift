@@ -61,7 +61,7 @@ struct CrowdPacing {
     ///
     /// A sender that is not preempted can send all its requests, and one turn then handles them
     /// all.
-    mutating func tellScheduler() {
+    mutating func updateSchedulingPolicy() {
         guard ownsPolicy, isGentle != wasGentle else { return }
         wasGentle = isGentle
         // SCHED_BATCH, which Swift's Glibc overlay lacks.

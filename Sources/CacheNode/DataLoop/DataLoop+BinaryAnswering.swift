@@ -63,7 +63,7 @@ extension DataLoop {
         let text = Array(clients.reply.bytes.unsafeBytes[start...])
         _ = clients.reply.truncate(to: start)
         let connection = windows[window].connection
-        if var stream = connection.pointee.stream as? AnswerStream<ControlQuestion, ControlAnswer> {
+        if var stream = connection.pointee.stream as? AnswerStream<ControlQuery, ControlAnswer> {
             stream.head = head
             connection.pointee.stream = stream
         } else if text.starts(with: "SERVER_ERROR".utf8) || text.starts(with: "CLIENT_ERROR".utf8) {
@@ -87,7 +87,7 @@ extension DataLoop {
         let start = clients.reply.bytes.count
         answer(command, window: window)
         let connection = windows[window].connection
-        if var stream = connection.pointee.stream as? AnswerStream<ControlQuestion, ControlAnswer> {
+        if var stream = connection.pointee.stream as? AnswerStream<ControlQuery, ControlAnswer> {
             stream.head = head
             connection.pointee.stream = stream
             return

@@ -52,7 +52,7 @@ extension DataLoop {
     }
 
     /// Encodes a binary request as the equivalent text command, including its value.
-    func compose(_ request: LocalCommand, _ window: Int) -> ByteWriter {
+    func encodeAsText(_ request: LocalCommand, _ window: Int) -> ByteWriter {
         let command = batch.commands[Int(request.command)]
         let value = UnsafeRawBufferPointer(
             start: windows[window].base + (Int(request.lineStart) + command.lineCount),
@@ -116,7 +116,7 @@ extension DataLoop {
         let local = LocalCommand(
             key: request.key, command: request.command, lineStart: request.lineStart,
             notBefore: .lowest)
-        let composed = compose(local, Int(entry.pointee.window))
+        let composed = encodeAsText(local, Int(entry.pointee.window))
         defer { withExtendedLifetime(composed) {} }
         let text = composed.unsafeBytes
         let queue = clients.prepareQueue(connection)

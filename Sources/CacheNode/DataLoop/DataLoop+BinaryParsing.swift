@@ -13,14 +13,14 @@ extension DataLoop {
     mutating func parseRequest(_ window: Int) -> Bool {
         let connection = windows[window].connection
         let isInside = connection.pointee.phase
-        if connection.pointee.speech == .undecided {
+        if connection.pointee.detectedProtocol == .undecided {
             let first = windows[window].base.load(
                 fromByteOffset: windows[window].parsed, as: UInt8.self)
             guard first == BinaryHeader.requestMagic else {
-                connection.pointee.speech = .text
+                connection.pointee.detectedProtocol = .text
                 return isInside == .login ? parseLogin(window) : parseCommand(window)
             }
-            connection.pointee.speech = .binary
+            connection.pointee.detectedProtocol = .binary
         }
         if batch.isFull {
             runBatch()
@@ -76,7 +76,7 @@ extension DataLoop {
             beginLogin(windows[window].connection)
         case .noop, .version, .statistics, .flush, .quit: appendAnswer(window, slot)
         case .delete
-        where traffic.flushes.areByWildcard
+        where traffic.flushes.allowsWildcardDeletes
             && batch.commands[slot].deletesPrefix(in: windows[window].bytes):
             appendAnswer(window, slot)
         default:
@@ -107,7 +107,7 @@ extension DataLoop {
         let hash = KeyHash(of: key.bytes)
         // Buffer the whole value if it must be forwarded or wait for a flush.
         connection.pointee.neededBytes = needed
-        guard !traffic.flushes.isUnderWay,
+        guard !traffic.flushes.isInFlight,
             case .here(let notBefore) = place(key, hash, connection, byRead: false)
         else { return false }
         let (started, head) = (command.pointee, batch.heads[slot])
@@ -213,7 +213,7 @@ extension DataLoop {
             UnsafeRawBufferPointer(rebasing: received[windows[window].parsed...]))
         runBatch()
         guard connection.pointee.phase != .closed else { return true }
-        clients.takeReplies(for: connection)
+        clients.assignReplyBuffer(for: connection)
         request.appendRefusal(to: &clients.reply.bytes)
         clients.noteBinary(connection)
         if request.asksForMechanisms {

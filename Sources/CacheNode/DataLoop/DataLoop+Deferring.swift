@@ -75,7 +75,7 @@ extension DataLoop {
             return Array(
                 UnsafeRawBufferPointer(start: base + Int(local.lineStart), count: count))
         case .binary(let request):
-            let composed = compose(request, Int(entry.pointee.window))
+            let composed = encodeAsText(request, Int(entry.pointee.window))
             return composed.withBytes { bytes in bytes.withUnsafeBytes { Array($0) } }
         default: preconditionFailure("\(entry.pointee.step) waits for no copies")
         }
@@ -89,7 +89,7 @@ extension DataLoop {
         let connection = windows[Int(entry.pointee.window)].connection
         let (queue, isPart) = (clients.replyQueue(of: connection), entry.pointee.isPart)
         var command = peerCommand(of: entry, isPart: isPart)
-        if connection.pointee.speech == .binary, let slot = entry.pointee.command {
+        if connection.pointee.detectedProtocol == .binary, let slot = entry.pointee.command {
             command.echo = nil
             guard case .deferred = outcome else {
                 noteExecuted(entry.pointee.verb)

@@ -36,7 +36,7 @@ extension DataLoop {
         let connection = windows[Int(entry.pointee.window)].connection
         clients.closeCutConnections()
         guard connection.pointee.phase != .closed else { return }
-        clients.takeReplies(for: connection)
+        clients.assignReplyBuffer(for: connection)
         if clients.router.hasDeferred && deferBehind(entry, connection) { return }
         switch entry.pointee.step {
         case .key(let key):
@@ -179,8 +179,8 @@ extension DataLoop {
                     command.pointee, line: line.bytes, key: key.bytes, hash: hash,
                     value: value.bytes, at: moment, reply: &clients.reply)
             }
-            if mark.buckets != 0 { growth.note(shard, since: mark, shared.clock, counters) }
-            if shard.fills.hasNews {
+            if mark.buckets != 0 { growth.record(shard, since: mark, shared.clock, counters) }
+            if shard.fills.hasPendingEvents {
                 clients.router.collectFills(
                     from: &shard, for: clients.replyQueue(of: window.connection))
             }
@@ -205,7 +205,7 @@ extension DataLoop {
         _ time: ClockReading
     ) {
         let connection = windows[Int(entry.pointee.window)].connection
-        clients.tap.take(
+        clients.tap.collect(
             &shard, entry.pointee.verb, entry.pointee.key,
             descriptor: connection.pointee.descriptor, at: time)
     }
@@ -223,7 +223,7 @@ extension DataLoop {
             let what = error.reason == .forbidden ? "the command \(command.verb)" : "a command"
             shared.logger.info("refused \(what) from a client at \(place): \(error)")
         }
-        if command.tellsErrors && error.reply.utf8CodeUnitCount > 0 {
+        if command.reportsErrors && error.reply.utf8CodeUnitCount > 0 {
             clients.reply.bytes.append(error.reply)
             clients.reply.bytes.append("\r\n")
         }
@@ -260,7 +260,7 @@ extension DataLoop {
             shard.refuseLargeValue(
                 command, key: key.bytes, hash: hash, at: Moment(time, notBefore: notBefore))
             if !shard.watching.isEmpty {
-                clients.tap.take(
+                clients.tap.collect(
                     &shard, command.verb, key,
                     descriptor: windows[window].connection.pointee.descriptor, at: time)
             }
@@ -292,7 +292,7 @@ extension DataLoop {
 
     @inline(__always)
     mutating func noteExecuted(_ verb: Verb) {
-        latencies.note(CommandGroup(verb))
+        latencies.record(CommandGroup(verb))
     }
 }
 

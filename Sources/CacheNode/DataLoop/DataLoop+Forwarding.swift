@@ -25,8 +25,8 @@ extension DataLoop {
     ) -> KeyPlace {
         guard isClustered else { return .here(notBefore: .lowest) }
         let isRead = isRead()
-        if traffic.flushes.isUnderWay && isRead && !connection.pointee.isPeer
-            && traffic.flushes.end(key)
+        if traffic.flushes.isInFlight && isRead && !connection.pointee.isPeer
+            && traffic.flushes.covers(key)
         {
             return .withheld
         }
@@ -41,8 +41,8 @@ extension DataLoop {
     ) -> KeyPlace {
         guard isClustered else { return .here(notBefore: .lowest) }
         let isRead = batch.commands[slot].isCopyRead
-        if traffic.flushes.isUnderWay && !isRead
-            && traffic.mustWaitForFlush(connection, traffic.flushes.end(key))
+        if traffic.flushes.isInFlight && !isRead
+            && traffic.mustWaitForFlush(connection, traffic.flushes.covers(key))
         {
             return .flushing
         }

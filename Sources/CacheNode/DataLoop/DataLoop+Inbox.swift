@@ -22,15 +22,17 @@ extension DataLoop {
             case .resetMaxima: counters.resetMaxima()
             case .describeItems(let picture, let then): then(picture.described(shared, now))
             case .hotKeys(let directory): clients.router.learn(directory)
-            case .router(let mail): clients.router.take(mail)
+            case .router(let mail): clients.router.handleMail(mail)
             case .broadcast(let payload): clients.router.forwarder.broadcast(payload)
             case .send(let payloads):
-                for (node, bytes) in payloads { clients.router.forwarder.tell(bytes, to: node) }
-            case .tellAccount(let account, let node): tell(account, to: node)
+                for (node, bytes) in payloads {
+                    clients.router.forwarder.sendMessage(bytes, to: node)
+                }
+            case .tellAccount(let account, let node): sendReport(account, to: node)
             case .coolDown(let hashes): clients.router.coolDown(hashes)
             case .recall(let sessions):
                 for (holder, session) in sessions {
-                    clients.router.forwarder.tell(.recall(session: session), to: holder)
+                    clients.router.forwarder.sendMessage(.recall(session: session), to: holder)
                 }
             case .control(let order): obey(order)
             }
@@ -39,7 +41,7 @@ extension DataLoop {
     }
 
     /// Sends a hot-key report to another node, adding details about each key's item.
-    private mutating func tell(_ account: CoherenceMessage.Account, to node: NodeID) {
+    private mutating func sendReport(_ account: CoherenceMessage.Account, to node: NodeID) {
         var account = account
         account.fit()
         for index in account.keys.indices {
@@ -47,7 +49,7 @@ extension DataLoop {
             account.keys[index].describeItem(KeyHash(of: key.span.bytes).value, shared, now)
         }
         account.load.addTotals(of: shared)
-        clients.router.forwarder.tell(.account(account), to: node)
+        clients.router.forwarder.sendMessage(.account(account), to: node)
     }
 
     private mutating func obey(_ order: LoopOrder) {

@@ -31,11 +31,11 @@ extension DataLoop {
             commands &+= 1
             switch connection.pointee.phase {
             case .commands:
-                let isText = connection.pointee.speech == .text
+                let isText = connection.pointee.detectedProtocol == .text
                 guard isText ? parseCommand(window) : parseRequest(window) else { return }
             case .swallowing: swallow(window)
             case .login:
-                let isText = connection.pointee.speech == .text
+                let isText = connection.pointee.detectedProtocol == .text
                 guard isText ? parseLogin(window) : parseRequest(window) else { return }
             case .uploading, .streaming, .closing, .closed: return
             }
@@ -71,14 +71,14 @@ extension DataLoop {
             if error.reason == .binaryProtocol, !windows[window].connection.pointee.isPeer {
                 return refuseBinary(window)
             }
-            let judged = windows[window].connection.pointee.judge(
+            let judged = windows[window].connection.pointee.handleParseError(
                 error, batch.commands[slot], in: windows[window].bytes, at: now.second)
             if judged.closes && !error.closes { counters.add(.clientsGivenUp, 1) }
             appendFailure(window, slot, judged)
             return true
         case .complete:
-            if windows[window].connection.pointee.isReviewed,
-                let error = windows[window].connection.pointee.review(
+            if windows[window].connection.pointee.needsPermissionCheck,
+                let error = windows[window].connection.pointee.checkPermission(
                     batch.commands[slot], in: windows[window].bytes)
             {
                 appendFailure(window, slot, error)
@@ -110,7 +110,7 @@ extension DataLoop {
         case .set, .add, .replace, .append, .prepend, .cas, .metaSet:
             return appendStorage(window, slot)
         case .incr, .decr, .touch, .delete, .metaGet, .metaDelete, .metaArithmetic, .metaDebug:
-            if traffic.flushes.areByWildcard && !windows[window].connection.pointee.isPeer
+            if traffic.flushes.allowsWildcardDeletes && !windows[window].connection.pointee.isPeer
                 && batch.commands[slot].deletesPrefix(in: windows[window].bytes)
             {
                 appendNode(window, slot)
@@ -139,10 +139,10 @@ extension DataLoop {
         let exptime = command.pointee.exptime
         let ends = !command.pointee.continues
         let wasContinuing = connection.pointee.continuing != nil
-        if traffic.flushes.isUnderWay && !wasContinuing && verb != .get && verb != .gets
+        if traffic.flushes.isInFlight && !wasContinuing && verb != .get && verb != .gets
             && traffic.mustWaitForFlush(
                 connection,
-                traffic.flushes.endAny(of: batch.commands[slot], in: windows[window].bytes))
+                traffic.flushes.coversAny(of: batch.commands[slot], in: windows[window].bytes))
         {
             return traffic.waitForFlush(connection, &clients)
         }
@@ -240,7 +240,7 @@ extension DataLoop {
                 return false
             }
             guard let (key, hash) = key(of: slot, window) else { return true }
-            guard !traffic.flushes.isUnderWay,
+            guard !traffic.flushes.isInFlight,
                 case .here(let notBefore) = place(
                     key, hash, windows[window].connection, byRead: false)
             else {

@@ -35,7 +35,7 @@ extension DataLoop {
         if let part = connection.pointee.input.base {
             start.copyMemory(from: part, byteCount: have)
         }
-        let count = clients.take(connection, start + have, Self.receiveBytes - have)
+        let count = clients.receive(connection, start + have, Self.receiveBytes - have)
         guard clients.noteReceived(count, connection) else { return }
         connection.pointee.input.release()
         // Start the next window on a new cache line.
@@ -57,7 +57,8 @@ extension DataLoop {
         connection.pointee.input.reserve(max(have, Self.privateReceiveBytes))
         clients.noteInput(connection)
         guard let base = connection.pointee.input.base else { return }
-        let count = clients.take(connection, base + have, connection.pointee.input.capacity - have)
+        let count = clients.receive(
+            connection, base + have, connection.pointee.input.capacity - have)
         // Only part of a TLS record may have arrived.
         if count < 0, errno == EAGAIN || errno == EINTR { return }
         // EOF is handled after the pending replies are sent.
@@ -77,7 +78,7 @@ extension DataLoop {
         clients.noteInput(connection)
         guard let base = connection.pointee.input.base else { return }
         let room = connection.pointee.input.capacity - have
-        let count = clients.take(connection, base + have, room)
+        let count = clients.receive(connection, base + have, room)
         guard clients.noteReceived(count, connection) else { return }
         connection.pointee.input.count += count
         addWindow(connection, base, have + count, isPrivate: true)
@@ -94,9 +95,9 @@ extension DataLoop {
             if connection.pointee.tls != nil {
                 // Read value and terminator separately: a second TLS read needs no system call.
                 guard left > 0, let value else {
-                    return clients.take(connection, rest, 2 - upload.pointee.tailReceived)
+                    return clients.receive(connection, rest, 2 - upload.pointee.tailReceived)
                 }
-                return clients.take(connection, value, left)
+                return clients.receive(connection, value, left)
             }
             var parts = (
                 iovec(iov_base: value, iov_len: left),
@@ -137,7 +138,7 @@ extension DataLoop {
 
     /// Receives from the connections that have input left in their TLS session.
     mutating func continueDecrypting() {
-        for connection in clients.takeUnread() where clients.mayGoOn(connection) {
+        for connection in clients.takeUnread() where clients.canProcessBufferedInput(connection) {
             receive(connection)
         }
     }
@@ -189,7 +190,8 @@ extension DataLoop {
             connection.pointee.input.append(windows[window].base + parsed, count: left)
         }
         clients.noteInput(connection)
-        connection.pointee.notePartial(isLeft: left > 0, hasBegun: parsed > 0, at: now.second)
+        connection.pointee.updatePartialStart(
+            isLeft: left > 0, hasBegun: parsed > 0, at: now.second)
         if connection.pointee.phase == .closing && !connection.pointee.isBlocked
             && !clients.hasOutstanding(connection)
         {

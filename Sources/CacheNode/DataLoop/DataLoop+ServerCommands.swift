@@ -22,12 +22,12 @@ extension DataLoop {
         case .delete, .metaDelete: deletePrefix(command, line, connection)
         case .refreshCerts: refreshSecrets(command, connection)
         case .lock, .unlock: askForLock(command, line, connection)
-        default: tellOfNode(command, connection, command.words(in: line))
+        default: answerNodeCommand(command, connection, command.words(in: line))
         }
     }
 
     /// Answers a command that inspects or configures the node.
-    private mutating func tellOfNode(
+    private mutating func answerNodeCommand(
         _ command: MemcacheProtocol.Command, _ connection: ConnectionPointer, _ words: [String]
     ) {
         let answer = ServerAnswer(

@@ -98,9 +98,9 @@ extension DataLoop {
         }
         let payload = UnsafeRawBufferPointer(
             start: windows[window].base + start, count: frame.payloadCount)
-        clients.takeReplies(for: connection)
+        clients.assignReplyBuffer(for: connection)
         do throws(PeerFrameError) {
-            try clients.router.take(
+            try clients.router.handleMessage(
                 frame, payload, of: node, over: clients.replyQueue(of: connection),
                 answer: &clients.reply.bytes)
         } catch { return refusePeer(connection, error) }
@@ -164,7 +164,7 @@ extension DataLoop {
         // Never send a partial reply.
         if clients.router.abandonRequest() { clients.dropReplies() }
         guard connection.pointee.phase != .closed else { return }
-        clients.takeReplies(for: connection)
+        clients.assignReplyBuffer(for: connection)
         PeerFrame(.refused, epoch: clients.router.forwarder.epoch)
             .encode(with: Array(reason.utf8), into: &clients.reply.bytes)
         clients.deliver()

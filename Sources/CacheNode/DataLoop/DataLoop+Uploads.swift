@@ -41,7 +41,7 @@ extension DataLoop {
             head == nil
             ? (command.moved(by: -lineStart), received)
             : command.lineOfText(keyBytes, traffic.parser)
-        clients.takeReplies(for: connection)
+        clients.assignReplyBuffer(for: connection)
         let start = clients.reply.bytes.count
         var upload: Upload?
         shards.withShard(shard) { instance in
@@ -49,7 +49,7 @@ extension DataLoop {
                 moved, line: line.span.bytes, key: keyBytes.span.bytes, hash: hash,
                 at: Moment(time, notBefore: notBefore), reply: &clients.reply)
             if !instance.watching.isEmpty {
-                clients.tap.take(
+                clients.tap.collect(
                     &instance, command.verb, key, descriptor: connection.pointee.descriptor,
                     at: time)
             }
@@ -70,7 +70,7 @@ extension DataLoop {
         )
         connection.pointee.upload = pending
         connection.pointee.phase = .uploading
-        pending.pointee.take(
+        pending.pointee.copyReceived(
             UnsafeRawBufferPointer(
                 start: windows[window].base + windows[window].parsed,
                 count: windows[window].count - windows[window].parsed))
@@ -83,7 +83,7 @@ extension DataLoop {
             let done = connection.pointee.takeUpload()
         else { return }
         connection.pointee.phase = .commands
-        clients.takeReplies(for: connection)
+        clients.assignReplyBuffer(for: connection)
         let time = now
         let isWhole = done.tail == (UInt8(ascii: "\r"), UInt8(ascii: "\n"))
         // The key may have moved to another owner since the command line arrived.
@@ -94,7 +94,7 @@ extension DataLoop {
             connection.pointee.phase = .closing
             connection.pointee.closeReason = .error
         }
-        let isEnded = done.key.withUnsafeBytes { traffic.flushes.end($0) }
+        let isEnded = done.key.withUnsafeBytes { traffic.flushes.covers($0) }
         let isFlushed = isWhole && traffic.mustWaitForFlush(connection, isEnded)
         guard !isFlushed, case .here(let notBefore) = place else {
             return redirect(done, to: place, connection, isWhole: isWhole, isFlushed: isFlushed)
@@ -104,7 +104,7 @@ extension DataLoop {
         let finished = done.finish(
             shards: shards, isWhole: isWhole, notBefore: notBefore, at: time,
             reply: &clients.reply, tap: &clients.tap, descriptor: connection.pointee.descriptor)
-        if !finished && command.tellsErrors {
+        if !finished && command.reportsErrors {
             clients.reply.bytes.append("CLIENT_ERROR bad data chunk\r\n")
         }
         if let request {

@@ -113,8 +113,8 @@ struct DataLoop: ~Copyable {
     static func openEpoll(_ shared: NodeShared, _ number: Int) throws(NodeError) -> Int32 {
         let epoll = epoll_create1(Int32(EPOLL_CLOEXEC))
         guard epoll >= 0 else { throw .system(call: "epoll_create1", code: errno) }
-        let bell = shared.inboxes[number].bell.descriptor
-        guard kiln_epoll_add(epoll, bell, EPOLLIN.rawValue, 0) == 0 else {
+        let wakeup = shared.inboxes[number].wakeup.descriptor
+        guard kiln_epoll_add(epoll, wakeup, EPOLLIN.rawValue, 0) == 0 else {
             throw .system(call: "epoll_ctl", code: errno)
         }
         if number == 0 { try Acceptor.listen(shared, epoll) }
@@ -127,7 +127,7 @@ struct DataLoop: ~Copyable {
     mutating func run() {
         withUnsafeTemporaryAllocation(of: epoll_event.self, capacity: Self.eventLimit) { events in
             guard let first = events.baseAddress else { return }
-            while !isOver { turn(first) }
+            while !isFinished { turn(first) }
         }
         for connection in clients.all { clients.close(connection) }
         clients.freeClosed()
@@ -138,7 +138,7 @@ struct DataLoop: ~Copyable {
         // more connections ready and forms a larger batch. The call is cheap if no thread is
         // waiting.
         if shared.configuration.threads > 1 { sched_yield() }
-        let wait = mustGoOn || pacing.isHolding ? 0 : waitMilliseconds
+        let wait = hasPendingWork || pacing.isHolding ? 0 : waitMilliseconds
         let ready = epoll_wait(clients.epoll, events, Int32(Self.eventLimit), wait)
         let isQuiet = ready <= 0 && clients.yielded.isEmpty
         for position in 0..<Int(max(0, ready)) {
@@ -160,7 +160,7 @@ struct DataLoop: ~Copyable {
         if !clients.closed.isEmpty { clients.freeClosed() }
         if clients.isRouting { finishRouting(connections, isQuiet: isQuiet) }
         if !clients.tap.isEmpty { clients.publishEvents() }
-        if isQuiet { letGo() }
+        if isQuiet { beginDraining() }
         growth.endTurn()
         counters.add(.turns, 1)
     }
@@ -169,15 +169,15 @@ struct DataLoop: ~Copyable {
     private mutating func finishRouting(_ connections: Int, isQuiet: Bool) {
         pacing.endTurn(
             connections: connections, hasFrames: traffic.hasFrames,
-            mayHold: !isQuiet && !mustGoOn && !clients.isStopping, at: now.instant)
-        pacing.tellScheduler()
+            mayHold: !isQuiet && !hasPendingWork && !clients.isStopping, at: now.instant)
+        pacing.updateSchedulingPolicy()
         traffic.finishTurn(holdsFrames: pacing.isHolding, &clients)
     }
 
     /// True if the loop has work to do without a new epoll event.
-    private var mustGoOn: Bool {
+    private var hasPendingWork: Bool {
         if case .finishing = stage { return true }
-        return hasMaintenance || clients.mustGoOn
+        return hasMaintenance || clients.hasPendingWork
     }
 
     /// Milliseconds until the loop's next timer is due.
@@ -249,7 +249,7 @@ struct DataLoop: ~Copyable {
         let time = now
         if time.instant >= nextTick {
             nextTick = time.instant.advanced(by: .milliseconds(Self.tickMilliseconds))
-            clients.tendBuffers()
+            clients.maintainBuffers()
             acceptor.resume()
             counters.set(.lastTurn, to: UInt64(bitPattern: time.instant.nanoseconds))
             clients.closeIdle()
@@ -285,7 +285,7 @@ struct DataLoop: ~Copyable {
     }
 
     /// True once a stopping loop has no connections left or has reached its deadline.
-    private var isOver: Bool {
+    private var isFinished: Bool {
         switch stage {
         case .serving: false
         case .finishing(let end), .draining(let end):
@@ -295,7 +295,7 @@ struct DataLoop: ~Copyable {
 
     /// Starts draining once no request is in flight: closes idle connections now and the rest after
     /// their replies are sent.
-    private mutating func letGo() {
+    private mutating func beginDraining() {
         guard case .finishing(let end) = stage else { return }
         stage = .draining(until: end)
         for connection in clients.all {

@@ -37,7 +37,7 @@ struct IndexGrowth {
     /// The duration is CPU time, so scheduling delays do not count. Commands that also open or
     /// merge a segment are skipped, because the first touch of a huge page can take milliseconds.
     @inline(never)
-    mutating func note(
+    mutating func record(
         _ shard: borrowing ShardInstance, since mark: Mark, _ clock: NodeClock,
         _ counters: LoopCounters
     ) {

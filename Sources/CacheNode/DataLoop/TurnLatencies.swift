@@ -5,7 +5,7 @@ struct TurnLatencies {
     private var counts = InlineArray<11, Int>(repeating: 0)
 
     @inline(__always)
-    mutating func note(_ group: CommandGroup) {
+    mutating func record(_ group: CommandGroup) {
         counts[group.rawValue] &+= 1
     }
 

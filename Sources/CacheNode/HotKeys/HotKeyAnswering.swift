@@ -22,7 +22,7 @@ struct HotKeyAnswering {
     mutating func run(until due: Int64) {
         while case let now = shared.clock.now, case let left = due - now.nanoseconds, left > 0 {
             for (node, account) in shared.hotKeys.takeAccounts() {
-                gatherings.take(account, of: node)
+                gatherings.recordReply(account, of: node)
             }
             for (request, accounts) in gatherings.takeFinished(at: now) {
                 complete(request, accounts)
@@ -111,8 +111,9 @@ struct HotKeyAnswering {
 
     /// Sleeps until woken, or for at most `nanoseconds` rounded up to milliseconds.
     private func wait(_ nanoseconds: Int64) {
-        var waiting = pollfd(fd: shared.hotKeys.bell.descriptor, events: Int16(POLLIN), revents: 0)
+        var waiting = pollfd(
+            fd: shared.hotKeys.wakeup.descriptor, events: Int16(POLLIN), revents: 0)
         guard poll(&waiting, 1, Int32((nanoseconds + 999_999) / 1_000_000)) > 0 else { return }
-        shared.hotKeys.bell.wait()
+        shared.hotKeys.wakeup.wait()
     }
 }

@@ -42,7 +42,7 @@ struct LoopSampling: ~Copyable {
     /// Records a sampled request.
     @inline(__always)
     mutating func record(_ sample: KeySample, key: UnsafeRawBufferPointer) {
-        if !sample.isWrite { usage.note(key, wasFound: sample.isHit) }
+        if !sample.isWrite { usage.record(key, wasFound: sample.isHit) }
         detector.record(sample, key: key.bytes)
     }
 
@@ -66,8 +66,8 @@ struct LoopSampling: ~Copyable {
     private mutating func publishReads(at now: Instant) {
         let reads = usage.takeReads()
         let scale = detector.samplingGap
-        shared.usage.note(.hit, reads.hits, scale: scale, at: now)
-        shared.usage.note(.miss, reads.misses, scale: scale, at: now)
+        shared.usage.record(.hit, reads.hits, scale: scale, at: now)
+        shared.usage.record(.miss, reads.misses, scale: scale, at: now)
     }
 
     /// Samples some items from the next of the loop's shards.
@@ -79,11 +79,11 @@ struct LoopSampling: ~Copyable {
         guard shared.hotKeys.isOn, shard < shards.count else { return }
         let bucket = shared.usage.nextBucket(of: shard)
         let (look, evicted) = shards.withShard(shard) { instance in
-            let look = ShardLook(at: instance.store, from: bucket, now: now)
+            let look = ShardScan(at: instance.store, from: bucket, now: now)
             return (look, instance.store.evictedKeys.take())
         }
-        shared.usage.take(look, of: shard, at: now)
-        shared.usage.note(.eviction, evicted, at: now)
+        shared.usage.add(look, of: shard, at: now)
+        shared.usage.record(.eviction, evicted, at: now)
     }
 
     // MARK: Regions
@@ -100,7 +100,9 @@ struct LoopSampling: ~Copyable {
         var hashes: [KeyHash] = []
         for region in all {
             hashes.removeAll(keepingCapacity: true)
-            let offered = region.counts.take(limit: Self.samplesPerTick) { hashes.append($0) }
+            let offered = region.counts.consumeSamples(limit: Self.samplesPerTick) {
+                hashes.append($0)
+            }
             heat.reads += Double(region.counts.period * offered)
             let client = UInt64(region.number) &+ 1 << 32
             for hash in hashes {

@@ -11,7 +11,7 @@ internal import Synchronization
 extension MetricList {
     mutating func addCluster(_ shared: NodeShared) {
         guard let cluster = shared.cluster else { return }
-        let figures = cluster.figures.withLock { $0 }
+        let figures = cluster.metrics.withLock { $0 }
         let left = cluster.lease.end.nanoseconds - shared.clock.now.nanoseconds
         gauge(
             "kiln_serve_lease_seconds", "Time left on the serve lease; 0 if there is none.",
@@ -31,7 +31,7 @@ extension MetricList {
         addGossip(figures)
     }
 
-    private mutating func addHandOffs(_ figures: ClusterFigures) {
+    private mutating func addHandOffs(_ figures: ClusterMetrics) {
         let counts = figures.counters
         add(
             "kiln_handoffs", "Arc hand-offs in progress in the cluster.", .gauge, by: "phase",
@@ -50,7 +50,7 @@ extension MetricList {
         gauge("kiln_handoff_draining", "Members drained or being drained.", figures.draining)
     }
 
-    private mutating func addRaft(_ figures: ClusterFigures) {
+    private mutating func addRaft(_ figures: ClusterMetrics) {
         gauge("kiln_raft_term", "The current Raft term.", figures.term)
         let roles: [RaftInstance.Role.Kind] = [.follower, .preCandidate, .candidate, .leader]
         add(
@@ -70,7 +70,7 @@ extension MetricList {
             figures.snapshotIndex)
     }
 
-    private mutating func addGossip(_ figures: ClusterFigures) {
+    private mutating func addGossip(_ figures: ClusterMetrics) {
         let counts = figures.counters
         add(
             "kiln_gossip_datagrams_total", "Gossip datagrams.", .counter, by: "direction",

@@ -10,7 +10,7 @@ internal import Synchronization
 
 extension NodeView {
     /// Answers a verb that the control thread would answer in a cluster.
-    func answerAlone(_ verb: String) -> NodeAnswer {
+    func answerStandalone(_ verb: String) -> NodeAnswer {
         switch verb {
         case "members": .json(members().closed)
         case "ring": .json(ring().closed)

@@ -20,7 +20,7 @@ extension NodeView {
         let mayLook: @Sendable (Account?) -> Void = { account in
             then(account?.rights.contains(.stats) ?? false)
         }
-        switch accounts.judge(name, password) {
+        switch accounts.checkQuickly(name, password) {
         case .admitted(let account): mayLook(account)
         case .refused: then(false)
         case .slow:

@@ -18,7 +18,7 @@ extension NodeView {
         }
         var question = HotKeyQuestion()
         question.count = 1
-        askForPicture(.list(question)) { picture in
+        askForReport(.list(question)) { picture in
             guard let picture else { return then { .unavailable(Self.busy) } }
             then { .json(overview(picture).closed) }
         }
@@ -54,7 +54,7 @@ extension NodeView {
     /// Describes the cluster; returns nil on a standalone node.
     private func cluster() -> JSONLine? {
         guard let cluster = shared.cluster else { return nil }
-        let figures = cluster.figures.withLock { $0 }
+        let figures = cluster.metrics.withLock { $0 }
         let left = cluster.lease.end.nanoseconds - shared.clock.now.nanoseconds
         var members = JSONLine()
         for (state, count) in figures.members { members.add(state, count) }

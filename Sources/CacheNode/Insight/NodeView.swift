@@ -52,7 +52,7 @@ public struct NodeView: Sendable {
         }
         guard cluster.lease.end <= shared.clock.now else { return nil }
         // Quote the clients' error text, so that searching for it leads to this reason.
-        let reason = cluster.figures.withLock { $0.voters.whyNothingIsServed }
+        let reason = cluster.metrics.withLock { $0.voters.whyNothingIsServed }
         return "\(reason); clients get the error \"no serve lease\""
     }
 
@@ -74,7 +74,9 @@ public struct NodeView: Sendable {
         case ("usage", 1), ("usage", 2): askForUsage(words.count < 2 ? "" : words[1], then)
         case ("members", 1), ("ring", 1), ("raft", 1), ("events", 1), ("locks", 1),
             ("rebalance", 1):
-            guard let cluster = shared.cluster else { return then { self.answerAlone(words[0]) } }
+            guard let cluster = shared.cluster else {
+                return then { self.answerStandalone(words[0]) }
+            }
             let request = ControlRequest(.verb(words, mayChange: false)) { answer in
                 then { NodeAnswer(answer) }
             }
@@ -99,7 +101,7 @@ public struct NodeView: Sendable {
             return then { .refused(problem.isEmpty ? "groups are not known here" : problem) }
         }
         let view = self
-        askForPicture(.list(question)) { picture in
+        askForReport(.list(question)) { picture in
             guard let picture else { return then { .unavailable(Self.busy) } }
             then { .json(HotKeyStream.json(.hotkeys, picture, view.shared, view.reading).closed) }
         }
@@ -143,7 +145,7 @@ public struct NodeView: Sendable {
     }
 
     /// Gets a report from the hot-key thread, then has a loop add the item details.
-    func askForPicture(
+    func askForReport(
         _ subject: HotKeySubject, then: @escaping @Sendable (HotKeyReport?) -> Void
     ) {
         let loop = shared.inboxes[0]

@@ -71,7 +71,7 @@ final class LoopHost: RouterHost {
         shard.run(command, parser: parser, at: now, reply: &reply)
     }
 
-    func take(_ message: CoherenceMessage) -> CoherenceMessage.Body? {
+    func handle(_ message: CoherenceMessage) -> CoherenceMessage.Body? {
         switch message.body {
         case .hotKeys(let keys):
             clustered.copies.learn(keys, of: message.sender) { all in
@@ -81,7 +81,7 @@ final class LoopHost: RouterHost {
         case .inquiry(let inquiry):
             guard shared.hotKeys.isOn else { return .account(.init(number: inquiry.number)) }
             shared.hotKeys.ask(inquiry, of: message.sender)
-        case .account(let account): shared.hotKeys.take(account, of: message.sender)
+        case .account(let account): shared.hotKeys.enqueueReply(account, of: message.sender)
         case .decided(let decisions):
             clustered.cluster.post(.decided(decisions, by: message.sender, isActedOn: true))
         default: break
@@ -89,7 +89,7 @@ final class LoopHost: RouterHost {
         return nil
     }
 
-    func tell(_ news: RouterNews) {
+    func notify(_ news: RouterEvent) {
         switch news {
         case .mail(let mail, let loop): shared.inboxes[loop].post(.router(mail))
         case .handOff(.reached(let moment)): moment.reach()

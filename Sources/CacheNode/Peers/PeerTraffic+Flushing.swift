@@ -11,7 +11,7 @@ internal import Synchronization
 /// A loop's view of the flushes that this node has received.
 struct LoopFlushes {
     /// True while a flush is in flight and has not timed out.
-    var isUnderWay = false
+    var isInFlight = false
     /// The prefixes of the flushes in flight; `flush_all` has an empty prefix.
     var prefixes: [[UInt8]] = []
     /// The clients whose next command waits for a flush.
@@ -21,26 +21,26 @@ struct LoopFlushes {
     /// The request for a delayed `flush_all` that is due but not yet complete.
     var due: ControlRequest?
     /// True if deleting a key that ends in `*` deletes all keys with that prefix.
-    let areByWildcard: Bool
+    let allowsWildcardDeletes: Bool
 
     init(_ configuration: NodeConfiguration) {
-        areByWildcard = configuration.deletesPrefixes
+        allowsWildcardDeletes = configuration.deletesPrefixes
     }
 
     /// Returns true if a flush in flight covers the key.
     @inline(never)
-    func end(_ key: UnsafeRawBufferPointer) -> Bool {
+    func covers(_ key: UnsafeRawBufferPointer) -> Bool {
         prefixes.contains { key.starts(with: $0) }
     }
 
     /// Returns true if a flush in flight covers any key of a retrieval, or if more keys may follow.
     @inline(never)
-    func endAny(of command: borrowing Command, in bytes: UnsafeRawBufferPointer) -> Bool {
+    func coversAny(of command: borrowing Command, in bytes: UnsafeRawBufferPointer) -> Bool {
         guard let base = bytes.baseAddress else { return false }
         var keys = KeyList(command)
         var key = keys.next(at: base)
         while key.count > 0 {
-            if end(UnsafeRawBufferPointer(start: base + key.start, count: key.count)) {
+            if covers(UnsafeRawBufferPointer(start: base + key.start, count: key.count)) {
                 return true
             }
             key = keys.next(at: base)
@@ -51,7 +51,7 @@ struct LoopFlushes {
 
 extension PeerTraffic {
     /// The longest time that a write waits for a flush.
-    private static let flushPatience = Duration.seconds(1)
+    private static let flushTimeout = Duration.seconds(1)
 
     /// Handles `flush_all`.
     mutating func flushAll(
@@ -114,8 +114,8 @@ extension PeerTraffic {
     /// Registers a cluster-wide flush and returns the request for the control thread.
     private mutating func beginFlush(
         _ prefix: [UInt8], _ cluster: ClusterShared
-    ) -> ControlQuestion {
-        flushes.isUnderWay = true
+    ) -> ControlQuery {
+        flushes.isInFlight = true
         flushes.prefixes.append(prefix)
         return .flush(number: cluster.flushes.begin(prefix), prefix: prefix)
     }
@@ -152,7 +152,7 @@ extension PeerTraffic {
     /// A write waits only for flushes that this node received before it, and only if one of them
     /// covers its key, which the caller passes as `isEnded`.
     func mustWaitForFlush(_ connection: ConnectionPointer, _ isEnded: Bool) -> Bool {
-        guard flushes.isUnderWay, !connection.pointee.isPeer else { return false }
+        guard flushes.isInFlight, !connection.pointee.isPeer else { return false }
         let mustWait = isEnded && !connection.pointee.hasAwaitedFlush
         // The flag covers one command; the next command must check for flushes again.
         connection.pointee.hasAwaitedFlush = false
@@ -169,7 +169,7 @@ extension PeerTraffic {
         guard connection.pointee.awaitedFlush == nil else { return }
         connection.pointee.awaitedFlush = (
             cluster.flushes.progress.asked,
-            clients.now.instant.advanced(by: Self.flushPatience)
+            clients.now.instant.advanced(by: Self.flushTimeout)
         )
         flushes.waiters.append(queue)
     }
@@ -182,8 +182,8 @@ extension PeerTraffic {
             flushes.prefixes = cluster.flushes.prefixes
         }
         // If the cluster cannot complete a flush in time, the node resumes normal service.
-        flushes.isUnderWay =
-            asked > done && now < flushes.last.since.advanced(by: Self.flushPatience)
+        flushes.isInFlight =
+            asked > done && now < flushes.last.since.advanced(by: Self.flushTimeout)
         guard !flushes.waiters.isEmpty else { return }
         let waiting = flushes.waiters
         flushes.waiters.removeAll(keepingCapacity: true)
@@ -200,7 +200,7 @@ extension PeerTraffic {
             // Set the flag only for a command parsed in this turn. A later one might find no flush
             // in flight and leave the flag set for its successor.
             connection.pointee.hasAwaitedFlush =
-                flushes.isUnderWay && connection.pointee.hasYielded
+                flushes.isInFlight && connection.pointee.hasYielded
         }
     }
 }

@@ -93,11 +93,11 @@ extension PeerTraffic {
         _ link: PeerLink, _ reason: String, _ clients: inout LoopClients
     ) {
         let wasOpen = link.state == .open
-        let isNews = link.reset(reason, at: clients.now.instant)
+        let shouldLog = link.reset(reason, at: clients.now.instant)
         clients.router.forwarder.closed(link.slot)
         carryOut(&clients)
         if wasOpen { shared.cluster?.post(.linkClosed(link.id)) }
-        guard isNews, number == 0 else { return }
+        guard shouldLog, number == 0 else { return }
         shared.logger.warning("peer \(link.name) at \(link.place.text) is unavailable: \(reason)")
     }
 

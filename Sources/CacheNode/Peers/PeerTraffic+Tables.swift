@@ -26,10 +26,9 @@ extension PeerTraffic {
         clients.router.adopt(epoch: epoch, counter: UnsafeSwitches.active.firstCounter)
         let members = clients.router.gate?.pointee.table.topology.members ?? []
         // Record for the next process that the table lists this process's boot ID.
-        if members.contains(where: { $0.id == cluster.member.id && $0.incarnation == cluster.life })
-        {
-            shared.shards.pool.noteOwner(
-                cluster: cluster.clusterID.load(ordering: .acquiring), life: cluster.life)
+        if members.contains(where: { $0.id == cluster.member.id && $0.bootID == cluster.bootID }) {
+            shared.shards.pool.recordOwner(
+                cluster: cluster.clusterID.load(ordering: .acquiring), bootID: cluster.bootID)
         }
         cluster.acknowledge()
     }

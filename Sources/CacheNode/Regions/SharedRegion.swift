@@ -36,8 +36,9 @@ final class SharedRegion: @unchecked Sendable {
     private let closed = Atomic<Bool>(false)
 
     /// Creates an empty region in newly allocated memory.
-    init(_ files: RegionFiles, for account: Account?, number: Int, life: UInt64, _ clock: NodeClock)
-    {
+    init(
+        _ files: RegionFiles, for account: Account?, number: Int, bootID: UInt64, _ clock: NodeClock
+    ) {
         let secret = UInt64.random(in: 0 ... .max)
         self.account = account
         self.number = number
@@ -45,7 +46,7 @@ final class SharedRegion: @unchecked Sendable {
         self.clock = clock
         self.secret = secret
         header = RegionHeader(
-            writing: UInt(bitPattern: files.region), files.shape, life: life, secret: secret,
+            writing: UInt(bitPattern: files.region), files.shape, bootID: bootID, secret: secret,
             timeNamespace: RegionFiles.timeNamespace, clockOffset: TimeNamespace.bootClockOffset)
         parts = (0..<files.shape.parts).map { number in
             Part(
@@ -75,7 +76,7 @@ final class SharedRegion: @unchecked Sendable {
         part(of: hash).withWriter { writer in
             // Checked under the lock, so that nothing is written after the region is closed.
             guard !isClosed else { return }
-            shard.show(
+            shard.publishCopy(
                 key.bytes, hash, session: session, cell: Int(owner), in: &writer, at: now,
                 clockDistance: clock.systemDistance)
         }

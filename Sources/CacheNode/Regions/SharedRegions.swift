@@ -34,7 +34,7 @@ final class SharedRegions: Sendable {
     let generation = Atomic<Int>(0)
     private let state: Mutex<State>
     private let shape: RegionShape
-    private let life: UInt64
+    private let bootID: UInt64
     private let clock: NodeClock
     private let leases: ReadLeases
 
@@ -48,7 +48,7 @@ final class SharedRegions: Sendable {
         var first = State()
         first.spare = try RegionFiles(shape)
         state = Mutex(first)
-        life = cluster.life
+        bootID = cluster.bootID
         leases = coherence.leases
         self.clock = clock
     }
@@ -75,7 +75,8 @@ final class SharedRegions: Sendable {
                 state.isAwaited = true
                 return .awaited
             }
-            let region = SharedRegion(files, for: account, number: state.count, life: life, clock)
+            let region = SharedRegion(
+                files, for: account, number: state.count, bootID: bootID, clock)
             leases.mirror(in: region)
             state.regions.append(region)
             state.count += 1

@@ -58,7 +58,9 @@ struct AccountList: Sendable {
     private static func accounts(
         _ line: TextFile.Line, _ key: [UInt8]
     ) throws(TextProblem) -> [Account] {
-        guard line.doubt != nil else { return try accounts(line, Array(try line.text().utf8), key) }
+        guard line.encodingProblem != nil else {
+            return try accounts(line, Array(try line.text().utf8), key)
+        }
         // Clients may send either the raw bytes or their UTF-8 form.
         return try accounts(line, Array(line.bytes), key)
             + accounts(line, Array(line.fromLatin1.utf8), key)
@@ -157,7 +159,7 @@ struct AccountList: Sendable {
     func slowMatch(_ name: [UInt8], _ password: [UInt8]) -> Account? {
         let nameCode = Self.code(name, key)
         var found: Account?
-        var hash = PasswordHash.ofNobody
+        var hash = PasswordHash.dummy
         for (account, own) in zip(accounts, names) {
             guard case .scrypt(let right) = account.secret else { continue }
             if kiln_same_bytes(own, nameCode, 32) == 1 {

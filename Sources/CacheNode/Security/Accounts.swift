@@ -59,7 +59,7 @@ final class Accounts: Sendable {
     }
 
     /// Runs the fast login check, which takes microseconds whatever the result.
-    func judge(_ name: [UInt8], _ password: [UInt8]) -> Verdict {
+    func checkQuickly(_ name: [UInt8], _ password: [UInt8]) -> Verdict {
         let code = code(name, password)
         let (list, known) = state.withLock { ($0.list, $0.remembered[code]) }
         if let known { return .admitted(known) }

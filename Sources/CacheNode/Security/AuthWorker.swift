@@ -118,14 +118,14 @@ final class AuthWorker: Sendable {
 
     private let waiting = Mutex(Queue())
     /// Wakes the thread once per request.
-    private let bell: Bell
+    private let wakeup: Wakeup
 
     private let inboxes: [LoopInbox]
 
     /// Creates a worker that answers the loops with these inboxes.
     init(inboxes: [LoopInbox]) throws(NodeError) {
         self.inboxes = inboxes
-        bell = try Bell(isPolled: false, countsRings: true)
+        wakeup = try Wakeup(isPolled: false, countsRings: true)
     }
 
     /// Queues a request; returns false if the queue is full.
@@ -140,21 +140,21 @@ final class AuthWorker: Sendable {
             waiting.requests.append(request)
             return true
         }
-        if isTaken { bell.ring() }
+        if isTaken { wakeup.ring() }
         for request in dropped {
             request.complete(.failed("too many logins under way"))
-            tell(request)
+            wakeLoop(request)
         }
         return isTaken
     }
 
     /// Wakes the loop whose request has been answered.
-    private func tell(_ request: AuthRequest) {
+    private func wakeLoop(_ request: AuthRequest) {
         if let loop = request.loop { inboxes[loop].ring() }
     }
 
     /// Wakes the thread so that it notices the node is stopping.
-    func stop() { bell.ring() }
+    func stop() { wakeup.ring() }
 
     /// Starts the thread.
     static func start(_ shared: NodeShared) throws(NodeError) -> pthread_t {
@@ -163,7 +163,7 @@ final class AuthWorker: Sendable {
 
     private func run(_ shared: NodeShared) {
         while true {
-            bell.wait()
+            wakeup.wait()
             if shared.isStopping.load(ordering: .relaxed) { return }
             guard let next = waiting.withLock({ $0.next() }) else { continue }
             let answer = answer(next.question.work, shared)
@@ -173,7 +173,7 @@ final class AuthWorker: Sendable {
             }
             for request in [next] + sharing {
                 request.complete(answer)
-                tell(request)
+                wakeLoop(request)
             }
         }
     }
@@ -187,7 +187,7 @@ final class AuthWorker: Sendable {
         case .login(let name, let password):
             // An identical login may have been cached in the meantime.
             var account: Account?
-            if case .admitted(let known)? = shared.accounts?.judge(name, password) {
+            if case .admitted(let known)? = shared.accounts?.checkQuickly(name, password) {
                 account = known
             } else {
                 account = shared.accounts?.check(name, password)
@@ -223,7 +223,7 @@ extension NodeShared {
         do throws(NodeError) {
             try accounts?.reload()
         } catch { failed("accounts", error) }
-        nameUsage()
+        registerUsagePrefixes()
         do throws(NodeError) {
             try cluster?.keyring.reload()
         } catch { failed("cluster keys", error) }

@@ -39,7 +39,7 @@ extension DataLoop {
     ) {
         guard let accounts = shared.accounts else { return }
         counters.add(.authCommands, 1)
-        switch accounts.judge(name, password) {
+        switch accounts.checkQuickly(name, password) {
         case .admitted(let account):
             connection.pointee.admit(account)
             answerLogin(connection) {
@@ -58,12 +58,12 @@ extension DataLoop {
                     $0.append("CLIENT_ERROR authentication failure\r\n")
                 }
             }
-        case .slow: judgeLater(connection, name, password, head)
+        case .slow: checkPasswordOnWorker(connection, name, password, head)
         }
     }
 
     /// Sends a password to the auth worker; the connection waits for the result.
-    private mutating func judgeLater(
+    private mutating func checkPasswordOnWorker(
         _ connection: ConnectionPointer, _ name: [UInt8], _ password: [UInt8], _ head: BinaryHead?
     ) {
         let request = AuthRequest(
@@ -100,7 +100,7 @@ extension DataLoop {
     ) {
         runBatch()
         guard connection.pointee.phase != .closed else { return }
-        clients.takeReplies(for: connection)
+        clients.assignReplyBuffer(for: connection)
         compose(&clients.reply.bytes)
     }
 

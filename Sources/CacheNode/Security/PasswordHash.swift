@@ -17,7 +17,7 @@ public struct PasswordHash: Equatable, Sendable {
     let hash: [UInt8]
 
     /// A dummy hash that makes checking an unknown user take as long as checking a known one.
-    static let ofNobody = PasswordHash(
+    static let dummy = PasswordHash(
         salt: SecureRandom.bytes(saltBytes), hash: SecureRandom.bytes(hashBytes))
 
     private init(salt: [UInt8], hash: [UInt8]) {

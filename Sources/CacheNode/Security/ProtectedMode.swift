@@ -57,7 +57,7 @@ extension NodeConfiguration {
     }
 
     /// True if at least one listener requires clients to authenticate.
-    var asksWho: Bool {
+    var requiresAuthentication: Bool {
         let checks = [tls?.clientCheck] + listen.map(\.clientCheck)
         return authFile != nil || checks.contains(.require)
     }

@@ -40,7 +40,7 @@ final class PrefixStatistics: Sendable {
         enabled.store(on, ordering: .relaxed)
     }
 
-    func note(_ verb: Verb, _ key: UnsafeRawBufferPointer, wasFound: Bool) {
+    func record(_ verb: Verb, _ key: UnsafeRawBufferPointer, wasFound: Bool) {
         guard let length = key.firstIndex(of: delimiter) else { return }
         switch verb {
         case .get, .gets, .gat, .gats:

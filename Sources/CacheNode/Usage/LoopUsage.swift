@@ -9,8 +9,8 @@ struct LoopUsage {
     /// The index of the loop's next shard to sample.
     var turn = 0
 
-    mutating func note(_ key: UnsafeRawBufferPointer, wasFound: Bool) {
-        if wasFound { hits.note(key) } else { misses.note(key) }
+    mutating func record(_ key: UnsafeRawBufferPointer, wasFound: Bool) {
+        if wasFound { hits.offer(key) } else { misses.offer(key) }
     }
 
     mutating func takeReads() -> (hits: SampledKeys, misses: SampledKeys) {
@@ -33,9 +33,9 @@ extension NodeShared {
     }
 
     /// Registers the prefixes to count: those with metrics, then those of accounts.
-    func nameUsage() {
+    func registerUsagePrefixes() {
         let named = measuredPrefixes
         let others = (accounts?.prefixes ?? []).filter { !named.contains($0) }
-        usage.name(named + others)
+        usage.setPrefixes(named + others)
     }
 }

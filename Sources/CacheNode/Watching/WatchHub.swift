@@ -83,7 +83,7 @@ final class WatchHub: Sendable {
     }
 
     /// Removes and returns a watcher's queued lines.
-    func take(_ number: Int) -> [UInt8] {
+    func takeLines(_ number: Int) -> [UInt8] {
         state.withLock { state in
             guard let position = state.watchers.firstIndex(where: { $0.number == number }) else {
                 return []
@@ -172,7 +172,7 @@ struct WatchStream: ReplyStream {
     mutating func produce(
         _ shared: NodeShared, at now: ClockReading, into reply: inout ByteWriter
     ) -> StreamStep {
-        let lines = shared.watchers.take(subscription.number)
+        let lines = shared.watchers.takeLines(subscription.number)
         reply.append(lines.span.bytes)
         return .waiting
     }

@@ -44,14 +44,14 @@ struct WatchTap: ~Copyable {
     }
 
     /// Collects the events of the command that just ran on `shard`, whose lock must be held.
-    mutating func take(
+    mutating func collect(
         _ shard: inout ShardInstance, _ verb: Verb, _ key: UnsafeRawBufferPointer,
         descriptor: Int32,
         at now: ClockReading
     ) {
         if prefixes.isEnabled {
             let wasFound = shard.events.events.first.map { $0.slabClass != 0 } ?? false
-            prefixes.note(verb, key, wasFound: wasFound)
+            prefixes.record(verb, key, wasFound: wasFound)
         }
         let interests = hub.interests
         if !interests.isEmpty {

@@ -43,7 +43,7 @@ public struct BenchComparison: Report {
         hasSingleRun = left.count < 2 || right.count < 2
         var random = BootstrapResampler(seed: Self.seed)
         var figures: [Figure] = []
-        for kind in FigureKind.all {
+        for kind in MetricKind.all {
             let (before, after) = (left.map(kind.sample), right.map(kind.sample))
             guard !before.isEmpty, !after.isEmpty, !before.contains(where: \.isEmpty),
                 !after.contains(where: \.isEmpty)
@@ -67,7 +67,7 @@ public struct BenchComparison: Report {
     }
 
     private static func interval(
-        _ old: [FigureSample], _ new: [FigureSample], _ random: inout BootstrapResampler
+        _ old: [MetricSample], _ new: [MetricSample], _ random: inout BootstrapResampler
     ) -> ClosedRange<Double>? {
         var ratios: [Double] = []
         for _ in 0..<draws {

@@ -20,7 +20,7 @@ struct BootstrapResampler {
     }
 
     /// Returns the median of a resample: as many draws, with replacement, as there are samples.
-    mutating func median(of samples: [FigureSample]) -> Double {
+    mutating func median(of samples: [MetricSample]) -> Double {
         var values: [Double] = []
         for _ in samples { values.append(samples[index(below: samples.count)].drawn(&self)) }
         return Console.median(values)

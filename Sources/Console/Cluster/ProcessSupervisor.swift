@@ -13,7 +13,7 @@ enum ProcessSupervisor {
 
     private static let charge = Mutex(Charge())
     /// The time that the processes get to exit, in tenths of a second.
-    private static let patience = 100
+    private static let exitTimeout = 100
 
     /// Handles SIGHUP, SIGINT and SIGTERM from now on, in a separate thread.
     ///
@@ -66,7 +66,7 @@ enum ProcessSupervisor {
         for process in processes { kill(process, SIGTERM) }
         for process in processes {
             var status: Int32 = 0
-            var turns = patience
+            var turns = exitTimeout
             // Another thread may already have waited for it.
             while waitpid(process, &status, WNOHANG) == 0, turns > 0 {
                 usleep(100_000)

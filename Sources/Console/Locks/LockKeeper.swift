@@ -5,7 +5,7 @@ import Synchronization
 /// Holds one lock of a cluster: renews it in a separate thread, through any node that answers.
 final class LockKeeper: Sendable {
     /// The state of a lock.
-    struct Standing: Sendable {
+    struct LockState: Sendable {
         /// The time until which it is certainly held, in nanoseconds of this machine's clock.
         ///
         /// It counts from the moment at which the last renewal was sent.
@@ -21,17 +21,17 @@ final class LockKeeper: Sendable {
     let seconds: Int
     /// The nodes that can renew it.
     private let servers: [ServerAddress]
-    private let state: Mutex<Standing>
+    private let state: Mutex<LockState>
 
     init(name: String, token: UInt64, seconds: Int, servers: [ServerAddress], end: Int64) {
         self.name = name
         self.token = token
         self.seconds = seconds
         self.servers = servers
-        state = Mutex(Standing(end: end))
+        state = Mutex(LockState(end: end))
     }
 
-    var standing: Standing { state.withLock { $0 } }
+    var standing: LockState { state.withLock { $0 } }
 
     /// The time in nanoseconds, on a clock that also runs while the machine sleeps.
     static var now: Int64 {

@@ -107,7 +107,7 @@ public final class ClientChannel {
 
     private func greet() throws(Refusal) {
         guard let tls else { return }
-        guard tls.greet(descriptor) else { throw Refusal(reason: reason) }
+        guard tls.handshake(descriptor) else { throw Refusal(reason: reason) }
         var nothing: UInt8 = 0
         while !tls.isReady {
             let count = withUnsafeMutableBytes(of: &nothing) { tls.receive(descriptor, into: $0) }

@@ -31,7 +31,7 @@ struct RunWatch {
     }
 
     /// Samples the run's progress, and returns the nanoseconds until the next check is due.
-    mutating func look(at now: Int64, _ onProgress: (ProgressSnapshot) -> Void) -> Int64 {
+    mutating func poll(at now: Int64, _ onProgress: (ProgressSnapshot) -> Void) -> Int64 {
         let start = state.start.load(ordering: .relaxed)
         if start > 0 { enterPhases(at: now, start: start) }
         if now >= nextProgress {

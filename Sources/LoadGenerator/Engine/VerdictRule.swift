@@ -15,11 +15,11 @@ struct VerdictRule {
     /// Returns the verdict on `result`; `firstError` is the first error line from a server.
     func verdict(on result: RunResult, firstError: String?) -> Verdict {
         var verdict = Verdict()
-        judgeAnswers(result, firstError, &verdict)
+        checkReplies(result, firstError, &verdict)
         // A run that ended at once has no rates.
         guard result.seconds > 0 else { return verdict }
-        judgeProcessor(result, &verdict)
-        judgeLag(result, &verdict)
+        checkCPU(result, &verdict)
+        checkLag(result, &verdict)
         if result.generator.waitedSeconds
             > Self.waitedShare * result.seconds * Double(max(result.generator.threads, 1))
         {
@@ -33,7 +33,7 @@ struct VerdictRule {
 
     /// Reports a saturated generator thread as the bottleneck, unless a server thread is saturated
     /// too.
-    private func judgeProcessor(_ result: RunResult, _ verdict: inout Verdict) {
+    private func checkCPU(_ result: RunResult, _ verdict: inout Verdict) {
         guard result.generator.busiestThreadShare >= Self.fullThread else { return }
         let share = percent(result.generator.busiestThreadShare)
         let busiest = result.servers.compactMap(\.busiestThreadShare).max()
@@ -49,7 +49,7 @@ struct VerdictRule {
                 + " more machines, or lower the load")
     }
 
-    private func judgeLag(_ result: RunResult, _ verdict: inout Verdict) {
+    private func checkLag(_ result: RunResult, _ verdict: inout Verdict) {
         guard isOpenLoop else { return }
         let lag = result.generator.lagP99Nanoseconds
         let latency = result.total.latency.nanoseconds(atPercentile: 99)
@@ -65,7 +65,7 @@ struct VerdictRule {
         }
     }
 
-    private func judgeAnswers(
+    private func checkReplies(
         _ result: RunResult, _ firstError: String?, _ verdict: inout Verdict
     ) {
         if result.requests == 0 {

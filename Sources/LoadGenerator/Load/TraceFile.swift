@@ -76,7 +76,9 @@ public struct TraceFile: Equatable, Sendable {
             throw line.problem("a key must be 1 to 250 bytes, without spaces or control characters")
         }
         // The file's encoding may differ from that of the program that recorded the keys.
-        if doubt == nil, key.contains(where: { $0 >= 0x80 }) { doubt = line.doubt?.description }
+        if encodingWarning == nil, key.contains(where: { $0 >= 0x80 }) {
+            encodingWarning = line.encodingProblem?.description
+        }
         let size = row.size.isEmpty && !isWrite ? 0 : Self.count(row.size)
         guard let size, (0...LoadSettings.valueLimitBytes).contains(size) else {
             throw line.problem("the size must be 0 through \(LoadSettings.valueLimitBytes)")
@@ -97,7 +99,7 @@ public struct TraceFile: Equatable, Sendable {
     }
 
     /// A warning about the first key that isn't UTF-8; it is used unchanged.
-    public private(set) var doubt: String?
+    public private(set) var encodingWarning: String?
 
     /// The number of operations.
     public var operationCount: Int { operations.count }

@@ -99,7 +99,7 @@ struct KeyHistory: Sendable {
     }
 
     /// Adds an event to the report.
-    mutating func note(_ event: Event) {
+    mutating func record(_ event: Event) {
         if events.count >= Self.eventLimit { events.removeFirst() }
         events.append(event)
     }

@@ -55,10 +55,10 @@ public struct MaximumSearch: Sendable {
                     wasInterrupted: outcome.wasInterrupted)
             }
             settings.preloads = false
-            let isMet = judge(&result)
+            let isMet = evaluate(&result)
             runs.append(result)
             if isMet { best = result }
-            walk.note(isMet: isMet)
+            walk.record(isMet: isMet)
         }
         guard var best else {
             let reason = "no rate down to \(Int(walk.lowest))/s meets \(objective)"
@@ -70,7 +70,7 @@ public struct MaximumSearch: Sendable {
     }
 
     /// Returns true if a step met the objective, and names the step accordingly.
-    private func judge(_ result: inout RunResult) -> Bool {
+    private func evaluate(_ result: inout RunResult) -> Bool {
         let isMet = objective.isMet(by: result) && result.verdict.isValid
         let rate = Int(result.intendedRate ?? 0)
         result.phase = "\(rate)/s \(isMet ? "meets" : "misses") \(objective)"
@@ -103,7 +103,7 @@ struct RateWalk {
     }
 
     /// Records whether ``next`` met the objective.
-    mutating func note(isMet: Bool) {
+    mutating func record(isMet: Bool) {
         guard let rate = next else { return }
         if isMet { met = max(met, rate) } else { missed = min(missed, rate) }
         if missed.isInfinite {

@@ -143,7 +143,7 @@ struct VerifyClient: ~Copyable {
             guard var cache = places[server].cache.take() else { return "not connected" }
             let refusal = try body(&cache, name)
             places[server].cache = consume cache
-            note(key, refusal.map { "\(text): \($0)" } ?? text, start)
+            recordEvent(key, refusal.map { "\(text): \($0)" } ?? text, start)
             let time = monotonicNanoseconds() - start
             if refusal == nil {
                 writeLatency.record(time, count: 1)
@@ -152,7 +152,7 @@ struct VerifyClient: ~Copyable {
             }
             return refusal
         } catch {
-            note(key, "\(text): no answer, it may have happened", start)
+            recordEvent(key, "\(text): no answer, it may have happened", start)
             refusalLatency.record(monotonicNanoseconds() - start, count: 1)
             sums.unknownWrites += 1
             throw error
@@ -170,17 +170,17 @@ struct VerifyClient: ~Copyable {
         places[server].cache = consume cache
         let end = monotonicNanoseconds()
         guard let found else {
-            note(key, "read: miss", start)
+            recordEvent(key, "read: miss", start)
             sums.misses += 1
             return false
         }
         sums.hits += 1
         guard let write = Self.writeNumber(found.value, key) else {
-            note(key, "read: \(found.value.count) bytes that no client wrote", start)
+            recordEvent(key, "read: \(found.value.count) bytes that no client wrote", start)
             return registry.report(
                 "the value was never written to this key", key: key, client: number)
         }
-        note(key, "read write \(write), CAS \(found.cas)", start)
+        recordEvent(key, "read write \(write), CAS \(found.cas)", start)
         let problem = registry.with(key) { history in
             history.check(read: write, cas: found.cas, floor: floor, at: end)
         }
@@ -214,10 +214,10 @@ struct VerifyClient: ~Copyable {
         return problem.map { registry.report($0, key: key, client: number) } ?? false
     }
 
-    private func note(_ key: Int, _ text: String, _ start: Int64) {
+    private func recordEvent(_ key: Int, _ text: String, _ start: Int64) {
         let event = KeyHistory.Event(
             client: number, text: text, start: start, end: monotonicNanoseconds())
-        registry.with(key) { $0.note(event) }
+        registry.with(key) { $0.record(event) }
     }
 
     /// Returns a value that contains its key and the number of its write; its length varies.

@@ -101,7 +101,7 @@ public struct VerifyScenario: Sendable {
     }
 
     /// The time limit for retrying the initial deletes if a server refuses them, in nanoseconds.
-    private static let patienceNanoseconds: Int64 = 10_000_000_000
+    private static let setupTimeoutNanoseconds: Int64 = 10_000_000_000
 
     /// Deletes the values of earlier runs, which would look like writes that no client made.
     private func prepare(
@@ -109,7 +109,7 @@ public struct VerifyScenario: Sendable {
     ) throws(LoadError) {
         for endpoint in endpoints {
             var client = try CacheClient(to: endpoint, wire: settings.wire)
-            let end = monotonicNanoseconds() + Self.patienceNanoseconds
+            let end = monotonicNanoseconds() + Self.setupTimeoutNanoseconds
             for key in 0..<keys {
                 // Retry, since a key's owner may be unavailable even before the check starts.
                 while let refusal = try client.delete(registry.name(key)) {

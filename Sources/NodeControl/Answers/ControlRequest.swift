@@ -3,7 +3,7 @@ package import ControlPlane
 package import NodeTransport
 
 /// A request that only the control thread can answer.
-package enum ControlQuestion: Sendable {
+package enum ControlQuery: Sendable {
     /// `flush_all` or a prefix flush, with its sequence number on this node.
     case flush(number: UInt64, prefix: [UInt8])
     /// Requests a new epoch, because the current one is running out of item versions.
@@ -21,4 +21,4 @@ package enum ControlQuestion: Sendable {
     }
 }
 
-package typealias ControlRequest = PendingAnswer<ControlQuestion, ControlAnswer>
+package typealias ControlRequest = PendingAnswer<ControlQuery, ControlAnswer>

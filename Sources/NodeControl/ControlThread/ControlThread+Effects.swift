@@ -22,10 +22,10 @@ extension ControlThread {
             disk?.add(.remember(identity))
         case .sendDatagram(let message, let address): sendDatagram(message, to: address)
         case .sendStream(let message, let address): sendStream(message, to: address)
-        case .install(let news): if let next = tables.add(news) { tellLoops(next) }
+        case .install(let news): if let next = tables.add(news) { installOnLoops(next) }
         case .leaseChanged(let lease): cluster.setLease(lease)
         case .suspicionChanged(let id, let isSuspect):
-            for loop in 0..<node.loopCount { node.tell(.suspect(id, isSuspect), loop: loop) }
+            for loop in 0..<node.loopCount { node.send(.suspect(id, isSuspect), loop: loop) }
         case .pinsChanged(let pins): cluster.pins.withLock { $0 = pins }
         case .answered(let ticket, let answer): complete(ticket, answer)
         case .happened(let event, let time): note(event, time)

@@ -42,7 +42,7 @@ extension ControlThread {
 
     /// Logs an event, unless it has repeated so often that it is only counted.
     private func log(_ text: String, isWarning: Bool) {
-        guard lines.isNews(text, isWarning: isWarning, at: now) else { return }
+        guard lines.shouldLog(text, isWarning: isWarning, at: now) else { return }
         node.logger.log(level: isWarning ? .warning : .notice, "\(text)")
     }
 
@@ -198,7 +198,7 @@ extension Member {
     package func change(from former: Member?, isDrained: Bool) -> String {
         guard let former else { return "\(name) joins, weight \(weight)" }
         var changes: [String] = []
-        if former.incarnation != incarnation { changes.append("has restarted") }
+        if former.bootID != bootID { changes.append("has restarted") }
         if former.weight != weight {
             changes.append(
                 isDrained && weight == 0

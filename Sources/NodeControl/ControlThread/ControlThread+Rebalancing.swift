@@ -22,7 +22,7 @@ extension ControlThread {
     /// `rebalance`, `rebalance plan ...`, `rebalance pause` and `rebalance resume`.
     func rebalance(_ words: [String], _ request: ControlRequest) {
         switch (words.first, words.count) {
-        case (nil, _), ("status", 1): tell(of: instance.state.operatorOverrides, request)
+        case (nil, _), ("status", 1): replyWithPlan(for: instance.state.operatorOverrides, request)
         case ("plan", _): plan(words.dropFirst(), request)
         case ("pause", 1): ask(.steer(.pause), request)
         case ("resume", 1): ask(.steer(.resume), request)
@@ -44,7 +44,7 @@ extension ControlThread {
             }
             return ask(.steer(.keep(member.id)), request)
         }
-        let change = OperatorOverrides.Change.drain(.init(member.id, life: member.incarnation))
+        let change = OperatorOverrides.Change.drain(.init(member.id, bootID: member.bootID))
         guard leavesOwners(change, topology) else { return refuse(request, Self.lastOwner) }
         ask(.steer(change), request)
     }
@@ -76,7 +76,7 @@ extension ControlThread {
     private func leavesOwners(_ change: OperatorOverrides.Change, _ topology: Topology) -> Bool {
         let operatorOverrides = instance.state.operatorOverrides.after(change)
         return topology.members.contains { member in
-            !operatorOverrides.isDraining(member.id, life: member.incarnation)
+            !operatorOverrides.isDraining(member.id, bootID: member.bootID)
                 && (operatorOverrides.weight(of: member.id) ?? member.weight) > 0
         }
     }
@@ -92,13 +92,13 @@ extension ControlThread {
             guard leavesOwners(change, topology) else { return refuse(request, Self.lastOwner) }
             operatorOverrides = operatorOverrides.after(change)
         }
-        tell(of: operatorOverrides, request)
+        replyWithPlan(for: operatorOverrides, request)
     }
 
     private func change(_ word: String, _ topology: Topology) -> OperatorOverrides.Change? {
         func member(_ name: Substring) -> Member? { topology.members.first { $0.name == name } }
         if word.hasPrefix("drain=") {
-            return member(word.dropFirst(6)).map { .drain(.init($0.id, life: $0.incarnation)) }
+            return member(word.dropFirst(6)).map { .drain(.init($0.id, bootID: $0.bootID)) }
         }
         guard word.hasPrefix("weight="), let colon = word.lastIndex(of: ":"),
             let weight = Int(word[word.index(after: colon)...]),
@@ -110,7 +110,8 @@ extension ControlThread {
 
     // MARK: Answers
 
-    private func tell(of operatorOverrides: OperatorOverrides, _ request: ControlRequest) {
+    private func replyWithPlan(for operatorOverrides: OperatorOverrides, _ request: ControlRequest)
+    {
         guard let topology = instance.topology else {
             return complete(request, .unavailable(text(.noCluster)))
         }
@@ -123,7 +124,7 @@ extension ControlThread {
         var json = header()
         json.add("moves_items", instance.settings.movesItems)
         json.add("paused", operatorOverrides.isPaused)
-        json.add("waits_s", Int(instance.returnPatience(at: now).components.seconds))
+        json.add("waits_s", Int(instance.remainingReturnWait(at: now).components.seconds))
         json.add("remaining_share", rebalancing.share)
         json.add("remaining_bytes", Int(clamping: cost.total.bytes))
         json.add("least_bytes", Int(clamping: cost.leastBytes))
@@ -149,7 +150,7 @@ extension ControlThread {
     ) -> [RebalancingCost.Holding] {
         guard let table = try? RoutingTable(topology, for: instance.id) else { return [] }
         let weights = topology.members.map { member in
-            operatorOverrides.isDraining(member.id, life: member.incarnation)
+            operatorOverrides.isDraining(member.id, bootID: member.bootID)
                 ? 0 : Double(operatorOverrides.weight(of: member.id) ?? member.weight)
         }
         let sum = max(1, weights.reduce(0, +))
@@ -232,7 +233,7 @@ extension ControlThread {
             line.add("name", member.name)
             line.add("weight", member.weight)
             line.add("set_weight", optional: operatorOverrides.weight(of: member.id))
-            line.add("draining", operatorOverrides.isDraining(member.id, life: member.incarnation))
+            line.add("draining", operatorOverrides.isDraining(member.id, bootID: member.bootID))
             line.add("arcs", shares[index].arcs)
             line.add("share", shares[index].share)
             return line

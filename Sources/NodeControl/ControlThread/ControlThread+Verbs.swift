@@ -11,7 +11,7 @@ internal import SWIM
 internal import Synchronization
 
 extension ControlThread {
-    func take(_ request: ControlRequest) {
+    func handleRequest(_ request: ControlRequest) {
         switch request.question {
         case .flush(_, let prefix): ask(prefix.isEmpty ? .flush : .flushPrefix(prefix), request)
         case .renewal: ask(.renew, request)
@@ -98,7 +98,7 @@ extension ControlThread {
             // A client's immediate `flush_all` cancels a pending delayed one.
             if case .done = outcome, request.loop != nil, prefix.isEmpty { node.cancelFlush() }
             cluster.flushes.end(number)
-            for loop in 0..<node.loopCount { node.ring(loop: loop) }
+            for loop in 0..<node.loopCount { node.wake(loop: loop) }
             return complete(request, flushAnswer(outcome))
         }
         if case .lock = request.question { return completeLock(request, outcome) }
@@ -147,7 +147,7 @@ extension ControlThread {
     func complete(_ request: ControlRequest, _ answer: ControlAnswer) {
         request.complete(answer)
         guard let loop = request.loop else { return }
-        node.ring(loop: loop)
+        node.wake(loop: loop)
     }
 
     // MARK: Members
@@ -184,18 +184,18 @@ extension ControlThread {
         var json = JSONLine()
         json.add("name", facts.name)
         json.add("state", "\(status)")
-        json.add("in_ring", place?.incarnation == known.life)
+        json.add("in_ring", place?.bootID == known.bootID)
         json.add("client", facts.client.text)
         json.add("peer", facts.peer.text)
         json.add("http", facts.http.text)
         json.add("zone", facts.zone)
         json.add("weight", Int(facts.weight))
         json.add("voter", instance.raft.configuration.voters.contains(known.id))
-        json.add("incarnation", Int(clamping: known.life))
+        json.add("incarnation", Int(clamping: known.bootID))
         let operatorOverrides = instance.state.operatorOverrides
         json.add("weight_in_force", optional: place?.weight)
         json.add("set_weight", optional: operatorOverrides.weight(of: known.id))
-        json.add("draining", operatorOverrides.isDraining(known.id, life: known.life))
+        json.add("draining", operatorOverrides.isDraining(known.id, bootID: known.bootID))
         let trial = known.trialUntil.map { now.duration(to: $0).components.seconds } ?? 0
         json.add("trial_s", Int(max(0, trial)))
         return json

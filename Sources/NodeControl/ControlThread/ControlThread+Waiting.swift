@@ -10,7 +10,7 @@ internal import Synchronization
 /// Rate-limits the log lines of a node that is waiting to serve.
 struct StartReport {
     /// The delay before the first warning; a restarted node normally serves within two seconds.
-    static let patience: Duration = .seconds(3)
+    static let initialDelay: Duration = .seconds(3)
     /// The interval at which an unchanged cause is logged again.
     private static let longestPause: Duration = .seconds(60)
 
@@ -25,12 +25,12 @@ struct StartReport {
     var meetsItself = false
 
     init(at now: Instant) {
-        nextNews = now.advanced(by: Self.patience)
+        nextNews = now.advanced(by: Self.initialDelay)
         nextReminder = nextNews
     }
 
     /// Returns true if a cause should be logged now, with backoff because causes can flap.
-    mutating func isNews(_ cause: String, at now: Instant) -> Bool {
+    mutating func shouldLog(_ cause: String, at now: Instant) -> Bool {
         guard now >= nextNews, cause != lastCause || now >= nextReminder else { return false }
         lastCause = cause
         nextNews = now.advanced(by: pause)
@@ -53,7 +53,7 @@ extension ControlThread {
         }
         guard start.mayTell(at: now), !isEnding else { return }
         let cause = waitingCause
-        guard start.isNews(cause, at: now) else { return }
+        guard start.shouldLog(cause, at: now) else { return }
         node.logger.warning("waiting for a cluster: \(cause)")
     }
 

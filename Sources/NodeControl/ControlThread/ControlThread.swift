@@ -25,7 +25,7 @@ final class ControlThread {
     /// The minimum interval between ticks.
     private static let shortestTickNanoseconds: Int64 = 5_000_000
     /// The interval of periodic maintenance for event loops and links.
-    private static let careNanoseconds: Int64 = 100_000_000
+    private static let maintenanceNanoseconds: Int64 = 100_000_000
     private static let eventLimit = 64
 
     let node: any ControlledNode
@@ -99,7 +99,7 @@ final class ControlThread {
         epoll = epoll_create1(Int32(EPOLL_CLOEXEC))
         guard epoll >= 0 else { throw .system(call: "epoll_create1", code: errno) }
         caller = cluster.caller(epoll, for: .control, workspace)
-        for descriptor in [cluster.mailbox.bell.descriptor]
+        for descriptor in [cluster.mailbox.wakeup.descriptor]
             + datagrams.map(\.descriptor) + listeners.map(\.descriptor)
         {
             guard
@@ -148,7 +148,7 @@ final class ControlThread {
         endRecall()
         nextTick = deadline
         guard now >= nextCare else { return }
-        nextCare = now.advanced(by: .nanoseconds(Self.careNanoseconds))
+        nextCare = now.advanced(by: .nanoseconds(Self.maintenanceNanoseconds))
         let upkeep = node.upkeep
         watchLoops(upkeep)
         step(.dated(unixMilliseconds: node.clock.wallMicroseconds / 1_000))
@@ -160,7 +160,7 @@ final class ControlThread {
         }
         step(.stored(bytes: upkeep.storedBytes))
         if let flush = upkeep.sweptFlush { step(.flushesSwept(through: flush)) }
-        publishFigures()
+        publishMetrics()
         reportStart()
     }
 
@@ -184,7 +184,7 @@ final class ControlThread {
     }
 
     private func handle(_ descriptor: Int32, _ events: UInt32) {
-        if descriptor == cluster.mailbox.bell.descriptor { return readMail() }
+        if descriptor == cluster.mailbox.wakeup.descriptor { return readMail() }
         if datagrams.contains(where: { $0.descriptor == descriptor }) {
             return receiveDatagrams(descriptor)
         }
@@ -222,7 +222,7 @@ final class ControlThread {
             case .copiesRecalled: endRecall()
             case .linkClosed(let id): step(.linkClosed(id))
             case .handOff(let report): step(.handOff(report))
-            case .request(let request): take(request)
+            case .request(let request): handleRequest(request)
             case .abandoned(let request): abandon(request)
             case .replicate(let mark, let replicas): replicate(mark, replicas)
             case .heatCounted(let operations, let arcs):
@@ -256,16 +256,16 @@ final class ControlThread {
     // MARK: Tables
 
     /// Sends all event loops a routing table and the flushes up to and including its epoch.
-    func tellLoops(_ news: TableNews) {
+    func installOnLoops(_ news: TableUpdate) {
         let former = cluster.table.withLock { $0 }
         let made =
             if let former, former.epoch == news.topology.epoch {
                 ClusterTable(former, news.flushes)
             } else {
-                ClusterTable(table(of: news.topology), news.flushes, life: cluster.life)
+                ClusterTable(table(of: news.topology), news.flushes, bootID: cluster.bootID)
             }
         cluster.table.withLock { $0 = made }
-        tellAllLoops(.install(made))
+        sendToAllLoops(.install(made))
     }
 
     private func table(of topology: Topology) -> RoutingTable {
@@ -295,18 +295,18 @@ final class ControlThread {
     func endRecall() {
         guard case .recalling = tables.state, node.areCopiesRecalled else { return }
         guard let epoch = tables.copiesHaveEnded() else { return finishInstalling() }
-        tellAllLoops(.adoptEpoch(epoch))
+        sendToAllLoops(.adoptEpoch(epoch))
     }
 
     /// Sends all event loops an order that they must acknowledge.
-    private func tellAllLoops(_ order: LoopOrder) {
+    private func sendToAllLoops(_ order: LoopOrder) {
         cluster.expectLoops(node.loopCount)
-        for loop in 0..<node.loopCount { node.tell(order, loop: loop) }
+        for loop in 0..<node.loopCount { node.send(order, loop: loop) }
     }
 
     private func finishInstalling() {
         guard let (installed, next) = tables.shardsFollow() else { return }
-        if let next { tellLoops(next) }
+        if let next { installOnLoops(next) }
         step(.installed(epoch: installed.topology.epoch, flush: installed.flushes.newest))
     }
 }

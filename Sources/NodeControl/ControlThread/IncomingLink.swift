@@ -281,7 +281,7 @@ extension ControlThread {
     /// Completes a greeting: a control link stays here, and a data link goes to an event loop.
     private func welcome(_ greeting: PeerGreeting, _ link: inout IncomingLink) {
         let caller = Member.id(ofName: greeting.name)
-        if caller == instance.id, greeting.life == cluster.life { start.meetsItself = true }
+        if caller == instance.id, greeting.bootID == cluster.bootID { start.meetsItself = true }
         guard greeting.purpose == .data else {
             link.state = .control(caller)
             return
@@ -291,7 +291,7 @@ extension ControlThread {
         let loop = nextDataLoop
         nextDataLoop = (nextDataLoop + 1) % node.loopCount
         let peer = GreetedPeer(descriptor: link.descriptor, node: caller, tls: link.tls)
-        node.tell(.adoptPeer(peer), loop: loop)
+        node.send(.adoptPeer(peer), loop: loop)
         link = IncomingLink(
             descriptor: -1, address: link.address, deadline: link.deadline, meantAt: now)
     }
@@ -336,7 +336,7 @@ extension ControlThread {
     // MARK: Messages
 
     /// The time for which a link may carry nothing but messages for another node.
-    private static let strangerPatience: Duration = .seconds(3)
+    private static let misdirectedLinkTimeout: Duration = .seconds(3)
 
     /// Processes all complete sealed messages; false if the link was closed.
     private func takeMessages(_ link: inout IncomingLink) -> Bool {
@@ -367,7 +367,7 @@ extension ControlThread {
             if let receiver = message.receiver {
                 if receiver == instance.id {
                     link.meantAt = now
-                } else if now >= link.meantAt.advanced(by: Self.strangerPatience) {
+                } else if now >= link.meantAt.advanced(by: Self.misdirectedLinkTimeout) {
                     refuse(&link, "it looks for another node")
                     return false
                 } else {

@@ -126,10 +126,10 @@ extension ControlThread {
             case .connecting, .securing, .greeting, .proving:
                 guard now >= link.due else { continue }
                 // The address may be a client port, which would be waiting for a line ending.
-                let isStranger = link.state != .connecting && names(at: link.address).isEmpty
+                let isUnauthenticated = link.state != .connecting && names(at: link.address).isEmpty
                 drop(
                     link,
-                    isStranger
+                    isUnauthenticated
                         ? "no answer in time: \(PeerConnection.portHint)" : "no answer in time")
             case .open: continue
             }

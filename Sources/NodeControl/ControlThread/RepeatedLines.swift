@@ -15,7 +15,7 @@ struct RepeatedLines {
     }
 
     /// The number of times a line is logged before further repeats are only counted.
-    static let patience = 3
+    static let repeatLimit = 3
     /// The maximum number of lines tracked; untracked lines are always logged.
     static let limit = 64
     /// The time for which repetitions are counted before their number is logged.
@@ -24,7 +24,7 @@ struct RepeatedLines {
     private var lines: [Line] = []
 
     /// Records a line and returns true if it should be logged.
-    mutating func isNews(_ text: String, isWarning: Bool, at now: Instant) -> Bool {
+    mutating func shouldLog(_ text: String, isWarning: Bool, at now: Instant) -> Bool {
         guard let place = lines.firstIndex(where: { $0.text == text }) else {
             if lines.count < Self.limit {
                 lines.append(
@@ -32,7 +32,7 @@ struct RepeatedLines {
             }
             return true
         }
-        guard lines[place].logged >= Self.patience else {
+        guard lines[place].logged >= Self.repeatLimit else {
             lines[place].logged += 1
             return true
         }

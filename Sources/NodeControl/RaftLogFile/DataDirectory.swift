@@ -9,7 +9,7 @@ internal import Synchronization
 /// A node's directory, held by one process at a time.
 ///
 ///     lock      held while a process uses the directory
-///     identity  name, cluster, life and incarnation; replaced as one
+///     identity  name, cluster, boot ID and incarnation; replaced as one
 ///     raft/     term, vote, snapshot and log: ``RaftLogFile``
 struct DataDirectory: ~Copyable {
     private static let identityName = "identity"

@@ -82,7 +82,7 @@ struct LogDirectory: ~Copyable {
     ///
     /// Retrying is safe because nothing is written yet, and a connection flood must not stop the
     /// node.
-    private static func openPatiently(_ path: String, _ flags: Int32) -> Int32 {
+    private static func openWithRetry(_ path: String, _ flags: Int32) -> Int32 {
         var triesLeft = patienceSeconds * 100
         while true {
             let file = open(path, flags, 0o600)
@@ -95,7 +95,7 @@ struct LogDirectory: ~Copyable {
     /// Replaces a file atomically.
     func replace(_ name: String, with bytes: [UInt8]) throws(NodeError) {
         let temporary = path(of: name + Self.temporarySuffix)
-        let file = Self.openPatiently(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC)
+        let file = Self.openWithRetry(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC)
         guard file >= 0 else {
             throw .logFileFailed(call: "open", path: temporary, code: errno)
         }
@@ -112,7 +112,7 @@ struct LogDirectory: ~Copyable {
 
     /// Opens a file to append to it.
     func openForAppending(_ name: String) throws(NodeError) -> Int32 {
-        let file = Self.openPatiently(path(of: name), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC)
+        let file = Self.openWithRetry(path(of: name), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC)
         guard file >= 0 else {
             throw .logFileFailed(call: "open", path: path(of: name), code: errno)
         }

@@ -19,10 +19,10 @@ package final class ClusterTable: Sendable {
     /// The prefix flushes up to and including this table's epoch.
     package let flushes: ClusterFlushes
 
-    /// Prepares a table for the process with boot ID `life`.
-    init(_ table: RoutingTable, _ flushes: ClusterFlushes, life: UInt64) {
+    /// Prepares a table for the process with boot ID `bootID`.
+    init(_ table: RoutingTable, _ flushes: ClusterFlushes, bootID: UInt64) {
         gate = ServeGate(table)
-        handOffs = OwnHandOffs(table, life: life)
+        handOffs = OwnHandOffs(table, bootID: bootID)
         self.flushes = flushes
     }
 
@@ -77,7 +77,7 @@ package final class ClusterShared: Sendable {
     /// This node, as advertised to others.
     package let member: Member
     /// This process's boot ID.
-    package let life: UInt64
+    package let bootID: UInt64
 
     /// The control thread's mailbox.
     let mailbox: Mailbox<ControlMail>
@@ -89,7 +89,7 @@ package final class ClusterShared: Sendable {
     private let settledEpoch = Atomic<UInt64>(0)
     private let deliveredHandOff = Atomic<UInt64>(0)
     /// Flushes that clients of this node have asked for.
-    package let flushes = FlushesUnderWay()
+    package let flushes = InFlightFlushes()
     /// Set if other nodes may hold copies of items invalidated by the latest flushes.
     package let hasFlushedCopies = Atomic<Bool>(false)
     /// The latest table sent to the event loops, used for status reports.
@@ -103,7 +103,7 @@ package final class ClusterShared: Sendable {
     /// The loops' counts of the node's ranges.
     package let ranges: RangeStatistics
     /// The latest cluster metrics.
-    package let figures = Mutex(ClusterFigures())
+    package let metrics = Mutex(ClusterMetrics())
     /// The number of event loops that have not acknowledged the last order.
     private let loopsLeft = Atomic<Int>(0)
     /// The cluster ID sent in greetings; 0 until it is known.
@@ -114,18 +114,18 @@ package final class ClusterShared: Sendable {
     package let hasEnded = Atomic<Bool>(false)
 
     init(
-        _ configuration: ClusterConfiguration, member: Member, life: UInt64, loops: Int
+        _ configuration: ClusterConfiguration, member: Member, bootID: UInt64, loops: Int
     ) throws(NodeError) {
         ranges = RangeStatistics(loops: loops)
         self.configuration = configuration
         let keyring = try ClusterKeyring(
-            file: configuration.keyFile, name: member.name, life: life)
+            file: configuration.keyFile, name: member.name, bootID: bootID)
         self.keyring = keyring
         tls =
             try configuration.linkProof == nil
             ? nil : PeerTLS(configuration.peerTLS, keyring, node: member.name)
         self.member = member
-        self.life = life
+        self.bootID = bootID
         resolver = try Resolver()
         mailbox = try Mailbox()
     }
@@ -135,7 +135,8 @@ package final class ClusterShared: Sendable {
         _ epoll: Int32, for purpose: PeerGreeting.Purpose, _ workspace: TLSWorkspace?
     ) -> PeerCaller {
         PeerCaller(
-            epoll: epoll, for: purpose, life: life, name: member.name, keyring: keyring, tls: tls,
+            epoll: epoll, for: purpose, bootID: bootID, name: member.name, keyring: keyring,
+            tls: tls,
             workspace: workspace, resolver: resolver,
             cluster: { self.clusterID.load(ordering: .acquiring) })
     }

@@ -9,13 +9,13 @@ internal import TLS
 /// then move it first on every node, then remove the old one. Each message carries its sender's
 /// boot ID and a sequence number, and is accepted only once.
 ///
-/// Messages are sealed with a per-process key (``LifeSalt``), except to nodes of an older release,
+/// Messages are sealed with a per-process key (``ProcessSalt``), except to older releases,
 /// which only support the cluster key itself. Nodes start out using the old format, and signal
 /// within it that they support the new one.
 package final class ClusterKeyring: Sendable {
     /// The transport of a message; each has its own replay window because they are not ordered
     /// relative to each other.
-    package enum Way: UInt8 {
+    package enum Transport: UInt8 {
         case datagram = 1
         case stream
     }
@@ -37,7 +37,7 @@ package final class ClusterKeyring: Sendable {
 
     private struct Sender: Hashable {
         let name: UInt64
-        let life: UInt64
+        let bootID: UInt64
         let way: UInt8
     }
 
@@ -47,7 +47,7 @@ package final class ClusterKeyring: Sendable {
         /// The number of messages opened so far, used as a clock to find the least recently used
         /// window.
         package var opened: UInt64 = 0
-        package var salt = LifeSalt()
+        package var salt = ProcessSalt()
         /// The addresses of the nodes that support the new format.
         package var listeners: Set<String> = []
     }
@@ -55,22 +55,22 @@ package final class ClusterKeyring: Sendable {
     private let path: String?
     private let state: Mutex<State>
     private let name: UInt64
-    private let life: UInt64
+    private let bootID: UInt64
     private let sealed = Atomic<UInt64>(0)
     /// True if this node uses only the old format.
-    private let isFormer: Bool
+    private let usesOldFormat: Bool
 
     /// Loads the keys for one process of a node; without a file, the cluster has no key.
     package init(
-        file path: String?, name: String, life: UInt64,
-        isFormer: Bool = UnsafeSwitches.active.contains(.speaksFormerProtocol)
+        file path: String?, name: String, bootID: UInt64,
+        usesOldFormat: Bool = UnsafeSwitches.active.contains(.usesPreviousProtocol)
     ) throws(NodeError) {
         self.path = path
-        self.isFormer = isFormer
+        self.usesOldFormat = usesOldFormat
         state = Mutex(State(keys: try Self.read(path)))
         let hash = KeyHash(of: Array(name.utf8).span.bytes).value
-        self.name = isFormer ? hash : Self.newerMark << 32 | hash >> 32
-        self.life = life
+        self.name = usesOldFormat ? hash : Self.newerMark << 32 | hash >> 32
+        self.bootID = bootID
     }
 
     private static func read(_ path: String?) throws(NodeError) -> [ClusterKey] {
@@ -87,7 +87,7 @@ package final class ClusterKeyring: Sendable {
     package var keys: [ClusterKey] { state.withLock { $0.keys } }
 
     /// Seals a message for the node at `address`, which is formatted as ``SocketAddress/text``.
-    package func seal(_ text: [UInt8], _ way: Way, to address: String) -> [UInt8] {
+    package func seal(_ text: [UInt8], _ way: Transport, to address: String) -> [UInt8] {
         let (key, own) = state.withLock { state in
             let isNewer = !state.keys[0].isNone && state.listeners.contains(address)
             let own = isNewer ? (number: state.salt.nextNumber(), salt: state.salt.bytes) : nil
@@ -95,12 +95,12 @@ package final class ClusterKeyring: Sendable {
         }
         guard !key.isNone else { return key.seal(text) }
         if let own {
-            return LifeMessage.seal(text, salt: own.salt, number: own.number, way, under: key)
+            return SaltedMessage.seal(text, salt: own.salt, number: own.number, way, under: key)
         }
         var bytes: [UInt8] = []
         bytes.reserveCapacity(Self.headBytes + text.count)
         let number = sealed.wrappingAdd(1, ordering: .relaxed).newValue
-        for word in [name, life, number] {
+        for word in [name, bootID, number] {
             for shift in 0..<8 { bytes.append(UInt8(truncatingIfNeeded: word >> (shift * 8))) }
         }
         bytes.append(way.rawValue)
@@ -111,28 +111,29 @@ package final class ClusterKeyring: Sendable {
     /// or it is a replay.
     ///
     /// Pass the sender's `address` if messages to that node are sent to the same address.
-    package func open(_ bytes: ArraySlice<UInt8>, _ way: Way, from address: String? = nil)
+    package func open(_ bytes: ArraySlice<UInt8>, _ way: Transport, from address: String? = nil)
         -> [UInt8]?
     {
         state.withLock { state in
             guard !state.keys[0].isNone else { return state.keys[0].open(bytes) }
             for key in state.keys {
-                if !isFormer, let message = LifeMessage(bytes, way, under: key) {
+                if !usesOldFormat, let message = SaltedMessage(bytes, way, under: key) {
                     let sender = Sender(
-                        name: Self.word(0, of: message.salt), life: Self.word(1, of: message.salt),
+                        name: Self.word(0, of: message.salt),
+                        bootID: Self.word(1, of: message.salt),
                         way: way.rawValue)
                     guard Self.isNew(message.number, sender, &state) else { return nil }
-                    Self.note(address, isNewer: true, &state)
+                    Self.recordFormat(address, isNewer: true, &state)
                     return message.text
                 }
                 guard let text = key.open(bytes) else { continue }
                 guard text.count >= Self.headBytes, text[24] == way.rawValue else { return nil }
                 let name = Self.word(0, of: text[...])
                 let sender = Sender(
-                    name: name, life: Self.word(1, of: text[...]), way: way.rawValue)
+                    name: name, bootID: Self.word(1, of: text[...]), way: way.rawValue)
                 guard Self.isNew(Self.word(2, of: text[...]), sender, &state) else { return nil }
-                let isNewer = !isFormer && name >> 32 == Self.newerMark
-                Self.note(address, isNewer: isNewer, &state)
+                let isNewer = !usesOldFormat && name >> 32 == Self.newerMark
+                Self.recordFormat(address, isNewer: isNewer, &state)
                 return Array(text[Self.headBytes...])
             }
             return nil
@@ -151,7 +152,7 @@ package final class ClusterKeyring: Sendable {
     }
 
     /// Records which format the node at an address supports, which can change when it restarts.
-    private static func note(_ address: String?, isNewer: Bool, _ state: inout State) {
+    private static func recordFormat(_ address: String?, isNewer: Bool, _ state: inout State) {
         guard let address, state.listeners.contains(address) != isNewer else { return }
         guard isNewer else {
             state.listeners.remove(address)
@@ -171,7 +172,7 @@ package final class ClusterKeyring: Sendable {
         let opened = state.opened
         return update(&state.windows[sender, default: (ReplayWindow(), 0)]) { entry in
             entry.heard = opened
-            return entry.window.take(number)
+            return entry.window.accept(number)
         }
     }
 

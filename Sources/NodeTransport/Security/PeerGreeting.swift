@@ -29,7 +29,7 @@ package struct PeerGreeting: Equatable {
     /// The caller's cluster ID, or 0 if it is not known yet.
     package var cluster: UInt64
     /// The caller's boot ID.
-    package var life: UInt64
+    package var bootID: UInt64
     package var purpose: Purpose
     /// A random value that is never reused.
     package var nonce: [UInt8]
@@ -39,16 +39,16 @@ package struct PeerGreeting: Equatable {
     /// The encoded payload.
     package var encoded: [UInt8] {
         var bytes = Self.magic
-        for number in [cluster, life] {
+        for number in [cluster, bootID] {
             for shift in 0..<8 { bytes.append(UInt8(truncatingIfNeeded: number >> (shift * 8))) }
         }
         bytes.append(purpose.rawValue)
         return bytes + nonce + name.utf8.prefix(Self.nameLimit)
     }
 
-    package init(cluster: UInt64, life: UInt64, purpose: Purpose, nonce: [UInt8], name: String) {
+    package init(cluster: UInt64, bootID: UInt64, purpose: Purpose, nonce: [UInt8], name: String) {
         self.cluster = cluster
-        self.life = life
+        self.bootID = bootID
         self.purpose = purpose
         self.nonce = nonce
         self.name = name
@@ -60,7 +60,7 @@ package struct PeerGreeting: Equatable {
             bytes.prefix(8).elementsEqual(Self.magic), let purpose = Purpose(rawValue: bytes[24])
         else { return nil }
         cluster = UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: 8, as: UInt64.self))
-        life = UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: 16, as: UInt64.self))
+        bootID = UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: 16, as: UInt64.self))
         self.purpose = purpose
         nonce = Array(bytes[25..<Self.fixedBytes])
         name = String(decoding: bytes.dropFirst(Self.fixedBytes), as: UTF8.self)

@@ -25,7 +25,7 @@ package enum PeerHandshake {
     package static func begin(
         _ tls: PeerTLS, _ workspace: TLSWorkspace, _ descriptor: Int32
     ) -> TLSStream? {
-        guard let stream = TLSStream(tls.identity.caller, workspace), stream.greet(descriptor)
+        guard let stream = TLSStream(tls.identity.caller, workspace), stream.handshake(descriptor)
         else { return nil }
         return stream
     }

@@ -145,8 +145,8 @@ package final class PeerTLS: Sendable {
     package static func objection(to stream: TLSStream, asOneOf nodes: [String]) -> String? {
         guard !stream.isBySharedKey else { return nil }
         let names = nodes.map(nameToShow)
-        guard !names.isEmpty, !names.contains(where: stream.isFarEnd(named:)) else { return nil }
-        return "the certificate is for [\(stream.farEndNames)], not for"
+        guard !names.isEmpty, !names.contains(where: stream.isPeer(named:)) else { return nil }
+        return "the certificate is for [\(stream.peerNames)], not for"
             + " \(names.joined(separator: " or ")): its subject alternative names must include the"
             + " node's name"
     }

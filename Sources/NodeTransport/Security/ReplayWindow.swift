@@ -11,7 +11,7 @@ struct ReplayWindow {
     private var seen = InlineArray<16, UInt64>(repeating: 0)
 
     /// Records a sequence number (starting at 1), or returns false if it is a duplicate or too old.
-    mutating func take(_ number: UInt64) -> Bool {
+    mutating func accept(_ number: UInt64) -> Bool {
         guard number > 0, number > highest || highest - number < Self.width else { return false }
         if number > highest {
             let distance = number - highest

@@ -5,7 +5,7 @@ package import TLS
 package final class PeerCaller {
     let epoll: Int32
     let purpose: PeerGreeting.Purpose
-    let life: UInt64
+    let bootID: UInt64
     let name: String
     let keyring: ClusterKeyring
     let tls: PeerTLS?
@@ -19,7 +19,7 @@ package final class PeerCaller {
     /// - Parameters:
     ///   - epoll: The thread's epoll descriptor, with which connections are registered.
     ///   - purpose: What the connections are used for.
-    ///   - life: This node's boot ID.
+    ///   - bootID: This node's boot ID.
     ///   - name: This node's name.
     ///   - keyring: The cluster keys.
     ///   - tls: The TLS contexts for new links, or nil if links are not encrypted.
@@ -27,13 +27,13 @@ package final class PeerCaller {
     ///   - resolver: Resolves host names.
     ///   - cluster: Returns the cluster ID.
     package init(
-        epoll: Int32, for purpose: PeerGreeting.Purpose, life: UInt64, name: String,
+        epoll: Int32, for purpose: PeerGreeting.Purpose, bootID: UInt64, name: String,
         keyring: ClusterKeyring, tls: PeerTLS?, workspace: TLSWorkspace?, resolver: Resolver,
         cluster: @escaping () -> UInt64
     ) {
         self.epoll = epoll
         self.purpose = purpose
-        self.life = life
+        self.bootID = bootID
         self.name = name
         self.keyring = keyring
         self.tls = tls

@@ -206,7 +206,7 @@ open class PeerConnection {
 
     private func sayHello() {
         let greeting = PeerGreeting(
-            cluster: caller.cluster(), life: caller.life, purpose: caller.purpose,
+            cluster: caller.cluster(), bootID: caller.bootID, purpose: caller.purpose,
             nonce: SecureRandom.bytes(PeerGreeting.nonceBytes), name: caller.name)
         self.greeting = greeting
         state = .greeting
@@ -224,20 +224,20 @@ open class PeerConnection {
         guard try receive(Self.greetingRoom) else { return .waiting }
         while input.count >= PeerFrame.headerBytes, let base = input.base {
             guard let frame = PeerFrame(at: base), frame.payloadCount <= 1_024 else {
-                throw PeerFailure(stranger)
+                throw PeerFailure(wrongProtocolMessage)
             }
             let total = PeerFrame.headerBytes + frame.payloadCount
             guard input.count >= total else { break }
             let payload = UnsafeRawBufferPointer(
                 start: base + PeerFrame.headerBytes, count: frame.payloadCount)
-            try take(frame, payload)
+            try handleGreetingFrame(frame, payload)
             input.consume(total)
             if state == .open { return .opened(frame) }
         }
         return .waiting
     }
 
-    private func take(
+    private func handleGreetingFrame(
         _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer
     ) throws(PeerFailure) {
         switch (frame.kind, state) {
@@ -261,7 +261,7 @@ open class PeerConnection {
     }
 
     /// An error message for a peer that replied with something other than the peer protocol.
-    private var stranger: String {
+    private var wrongProtocolMessage: String {
         let start = UnsafeRawBufferPointer(start: input.base, count: input.count)
         let isClientPort = ["ERROR", "CLIENT_ERROR", "SERVER_ERROR"].contains { word in
             start.starts(with: word.utf8)
@@ -354,7 +354,7 @@ open class PeerConnection {
     ///
     /// - Returns: True if the reason is new and should be logged.
     package final func reset(_ reason: String, at now: Instant) -> Bool {
-        caller.resolver.doubt(place.host, port: place.port, state == .open ? nil : target)
+        caller.resolver.expireEarly(place.host, port: place.port, state == .open ? nil : target)
         hangUp()
         isPlain = false
         clearOutput()

@@ -24,10 +24,10 @@ package final class Resolver: Sendable {
     private static let (knownSeconds, unknownSeconds): (Int64, Int64) = (5, 1)
 
     private let state = Mutex(State())
-    private let bell: Bell
+    private let wakeup: Wakeup
 
     package init() throws(NodeError) {
-        bell = try Bell(isPolled: false)
+        wakeup = try Wakeup(isPolled: false)
         pthread_detach(try NodeThread.start("kiln-names") { self.run() })
     }
 
@@ -42,7 +42,7 @@ package final class Resolver: Sendable {
     ///
     /// Pass the `address` that failed to connect, so that the others are tried first, or nil if the
     /// connection had been open.
-    package func doubt(_ host: String, port: Int, _ address: SocketAddress?) {
+    package func expireEarly(_ host: String, port: Int, _ address: SocketAddress?) {
         state.withLock { state in
             let name = "\(host) \(port)"
             guard var known = state.found[name] else { return }
@@ -71,7 +71,7 @@ package final class Resolver: Sendable {
             state.wanted.append(name)
             return (addresses, true)
         }
-        if isWanted { bell.ring() }
+        if isWanted { wakeup.ring() }
         return addresses
     }
 
@@ -90,18 +90,18 @@ package final class Resolver: Sendable {
 
     private func run() {
         while true {
-            bell.wait()
+            wakeup.wait()
             while let name = state.withLock({ $0.wanted.first }) {
                 let words = name.split(separator: " ")
                 let addresses = SocketAddress.all(
                     of: String(words[0]), port: words.count > 1 ? Int(words[1]) ?? 0 : 0)
-                let life = addresses.isEmpty ? Self.unknownSeconds : Self.knownSeconds
+                let lifetime = addresses.isEmpty ? Self.unknownSeconds : Self.knownSeconds
                 let now = Self.seconds
                 state.withLock { state in
                     state.wanted.removeAll { $0 == name }
                     if state.found.count >= Self.limit { state.found.removeAll() }
                     // If the lookup failed, keep the previous addresses.
-                    var found = Found(addresses: addresses, due: now + life, since: now)
+                    var found = Found(addresses: addresses, due: now + lifetime, since: now)
                     let last = state.found[name]?.addresses ?? []
                     if addresses.isEmpty { found.addresses = last }
                     // If the addresses are unchanged, keep their order, with failed ones last.

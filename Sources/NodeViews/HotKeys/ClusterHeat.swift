@@ -22,9 +22,9 @@ package struct ClusterHeat: Sendable {
     private(set) var reports: [(node: NodeID, heat: CoherenceMessage.Heat)] = []
     /// The nodes that have reported, in order of first report; the window treats each as a loop.
     private var nodes: [NodeID] = []
-    private var told: [CoherenceMessage.HotKey] = []
+    private var lastAnnounced: [CoherenceMessage.HotKey] = []
     /// Sub-windows since the last announcement; starts high so that the first one is sent at once.
-    private var toldAgo = Self.idleSubWindows
+    private var subWindowsSinceAnnouncement = Self.idleSubWindows
     /// The reads of announced keys that other nodes served in each recent sub-window.
     private var answered: [[(hash: UInt64, node: NodeID, reads: Double)]] = []
     /// True if the last report sent to other nodes was empty.
@@ -77,7 +77,7 @@ package struct ClusterHeat: Sendable {
 
     /// Records which nodes served reads of the keys that have copies.
     private mutating func noteAnswered() {
-        let announced = Set(told.map(\.hash.value))
+        let announced = Set(lastAnnounced.map(\.hash.value))
         var reads: [(hash: UInt64, node: NodeID, reads: Double)] = []
         if !announced.isEmpty {
             for (node, heat) in reports {
@@ -166,17 +166,17 @@ package struct ClusterHeat: Sendable {
             return CoherenceMessage.HotKey(
                 hash: hash, holders: holders.map { table.topology.members[$0].id })
         }
-        toldAgo += 1
+        subWindowsSinceAnnouncement += 1
         let patience = hot.isEmpty ? Self.idleSubWindows : Self.repeatSubWindows
-        guard hot != told || toldAgo >= patience else { return nil }
-        told = hot
-        toldAgo = 0
+        guard hot != lastAnnounced || subWindowsSinceAnnouncement >= patience else { return nil }
+        lastAnnounced = hot
+        subWindowsSinceAnnouncement = 0
         return CoherenceMessage(sender: own, body: .hotKeys(hot)).protobuf
     }
 
     /// Returns the announced holders of one of this node's keys, with the read rate each serves.
     package func holders(of hash: UInt64) -> [CoherenceMessage.Account.Holder] {
-        guard let key = told.first(where: { $0.hash.value == hash }) else { return [] }
+        guard let key = lastAnnounced.first(where: { $0.hash.value == hash }) else { return [] }
         let seconds = Double(answered.count * Int(HotKeyDetector.subWindowNanoseconds)) / 1e9
         return key.holders.map { holder in
             var reads = 0.0

@@ -61,7 +61,7 @@ package final class HotKeyAggregator: Sendable {
     private let state: Mutex<State>
     private let questions = Mutex(Questions())
     /// Signals the merging thread while queries are waiting.
-    package let bell: Bell
+    package let wakeup: Wakeup
 
     /// The maximum number of unmerged reports, eight seconds' worth for 64 loops; the oldest are
     /// dropped beyond this.
@@ -83,7 +83,7 @@ package final class HotKeyAggregator: Sendable {
     package init(
         _ mode: HotKeysMode, redactsKeys: Bool = false, rules: [HotKeyRule] = []
     ) throws(NodeError) {
-        bell = try Bell(isPolled: true)
+        wakeup = try Wakeup(isPolled: true)
         self.mode = mode
         self.redactsKeys = redactsKeys
         self.rules = rules.prefixRules
@@ -158,7 +158,7 @@ package final class HotKeyAggregator: Sendable {
                     state.epoch = table.epoch
                 }
                 state.policy.pins = pins.filter { table.owns($0.key) }.sorted { $0.hash < $1.hash }
-                judge(waiting, loops: loops, table, at: now, &state, &outcome)
+                evaluate(waiting, loops: loops, table, at: now, &state, &outcome)
                 // Send reports in observe mode too: owners need all counts even if they only log.
                 outcome.reports = state.cluster.reports(
                     of: latest, waiting.map(\.report), table, own: own)
@@ -181,7 +181,7 @@ package final class HotKeyAggregator: Sendable {
     }
 
     /// Evaluates this node's keys and arcs using their cluster-wide traffic.
-    private func judge(
+    private func evaluate(
         _ waiting: [(loop: Int, report: LoopReport)], loops: Int, _ table: RoutingTable,
         at now: Instant, _ state: inout State, _ outcome: inout Outcome
     ) {
@@ -225,7 +225,7 @@ package final class HotKeyAggregator: Sendable {
             questions.waiting.append(.request(request))
             return true
         }
-        if isTaken { bell.ring() }
+        if isTaken { wakeup.ring() }
         return isTaken
     }
 
@@ -237,16 +237,16 @@ package final class HotKeyAggregator: Sendable {
             guard questions.waiting.count < 2 * Self.questionLimit else { return }
             questions.waiting.append(.inquiry(inquiry, from: node))
         }
-        bell.ring()
+        wakeup.ring()
     }
 
     /// Queues another node's reply for the merging thread.
-    package func take(_ account: CoherenceMessage.Account, of node: NodeID) {
+    package func enqueueReply(_ account: CoherenceMessage.Account, of node: NodeID) {
         questions.withLock { questions in
             guard questions.accounts.count < Self.accountLimit else { return }
             questions.accounts.append((node, account))
         }
-        bell.ring()
+        wakeup.ring()
     }
 
     /// Removes and returns the oldest queued query.

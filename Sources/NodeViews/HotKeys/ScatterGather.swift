@@ -8,7 +8,7 @@ package import Primitives
 /// The queries in flight to other nodes, used only on the merging thread.
 package struct ScatterGather {
     /// The timeout for replies; a healthy node replies within milliseconds.
-    package static let patienceNanoseconds: Int64 = 500_000_000
+    package static let timeoutNanoseconds: Int64 = 500_000_000
 
     private struct Gathering {
         let number: UInt64
@@ -18,7 +18,7 @@ package struct ScatterGather {
         let deadline: Int64
     }
 
-    private var underWay: [Gathering] = []
+    private var inFlight: [Gathering] = []
     private var nextNumber: UInt64 = 1
 
     /// Returns a new query number.
@@ -32,18 +32,18 @@ package struct ScatterGather {
         _ request: HotKeyRequest, number: UInt64,
         _ accounts: [(node: NodeID?, account: CoherenceMessage.Account?)], at now: Instant
     ) {
-        underWay.append(
+        inFlight.append(
             Gathering(
                 number: number, request: request, accounts: accounts,
-                deadline: now.nanoseconds + Self.patienceNanoseconds))
+                deadline: now.nanoseconds + Self.timeoutNanoseconds))
     }
 
     /// Records a reply, or drops it if its query has already finished.
-    package mutating func take(_ account: CoherenceMessage.Account, of node: NodeID) {
-        guard let place = underWay.firstIndex(where: { $0.number == account.number }),
-            let asked = underWay[place].accounts.firstIndex(where: { $0.node == node })
+    package mutating func recordReply(_ account: CoherenceMessage.Account, of node: NodeID) {
+        guard let place = inFlight.firstIndex(where: { $0.number == account.number }),
+            let asked = inFlight[place].accounts.firstIndex(where: { $0.node == node })
         else { return }
-        underWay[place].accounts[asked].account = account
+        inFlight[place].accounts[asked].account = account
     }
 
     /// Removes and returns the queries that have all their replies or have timed out.
@@ -54,13 +54,13 @@ package struct ScatterGather {
             now.nanoseconds >= gathering.deadline
                 || gathering.accounts.allSatisfy { $0.account != nil }
         }
-        let finished = underWay.filter(isOver)
-        underWay.removeAll(where: isOver)
+        let finished = inFlight.filter(isOver)
+        inFlight.removeAll(where: isOver)
         return finished.map { ($0.request, $0.accounts) }
     }
 
     /// The time at which the next query times out.
-    package var deadline: Int64? { underWay.map(\.deadline).min() }
+    package var deadline: Int64? { inFlight.map(\.deadline).min() }
 
     package init() {}
 }

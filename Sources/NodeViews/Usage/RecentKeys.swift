@@ -26,7 +26,7 @@ struct RecentKeys: Sendable {
     }
 
     /// Records sampled keys, each of which represents `weight` events.
-    mutating func note(_ keys: [[UInt8]], weight: Double, at now: Instant) {
+    mutating func record(_ keys: [[UInt8]], weight: Double, at now: Instant) {
         for key in keys {
             let note = Note(key: key, weight: weight, at: now.nanoseconds)
             if notes.count < Self.limit {

@@ -4,7 +4,7 @@ package import Primitives
 package import Storage
 
 /// The result of one partial scan of a shard.
-package struct ShardLook: Sendable {
+package struct ShardScan: Sendable {
     /// The maximum items and buckets per scan, which holds the shard's lock for about 50
     /// microseconds.
     package static let (itemLimit, bucketLimit) = (256, 4_096)
@@ -23,7 +23,7 @@ package struct ShardLook: Sendable {
     var allItems: Int
 }
 
-extension ShardLook {
+extension ShardScan {
     /// Scans items starting at `bucket`.
     ///
     /// A scan never wraps past the last bucket, so consecutive scans visit each item once per pass.
@@ -50,7 +50,7 @@ struct ShardSample: Sendable {
     /// The age at which a scan is discarded, in nanoseconds.
     private static let longestAge: Int64 = 30_000_000_000
 
-    private var looks: [(at: Int64, look: ShardLook)] = []
+    private var looks: [(at: Int64, look: ShardScan)] = []
 
     /// The bucket at which the next scan starts.
     var next: Int { looks.last?.look.next ?? 0 }
@@ -61,7 +61,7 @@ struct ShardSample: Sendable {
     ///   - look: The new scan.
     ///   - limit: The maximum number of items to keep.
     ///   - now: The time of the scan.
-    mutating func take(_ look: ShardLook, limit: Int, at now: Instant) {
+    mutating func add(_ look: ShardScan, limit: Int, at now: Instant) {
         looks.append((now.nanoseconds, look))
         while looks.count > 1,
             // Keep at most one pass over the shard, so that no bucket counts twice.
@@ -72,7 +72,7 @@ struct ShardSample: Sendable {
         }
     }
 
-    private func sum(_ count: KeyPath<ShardLook, Int>) -> Int {
+    private func sum(_ count: KeyPath<ShardScan, Int>) -> Int {
         looks.reduce(0) { $0 + $1.look[keyPath: count] }
     }
 

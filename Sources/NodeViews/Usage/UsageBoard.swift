@@ -58,10 +58,10 @@ package final class UsageBoard: Sendable {
     package func nextBucket(of shard: Int) -> Int { samples.withLock { $0[shard].next } }
 
     /// Adds the result of a partial scan of a shard.
-    package func take(_ look: ShardLook, of shard: Int, at now: Instant) {
+    package func add(_ look: ShardScan, of shard: Int, at now: Instant) {
         samples.withLock { samples in
-            let limit = max(ShardLook.itemLimit, Self.itemLimit / samples.count)
-            samples[shard].take(look, limit: limit, at: now)
+            let limit = max(ShardScan.itemLimit, Self.itemLimit / samples.count)
+            samples[shard].add(look, limit: limit, at: now)
         }
     }
 
@@ -72,13 +72,13 @@ package final class UsageBoard: Sendable {
     ///   - keys: A sample of the keys affected.
     ///   - scale: The number of requests that each recorded key represents.
     ///   - now: The time of the sample.
-    package func note(_ event: Event, _ keys: SampledKeys, scale: Double = 1, at now: Instant) {
+    package func record(_ event: Event, _ keys: SampledKeys, scale: Double = 1, at now: Instant) {
         guard keys.count > 0 else { return }
         let weight = keys.weight * scale
         traffic.withLock { traffic in
             switch event {
-            case .hit: traffic.hits.note(keys.keys, weight: weight, at: now)
-            case .eviction: traffic.evictions.note(keys.keys, weight: weight, at: now)
+            case .hit: traffic.hits.record(keys.keys, weight: weight, at: now)
+            case .eviction: traffic.evictions.record(keys.keys, weight: weight, at: now)
             case .miss: break
             }
             for place in traffic.named.indices {
@@ -92,7 +92,7 @@ package final class UsageBoard: Sendable {
     // MARK: Registered prefixes
 
     /// Replaces the set of prefixes for which events are counted.
-    package func name(_ prefixes: [[UInt8]]) {
+    package func setPrefixes(_ prefixes: [[UInt8]]) {
         traffic.withLock { traffic in
             let former = traffic.named
             traffic.named = prefixes.map { prefix in

@@ -68,8 +68,8 @@ struct CopyKeeper: ~Copyable {
         guard let role = roles.role(of: key, hash, gate), role.owner == owner, !role.isHolder,
             role.candidates.count > 1,
             let reader = choice.next(
-                of: role.candidates, underWay: { forwarder.links.underWay(at: $0) }),
-            reader != owner, forwarder.links.underWay(at: reader) != .max,
+                of: role.candidates, underWay: { forwarder.links.inFlight(at: $0) }),
+            reader != owner, forwarder.links.inFlight(at: reader) != .max,
             !forwarder.refusals.contains(
                 hash.value, by: gate.pointee.table.topology.members[reader].id, at: forwarder.now)
         else { return owner }
@@ -95,7 +95,7 @@ struct CopyKeeper: ~Copyable {
             $0.beginFetch(
                 key.bytes, hash, lease: held.lease, session: session, isOfArc: isOfArc, at: now)
         }
-        if let question { forwarder.tell(.fetch(question), to: owner) }
+        if let question { forwarder.sendMessage(.fetch(question), to: owner) }
         return true
     }
 
@@ -103,7 +103,7 @@ struct CopyKeeper: ~Copyable {
     func store(_ copy: CoherenceMessage.Copy, at now: ClockReading) {
         let hash = KeyHash(of: copy.key.span.bytes)
         host.use(hash) { $0.storeCopy(copy, hash, at: now) }
-        host.tell(.copyStored(copy.key, hash))
+        host.notify(.copyStored(copy.key, hash))
     }
 
     /// Invalidates a copy at its owner's request, and returns the acknowledgement.
@@ -114,7 +114,7 @@ struct CopyKeeper: ~Copyable {
         let answer = host.use(request.hash) {
             $0.invalidateCopy(request, wasGiven: wasGiven, at: now)
         }
-        if answer != nil { host.tell(.copyEnded(request.hash)) }
+        if answer != nil { host.notify(.copyEnded(request.hash)) }
         return answer
     }
 
@@ -134,16 +134,17 @@ struct CopyKeeper: ~Copyable {
     var renewalDue: Instant? { !roles.wanted.isEmpty && host.loop == 0 ? nextRenewal : nil }
 
     /// Sends renewal requests for the leases that are due.
-    mutating func renewLeases(life: UInt64, _ forwarder: inout Forwarder) {
+    mutating func renewLeases(bootID: UInt64, _ forwarder: inout Forwarder) {
         let now = forwarder.now
         guard let due = renewalDue, now >= due, let table = forwarder.table else { return }
         nextRenewal = now.advanced(by: .nanoseconds(ReadSessions.renewalInterval))
         for (place, lease) in roles.wanted {
             let owner = table.topology.members[place].id
             guard forwarder.openLink(to: owner) != nil,
-                let renewal = host.useLeases(of: owner, { $0.renewal(lease, life: life, at: now) })
+                let renewal = host.useLeases(
+                    of: owner, { $0.renewal(lease, bootID: bootID, at: now) })
             else { continue }
-            forwarder.tell(.renewal(renewal), to: owner)
+            forwarder.sendMessage(.renewal(renewal), to: owner)
         }
     }
 }

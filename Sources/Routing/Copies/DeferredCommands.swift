@@ -224,7 +224,8 @@ struct DeferredCommands: ~Copyable {
     /// An unreachable holder is treated as unresponsive, and its session will expire.
     mutating func tellHolders(_ forwarder: inout Forwarder) {
         for case .invalidate(let holder, let session, let id, let hash) in effects {
-            forwarder.tell(.invalidation(.init(session: session, id: id, hash: hash)), to: holder)
+            forwarder.sendMessage(
+                .invalidation(.init(session: session, id: id, hash: hash)), to: holder)
         }
         effects.removeAll(keepingCapacity: true)
     }

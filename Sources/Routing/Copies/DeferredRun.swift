@@ -34,7 +34,7 @@ extension ShardInstance {
                 host.run(command, in: &self, at: Moment(turn, notBefore: bound), reply: &output)
                 .isRetrieval
             // The connection's own event loop assigns the lease to its winner.
-            result.grant = fills.hasNews ? fills.takeGrant() : nil
+            result.grant = fills.hasPendingEvents ? fills.takeGrant() : nil
             replyBytes += output.count
             result.reply = takeFlat(&output)
             return result

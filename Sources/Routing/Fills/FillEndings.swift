@@ -14,7 +14,7 @@ struct FillEndings: Sendable {
     /// The ended leases collected from shards and not yet dispatched to event loops.
     private var endings: [FillLeases.Ending] = []
     /// True if there are ended leases to dispatch to event loops.
-    var hasNews: Bool { !endings.isEmpty }
+    var hasUndispatched: Bool { !endings.isEmpty }
     /// The ended leases whose waiters this event loop must wake.
     private var over: [KeyHash] = []
     /// True if this event loop has waiters to wake.
@@ -34,7 +34,7 @@ struct FillEndings: Sendable {
     }
 
     /// Returns the ended leases to report to other event loops, and queues those for this loop.
-    mutating func takeNews() -> [(loop: Int, hash: KeyHash)] {
+    mutating func dispatch() -> [(loop: Int, hash: KeyHash)] {
         let ended = endings
         endings.removeAll(keepingCapacity: true)
         var news: [(loop: Int, hash: KeyHash)] = []

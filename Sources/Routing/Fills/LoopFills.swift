@@ -44,7 +44,7 @@ struct LoopFills {
 
     /// How long the event loop may block, or nil if no timer is needed.
     var waitMilliseconds: Int64? {
-        if endings.hasNews || endings.hasEnded { return 0 }
+        if endings.hasUndispatched || endings.hasEnded { return 0 }
         if reads.hasReady { return 1 }
         return reads.isWaiting || endings.hasListeners ? Self.stepMilliseconds : nil
     }
@@ -57,7 +57,7 @@ struct LoopFills {
         // Add 1 to the loop number, because 0 means no connection.
         let number = UInt64(host.loop + 1) << 56 | UInt64(connection.place) << 32
         return FillLeases.Holder(
-            connection: number | UInt64(connection.life), request: request ?? 0)
+            connection: number | UInt64(connection.generation), request: request ?? 0)
     }
 
     /// Assigns a lease to the client that won it, or to the request forwarded on its behalf.
@@ -126,7 +126,7 @@ struct LoopFills {
         }
         for win in wins.removeValue(forKey: connection) ?? [] {
             if let owner = win.owner {
-                forwarder.tell(.fillGivenUp(win.hash, request: owner.request), to: owner.id)
+                forwarder.sendMessage(.fillGivenUp(win.hash, request: owner.request), to: owner.id)
             } else {
                 release(win.hash, of: connection, request: nil, at: now)
             }
@@ -199,18 +199,18 @@ struct LoopFills {
     }
 
     /// Handles an owner's reply to request `identifier`, which may have won a fill lease.
-    mutating func take(
+    mutating func handleReply(
         _ reply: PeerReply, to request: PendingRequest, _ identifier: UInt64, from owner: NodeID,
         _ forwarder: inout Forwarder
     ) {
         if reply.fill == .won, forwarder.replies.client(of: request.connection) == nil {
-            forwarder.tell(.fillGivenUp(request.hash, request: identifier), to: owner)
+            forwarder.sendMessage(.fillGivenUp(request.hash, request: identifier), to: owner)
         } else if reply.fill == .won {
             let win = Win(hash: request.hash, since: forwarder.now, owner: (owner, identifier))
             note(win, of: request.connection)
         }
-        if reads.take(request, reply, &forwarder) {
-            forwarder.tell(.fillAwaited(request.hash), to: owner)
+        if reads.handleReply(request, reply, &forwarder) {
+            forwarder.sendMessage(.fillAwaited(request.hash), to: owner)
         }
     }
 
@@ -229,7 +229,7 @@ struct LoopFills {
                 ask(connection, at: now, &forwarder)
             }
         }
-        for (loop, hash) in endings.takeNews() { host.tell(.mail(.fillOver(hash), loop: loop)) }
+        for (loop, hash) in endings.dispatch() { host.notify(.mail(.fillOver(hash), loop: loop)) }
         for (hash, listeners) in endings.takeEnded() {
             let message = CoherenceMessage(
                 sender: forwarder.id, body: .fillOver(hash, wasHeld: true))

@@ -15,7 +15,7 @@ struct WaitingReads: Sendable {
     /// The maximum number of waiting reads; further reads are answered immediately.
     private static let limit = 1 << 14
     /// How long to wait for a notification before retrying, in case the key has a new owner.
-    private static let patienceNanoseconds: Int64 = 500_000_000
+    private static let retryNanoseconds: Int64 = 500_000_000
 
     private var reads: [ConnectionNumber: WaitingRead] = [:]
     /// The connections waiting for a lease to end, keyed by the key's hash, in arrival order.
@@ -80,7 +80,7 @@ struct WaitingReads: Sendable {
             return answer(connection, with: reply, &forwarder)
         }
         read.losingReply = reply
-        let patience = isHeld ? Self.patienceNanoseconds : read.takePause()
+        let patience = isHeld ? Self.retryNanoseconds : read.takePause()
         read.state = .waiting(askAt: now.advanced(by: .nanoseconds(patience)))
         reads[connection] = read
         waiting[read.hash.value, default: []].append(connection)
@@ -95,7 +95,7 @@ struct WaitingReads: Sendable {
     ///   - forwarder: The event loop's forwarder.
     /// - Returns: True if the caller should ask the owner to report when the other client's lease
     ///   ends.
-    mutating func take(
+    mutating func handleReply(
         _ request: PendingRequest, _ reply: PeerReply,
         _ forwarder: inout Forwarder
     ) -> Bool {

@@ -22,7 +22,7 @@ extension Forwarder {
         opened.pointee.openings += 1
         // The peer may be a new process with a different clock, so reset the clock offset.
         let waiting = opened.pointee.state.open(
-            version: version, ClockDistance(clock, at: heardAt))
+            version: version, ClockOffset(clock, at: heardAt))
         for (request, text) in waiting {
             guard opened.pointee.takesRequests,
                 request.deadline > now, let open = opened.pointee.state.open
@@ -58,12 +58,12 @@ extension Forwarder {
     ///
     /// Dropping the message is safe: an unresponsive holder's session expires, and announcements
     /// are repeated.
-    public mutating func tell(_ body: CoherenceMessage.Body, to node: NodeID) {
-        tell(CoherenceMessage(sender: id, body: body).protobuf, to: node)
+    public mutating func sendMessage(_ body: CoherenceMessage.Body, to node: NodeID) {
+        sendMessage(CoherenceMessage(sender: id, body: body).protobuf, to: node)
     }
 
     /// Sends an already encoded message to a node if its link is open and not full.
-    public mutating func tell(_ message: [UInt8], to node: NodeID) {
+    public mutating func sendMessage(_ message: [UInt8], to node: NodeID) {
         guard let link = openLink(to: node), link.pointee.output.unsent < OpenLink.outputLimit
         else { return }
         PeerFrame(.coherence, epoch: epoch).encode(with: message, into: &link.pointee.output.bytes)
@@ -72,7 +72,7 @@ extension Forwarder {
     /// Sends a message to all other members.
     public mutating func broadcast(_ message: [UInt8]) {
         for member in table?.topology.members ?? [] where member.id != id {
-            tell(message, to: member.id)
+            sendMessage(message, to: member.id)
         }
     }
 
@@ -101,7 +101,7 @@ extension Forwarder {
                 if !open.pointee.isStalled { effects.append(.suspect(link: link)) }
                 open.pointee.isStalled = true
             }
-            if open.pointee.isStalled && open.pointee.underWay == 0 {
+            if open.pointee.isStalled && open.pointee.inFlight == 0 {
                 effects.append(.hangUp(link: link))
             } else {
                 open.pointee.askForTimeIfDue(

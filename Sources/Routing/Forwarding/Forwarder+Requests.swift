@@ -19,7 +19,7 @@ extension Forwarder {
         replies.markDirty(queue)
         let isUnordered =
             !command.failure.isOfChange && !queue.pointee.keys.isOrdered(command.hash)
-        note(command, queue, isUnordered: isUnordered)
+        recordKey(command, queue, isUnordered: isUnordered)
         let request = PendingRequest(
             command, of: connection, slot: queue.pointee.expect(), isUnordered: isUnordered,
             at: now)
@@ -50,7 +50,9 @@ extension Forwarder {
         command.echo = read.classic == nil ? parser.echo(of: read.text) : nil
         let request = PendingRequest(
             command, of: connection, slot: read.slot, isUnordered: false, at: now)
-        guard let link = way(to: read.key.span.bytes) else { return fail(request, isKnown: true) }
+        guard let link = findLink(toOwnerOf: read.key.span.bytes) else {
+            return fail(request, isKnown: true)
+        }
         queue.pointee.setReserved(read.slot, false)
         read.text.withUnsafeBytes { _ = dispatch(request, $0, over: link) }
     }
@@ -70,7 +72,7 @@ extension Forwarder {
                 text, hash, queue.pointee, isToHolder: isToHolder, output: &output.bytes,
                 sent: output.sent, at: now)
         else { return false }
-        queue.pointee.keys.note(hash)
+        queue.pointee.keys.insert(hash)
         _ = queue.pointee.expect()
         sentCounts.first += 1
         if queue.pointee.isFull(afterRead: true) { effects.append(.pause(connection)) }
@@ -81,12 +83,12 @@ extension Forwarder {
 
     /// Records a command's key, so that later commands do not overtake it.
     @inline(__always)
-    func note(
+    func recordKey(
         _ command: borrowing PeerCommand, _ queue: UnsafeMutablePointer<ReplyQueue>,
         isUnordered: Bool
     ) {
         if !isUnordered { queue.pointee.keys.markOrdered(command.hash) }
-        queue.pointee.keys.note(command.hash)
+        queue.pointee.keys.insert(command.hash)
         if queue.pointee.waitingCount == 0 { queue.pointee.keys.begin(command.hash) }
     }
 
@@ -132,7 +134,7 @@ extension Forwarder {
             nanoseconds: request.deadline.nanoseconds - PendingRequest.turnNanoseconds)
         let isUnordered =
             request.isUnordered && link.pointee.version >= PeerVersions.unorderedReads
-        let former = formerText(request, text, link)
+        let former = textForOlderPeer(request, text, link)
         let start = output.count
         let identifier = link.pointee.add(request)
         PeerFrame(
@@ -152,7 +154,7 @@ extension Forwarder {
     /// Rewrites a binary client's command for a peer with an older protocol, or returns nil if that
     /// is not needed.
     @inline(__always)
-    private func formerText(
+    private func textForOlderPeer(
         _ request: borrowing PendingRequest, _ text: UnsafeRawBufferPointer,
         _ link: UnsafeMutablePointer<OpenLink>
     ) -> [UInt8]? {

@@ -32,13 +32,13 @@ extension Forwarder {
         guard !retries.isEmpty else { return }
         var waiting = RetryList()
         swap(&waiting, &retries)
-        let due = waiting.take(at: now, epoch: epoch) { isBeside($0) }
+        let due = waiting.take(at: now, epoch: epoch) { hasConflictingCommand($0) }
         swap(&waiting, &retries)
         for retry in due {
             guard let queue = replies.connections.find(retry.request.connection) else { continue }
             guard now < retry.request.lastSending, !queue.pointee.isBehindCut(retry.request.slot),
                 let key = parser.key(of: retry.text),
-                let link = way(to: key.span.bytes)
+                let link = findLink(toOwnerOf: key.span.bytes)
             else {
                 fail(retry.request, isKnown: true)
                 continue
@@ -48,7 +48,7 @@ extension Forwarder {
     }
 
     /// Returns true if another command on the same connection and key is in flight or deferred.
-    private func isBeside(_ request: PendingRequest) -> Bool {
+    private func hasConflictingCommand(_ request: PendingRequest) -> Bool {
         // Most connections have no other pending command.
         guard let queue = replies.connections.find(request.connection),
             queue.pointee.waitingCount > 1
@@ -70,7 +70,7 @@ extension Forwarder {
     }
 
     /// Returns the link to a key's owner, which may be this node, or nil if there is none.
-    mutating func way(to key: RawSpan) -> Int? {
+    mutating func findLink(toOwnerOf key: RawSpan) -> Int? {
         guard let table else { return nil }
         let route = table.route(key, KeyHash(of: key))
         guard let own = table.ownIndex, table.isOwn(route) else {

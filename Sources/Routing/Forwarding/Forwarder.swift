@@ -93,7 +93,7 @@ public struct Forwarder: ~Copyable {
     /// the slot.
     mutating func reserveReply(_ hash: KeyHash, _ queue: UnsafeMutablePointer<ReplyQueue>) -> Int {
         replies.markDirty(queue)
-        queue.pointee.keys.note(hash)
+        queue.pointee.keys.insert(hash)
         let slot = queue.pointee.reserve()
         if queue.pointee.isFull { effects.append(.pause(queue.pointee.number)) }
         return slot

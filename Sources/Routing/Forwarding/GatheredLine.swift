@@ -105,7 +105,7 @@ struct GatheredLine: ~Copyable {
         if texts[member].keyCount == 0 { texts[member].part = Int32(order.addPart()) }
         order.add(Int(texts[member].part), at: composed)
         texts[member].add(key, hash, verb, exptime: exptime)
-        queue.pointee.keys.note(hash)
+        queue.pointee.keys.insert(hash)
     }
 
     /// Sends each owner its keys; `reply` holds the local hits and any earlier replies.
@@ -130,7 +130,7 @@ struct GatheredLine: ~Copyable {
             let command = PeerCommand(
                 changes ? .gat : .get, texts[member].hash, changes ? .close : .nothing)
             let isUnordered = !changes && queue.pointee.keys.isLineUnordered
-            forwarder.note(command, queue, isUnordered: isUnordered)
+            forwarder.recordKey(command, queue, isUnordered: isUnordered)
             let keyCount = texts[member].keyCount
             let request = PendingRequest(
                 command, of: connection, slot: slot ?? queue.pointee.expect(keyCount),

@@ -35,14 +35,14 @@ struct Link: ~Copyable {
     /// True if the link is open, healthy and has capacity for another request.
     var takesRequests: Bool {
         guard let open = state.open, !isSuspect else { return false }
-        return !open.pointee.isStalled && open.pointee.underWay < 2 * OpenLink.inFlightLimit
+        return !open.pointee.isStalled && open.pointee.inFlight < 2 * OpenLink.inFlightLimit
             && output.unsent < OpenLink.outputLimit
     }
 
     /// True if so much is in flight that clients' further requests must wait.
     var isBusy: Bool {
         guard let open = state.open, !isSuspect, !open.pointee.isStalled else { return false }
-        return open.pointee.underWay >= OpenLink.inFlightLimit
+        return open.pointee.inFlight >= OpenLink.inFlightLimit
             || output.unsent >= OpenLink.busyOutput
     }
 
@@ -50,12 +50,12 @@ struct Link: ~Copyable {
     /// unusable.
     var isCalm: Bool {
         guard let open = state.open, !isSuspect, !open.pointee.isStalled else { return true }
-        return open.pointee.underWay <= OpenLink.inFlightLimit / 2
+        return open.pointee.inFlight <= OpenLink.inFlightLimit / 2
             && output.unsent <= OpenLink.busyOutput / 2
     }
 
     /// True if requests are in flight.
-    var isAwaited: Bool { state.open.map { $0.pointee.underWay > 0 } ?? false }
+    var isAwaited: Bool { state.open.map { $0.pointee.inFlight > 0 } ?? false }
 
     /// Returns true if another request on the same connection, possibly for the same key, is in
     /// flight or queued.
@@ -126,7 +126,7 @@ enum LinkState: ~Copyable {
 
     /// Marks the link as open, and returns the requests that were waiting for it.
     mutating func open(
-        version: UInt16, _ clockDistance: ClockDistance
+        version: UInt16, _ clockDistance: ClockOffset
     ) -> [(request: PendingRequest, text: [UInt8])] {
         let first: UInt64
         var waiting: [(request: PendingRequest, text: [UInt8])] = []

@@ -115,10 +115,10 @@ public struct LinkTable: ~Copyable {
 
     /// Returns the number of requests in flight to a member, or `Int.max` if it cannot take
     /// requests.
-    func underWay(at place: Int) -> Int {
+    func inFlight(at place: Int) -> Int {
         guard let link = number(at: place).flatMap({ self[$0] }), link.pointee.takesRequests else {
             return .max
         }
-        return link.pointee.state.open?.pointee.underWay ?? .max
+        return link.pointee.state.open?.pointee.inFlight ?? .max
     }
 }

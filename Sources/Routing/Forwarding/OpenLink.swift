@@ -39,11 +39,11 @@ struct OpenLink: ~Copyable {
     /// The negotiated protocol version.
     let version: UInt16
     /// How far the peer's clock is ahead of this node's.
-    private(set) var clockDistance: ClockDistance
+    private(set) var clockDistance: ClockOffset
     /// True after a request timed out; no new requests are sent while the link is stalled.
     var isStalled = false
     /// The number of requests in flight.
-    private(set) var underWay = 0
+    private(set) var inFlight = 0
     /// The send time of the outstanding clock probe, if any.
     private var timeAskedAt: Instant?
     /// A ring buffer of requests starting at ``oldest``; its size is a power of two and starts
@@ -55,13 +55,13 @@ struct OpenLink: ~Copyable {
     /// becomes nil when it is answered.
     private var stragglers: [(number: UInt64, request: PendingRequest?)] = []
     /// The number of nil entries in `stragglers`.
-    private var formerStragglers = 0
+    private var answeredStragglers = 0
     private var lastFrame: LastFrame?
     /// A moving average of the size of the peer's replies.
     private var usualReplyBytes = 0
 
     /// Creates an idle link whose first request gets the number `first`.
-    init(version: UInt16, _ clockDistance: ClockDistance, first: UInt64) {
+    init(version: UInt16, _ clockDistance: ClockOffset, first: UInt64) {
         self.version = version
         self.clockDistance = clockDistance
         oldest = first
@@ -97,7 +97,7 @@ struct OpenLink: ~Copyable {
                 passAnswered()
             }
         }
-        underWay += 1
+        inFlight += 1
         requests[place(of: next)] = request
         next += 1
         return next - 1
@@ -110,7 +110,7 @@ struct OpenLink: ~Copyable {
             return takeStraggler(at: place)
         }
         let found = requests[place(of: number)].take()
-        if found != nil { underWay -= 1 }
+        if found != nil { inFlight -= 1 }
         passAnswered()
         return found
     }
@@ -124,11 +124,11 @@ struct OpenLink: ~Copyable {
     /// Removes and returns a straggler, compacting the list once half its entries are nil.
     private mutating func takeStraggler(at place: Int) -> PendingRequest? {
         guard let request = stragglers[place].request.take() else { return nil }
-        underWay -= 1
-        formerStragglers += 1
-        if 2 * formerStragglers > stragglers.count {
+        inFlight -= 1
+        answeredStragglers += 1
+        if 2 * answeredStragglers > stragglers.count {
             stragglers.removeAll { $0.request == nil }
-            formerStragglers = 0
+            answeredStragglers = 0
         }
         return request
     }
@@ -150,12 +150,12 @@ struct OpenLink: ~Copyable {
     mutating func takeAll() -> [PendingRequest] {
         var all = stragglers.compactMap(\.request)
         stragglers = []
-        formerStragglers = 0
+        answeredStragglers = 0
         for number in oldest..<next {
             if let request = requests[place(of: number)].take() { all.append(request) }
         }
         oldest = next
-        underWay = 0
+        inFlight = 0
         return all
     }
 
@@ -180,9 +180,9 @@ struct OpenLink: ~Copyable {
     func hasBeside(_ request: PendingRequest) -> Bool {
         // `request` itself has already been removed.
         for number in oldest..<next {
-            if requests[place(of: number)]?.isBeside(request) == true { return true }
+            if requests[place(of: number)]?.mayConflict(request) == true { return true }
         }
-        return stragglers.contains { $0.request?.isBeside(request) ?? false }
+        return stragglers.contains { $0.request?.mayConflict(request) ?? false }
     }
 
     // MARK: Several reads in one frame
@@ -253,10 +253,10 @@ struct OpenLink: ~Copyable {
     /// Otherwise the first request after the idle period would get a deadline that is too early or
     /// already past. An unanswered probe is repeated after the same interval.
     mutating func askForTimeIfDue(at now: Instant, epoch: UInt64, output: inout ByteWriter) {
-        guard clockDistance.isOld(at: now) else { return }
+        guard clockDistance.needsRefresh(at: now) else { return }
         if let timeAskedAt {
             let waited = now.nanoseconds - timeAskedAt.nanoseconds
-            guard waited >= ClockDistance.patienceNanoseconds else { return }
+            guard waited >= ClockOffset.refreshIntervalNanoseconds else { return }
         }
         timeAskedAt = now
         PeerFrame(
@@ -271,7 +271,7 @@ struct OpenLink: ~Copyable {
     var brokenInvariant: String? {
         var count = 0
         forEach { _ in count += 1 }
-        if count != underWay { return "\(count) requests are in flight, \(underWay) are counted" }
+        if count != inFlight { return "\(count) requests are in flight, \(inFlight) are counted" }
         if oldest < next && requests[place(of: oldest)] == nil { return "the oldest was answered" }
         if zip(stragglers, stragglers.dropFirst()).contains(where: { $0.number >= $1.number }) {
             return "stragglers are out of order"

@@ -97,21 +97,21 @@ struct PendingRequest: Sendable {
     }
 
     /// Returns true if `other` is on the same connection and may share a key with this request.
-    func isBeside(_ other: PendingRequest) -> Bool {
+    func mayConflict(_ other: PendingRequest) -> Bool {
         connection == other.connection && mayShareKey(with: other)
     }
 
     /// Returns true if this request came after `other` on the same connection and may share a key.
-    func follows(_ other: PendingRequest) -> Bool { slot > other.slot && isBeside(other) }
+    func follows(_ other: PendingRequest) -> Bool { slot > other.slot && mayConflict(other) }
 
     // MARK: Retry timing
 
     /// The shortest and longest delay before retrying a request while an ownership change settles.
     ///
     /// A hand-off takes a few milliseconds, and other changes take longer.
-    private static let patienceNanoseconds: ClosedRange<Int64> = 3_000_000...50_000_000
+    private static let retryDelayNanoseconds: ClosedRange<Int64> = 3_000_000...50_000_000
     /// The retry delay is the time already waited divided by this, which bounds the extra latency.
-    private static let patienceDivisor: Int64 = 4
+    private static let retryDelayDivisor: Int64 = 4
     /// The time that must remain for a retry, so that a slow reply is not mistaken for a dead link.
     private static let marginNanoseconds: Int64 = 400_000_000
 
@@ -124,9 +124,9 @@ struct PendingRequest: Sendable {
     func nextSending(at now: Instant) -> Instant {
         let waited = now.nanoseconds - beganAt.nanoseconds
         let (least, most) = (
-            Self.patienceNanoseconds.lowerBound, Self.patienceNanoseconds.upperBound
+            Self.retryDelayNanoseconds.lowerBound, Self.retryDelayNanoseconds.upperBound
         )
-        let patience = max(least, min(waited / Self.patienceDivisor, most))
+        let patience = max(least, min(waited / Self.retryDelayDivisor, most))
         return Instant(nanoseconds: now.nanoseconds + patience)
     }
 }

@@ -30,6 +30,6 @@ struct WaitingRequests {
     /// Returns true if a waiting request is on the same connection as `request` and may share a
     /// key.
     func hasBeside(_ request: PendingRequest) -> Bool {
-        items.contains { $0.request.isBeside(request) }
+        items.contains { $0.request.mayConflict(request) }
     }
 }

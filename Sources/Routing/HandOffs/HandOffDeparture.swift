@@ -45,7 +45,7 @@ struct HandOffDeparture: Sendable {
     }
 
     /// Records the link's opening count, and returns true if the link has been reopened.
-    mutating func take(opening: Int, at now: Instant) -> Bool {
+    mutating func update(opening: Int, at now: Instant) -> Bool {
         guard opening != self.opening else { return false }
         self.opening = opening
         if now.nanoseconds - openedAt.nanoseconds >= Self.silentNanoseconds { attempts = 0 }

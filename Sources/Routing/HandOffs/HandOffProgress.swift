@@ -14,7 +14,7 @@ public struct HandOffProgress: Sendable {
     /// the arcs in the meantime.
     ///
     /// This is longer than any lease under which the source could still be serving them.
-    private static let patienceNanoseconds: Int64 = 3_000_000_000
+    private static let lastChangesTimeoutNanoseconds: Int64 = 3_000_000_000
 
     /// An incoming hand-off.
     private struct Arrival {
@@ -81,7 +81,7 @@ public struct HandOffProgress: Sendable {
 
     /// Merges the changed keys that one of the source's shards reported.
     mutating func takeChanges(_ header: HandOffHeader, _ bytes: RawSpan) {
-        if arrival?.id == header.id { arrival?.warmReturn.take(header, bytes) }
+        if arrival?.id == header.id { arrival?.warmReturn.mergeChanges(header, bytes) }
     }
 
     /// Records the final message from one of the source's shards.
@@ -110,14 +110,14 @@ public struct HandOffProgress: Sendable {
         let waited = now.nanoseconds - switched.nanoseconds
         guard
             !isSourceMember || silent >= Self.silenceNanoseconds
-                || waited >= Self.patienceNanoseconds
+                || waited >= Self.lastChangesTimeoutNanoseconds
         else { return false }
         arrival?.state = .undelivered
         return true
     }
 
     /// Returns the outcome of an incoming hand-off if it is time to report it to the control plane.
-    mutating func takeNews(of id: UInt64, at now: Instant) -> HandOffReport.News? {
+    mutating func takeReport(of id: UInt64, at now: Instant) -> HandOffReport.Status? {
         guard let known = arrival, known.id == id, now >= known.nextReport,
             known.state == .delivered || known.state == .undelivered
         else { return nil }
@@ -129,7 +129,7 @@ public struct HandOffProgress: Sendable {
 
     /// Records whether an event loop's shards have caught up, and returns true if all loops have
     /// and a report is due.
-    mutating func note(
+    mutating func recordReadiness(
         _ id: UInt64, loop: Int, isReady: Bool, of loops: Int, at now: Instant
     ) -> Bool {
         let place = departures.firstIndex { $0.id == id } ?? departures.count

@@ -53,7 +53,7 @@ extension LoopHandOffs {
         case .final:
             guard apply(header, bytes, written: moment, shards, at: now) else { return nil }
             // Ignore a late final message from a broken link: a newer attempt is in progress.
-            guard shards.allSatisfy({ $0.counts(header) }) else { return .applied }
+            guard shards.allSatisfy({ $0.isCurrentAttempt(header) }) else { return .applied }
             var isComplete = false
             progress.use { isComplete = $0.complete(header) }
             if isComplete {
@@ -131,8 +131,8 @@ extension LoopHandOffs {
         _ id: UInt64, _ progress: borrowing some SharedHandOffProgress, at now: Instant,
         _ effects: inout [Effect]
     ) {
-        var news: HandOffReport.News?
-        progress.use { news = $0.takeNews(of: id, at: now) }
+        var news: HandOffReport.Status?
+        progress.use { news = $0.takeReport(of: id, at: now) }
         if let news { effects.append(.report(HandOffReport(id: id, news: news))) }
     }
 }

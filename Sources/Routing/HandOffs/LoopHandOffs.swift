@@ -27,7 +27,7 @@ public struct LoopHandOffs {
     }
 
     /// The open link to the target of a hand-off.
-    struct Way {
+    struct TargetLink {
         /// The number of times the link has been opened.
         let opening: Int
         /// The negotiated protocol version.
@@ -190,7 +190,7 @@ public struct LoopHandOffs {
                 noteUnreachable(place, host, at: now, effects: &effects)
                 continue
             }
-            let way = Way(
+            let way = TargetLink(
                 opening: link.pointee.openings, version: open.pointee.version,
                 clock: open.pointee.clockDistance.reading(at: now))
             send(
@@ -199,8 +199,8 @@ public struct LoopHandOffs {
         }
         if loop == 0 { watch(in: host, host, at: now, effects: &effects) }
         endSlice(clock)
-        host.tell(.sentHandOffBytes(sentBytes - sentBefore))
-        for effect in effects { host.tell(.handOff(effect)) }
+        host.notify(.sentHandOffBytes(sentBytes - sentBefore))
+        for effect in effects { host.notify(.handOff(effect)) }
     }
 
     /// Starts a time slice.
@@ -265,12 +265,12 @@ public struct LoopHandOffs {
     ///   - clock: Reads the clock.
     ///   - effects: Receives the actions that the caller must carry out.
     mutating func send(
-        _ place: Int, over way: Way, output: inout ByteWriter, sent: Int, epoch: UInt64,
+        _ place: Int, over way: TargetLink, output: inout ByteWriter, sent: Int, epoch: UInt64,
         in shards: borrowing some ShardSet, _ progress: borrowing some SharedHandOffProgress,
         at now: Instant, _ clock: () -> Instant, effects: inout [Effect]
     ) {
         let id = departures[place].id
-        if departures[place].take(opening: way.opening, at: now) {
+        if departures[place].update(opening: way.opening, at: now) {
             shards.forEach(of: loop, among: loops) { $0.restartHandOff(id) }
         }
         let frame = PeerFrame(
@@ -357,7 +357,7 @@ public struct LoopHandOffs {
         guard !departures[place].isFinishing else { return }
         var areAllReady = false
         progress.use {
-            areAllReady = $0.note(id, loop: loop, isReady: isReady, of: loops, at: now)
+            areAllReady = $0.recordReadiness(id, loop: loop, isReady: isReady, of: loops, at: now)
         }
         guard areAllReady else { return }
         effects.append(.reached(.sourceCaughtUp))

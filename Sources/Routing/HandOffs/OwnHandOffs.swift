@@ -33,24 +33,24 @@ public struct OwnHandOffs: Sendable {
     /// The routing table, which determines the lowest valid version of each key.
     let table: RoutingTable
 
-    /// Finds the hand-offs of the table's own node that belong to the process with boot ID `life`.
+    /// Finds the hand-offs of the table's own node that belong to the process with `bootID`.
     ///
     /// After a restart the table still lists the previous process, whose unsent items were lost
     /// with it. The new process has nothing to send, and must not tell a target that the hand-off
     /// is complete.
-    public init(_ table: RoutingTable, life: UInt64) {
+    public init(_ table: RoutingTable, bootID: UInt64) {
         self.table = table
         let topology = table.topology
         sources = topology.handOffs.map { ($0.id, $0.source) }
-        guard let index = table.ownIndex, topology.members[index].incarnation == life else {
+        guard let index = table.ownIndex, topology.members[index].bootID == bootID else {
             inheritedSince = nil
             return
         }
         let own = topology.members[index]
         inheritedSince = topology.inheritance(of: own.id)
         for handOff in topology.handOffs {
-            let isSource = handOff.source == own.id && handOff.sourceLife == own.incarnation
-            let isTarget = handOff.target == own.id && handOff.targetLife == own.incarnation
+            let isSource = handOff.source == own.id && handOff.sourceBootID == own.bootID
+            let isTarget = handOff.target == own.id && handOff.targetBootID == own.bootID
             guard isSource || isTarget else { continue }
             let arcs = ArcSet(handOff.arcs, on: topology.ring.kind)
             let returning = topology.returningArcs(of: handOff)
@@ -61,7 +61,7 @@ public struct OwnHandOffs: Sendable {
                         inheritedSince: returning.map(\.epoch).min()))
             } else {
                 let hasSource = topology.members.contains {
-                    $0.id == handOff.source && $0.incarnation == handOff.sourceLife
+                    $0.id == handOff.source && $0.bootID == handOff.sourceBootID
                 }
                 incoming = Incoming(
                     handOff: handOff, arcs: arcs, returning: returning, hasSource: hasSource)

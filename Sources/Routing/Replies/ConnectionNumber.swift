@@ -7,11 +7,11 @@
 public struct ConnectionNumber: Hashable, Comparable, Sendable {
     let place: Int32
     /// The generation: how many connections used this index before.
-    let life: UInt32
+    let generation: UInt32
 
     /// Orders numbers by index and then by generation.
     public static func < (one: ConnectionNumber, other: ConnectionNumber) -> Bool {
-        (one.place, one.life) < (other.place, other.life)
+        (one.place, one.generation) < (other.place, other.generation)
     }
 }
 
@@ -41,11 +41,12 @@ public struct ConnectionTable: ~Copyable {
         precondition(client != 0, "0 stands for no client")
         if let place = free.popLast() {
             let queue = places[Int(place)]
-            let number = ConnectionNumber(place: place, life: queue.pointee.number.life &+ 1)
+            let number = ConnectionNumber(
+                place: place, generation: queue.pointee.number.generation &+ 1)
             queue.pointee = ReplyQueue(client, number, isPeer: isPeer)
             return number
         }
-        let number = ConnectionNumber(place: Int32(places.count), life: 0)
+        let number = ConnectionNumber(place: Int32(places.count), generation: 0)
         let queue = UnsafeMutablePointer<ReplyQueue>.allocate(capacity: 1)
         queue.initialize(to: ReplyQueue(client, number, isPeer: isPeer))
         places.append(queue)

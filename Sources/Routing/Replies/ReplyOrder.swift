@@ -35,7 +35,7 @@ public struct ReplyOrder: ~Copyable {
     /// How long a peer's request waits for this node to get a newer routing table, in nanoseconds.
     ///
     /// The table arrives within a heartbeat or two, unless this node is cut off from the leader.
-    static let tablePatience: Int64 = 300_000_000
+    static let tableTimeout: Int64 = 300_000_000
 
     var connections = ConnectionTable()
     /// The connections whose queues have changed since the last flush.
@@ -225,7 +225,7 @@ public struct ReplyOrder: ~Copyable {
     /// timed out.
     mutating func pauseForTable(_ queue: UnsafeMutablePointer<ReplyQueue>, at now: Instant) -> Bool
     {
-        guard queue.pointee.pauseForTable(at: now, patience: Self.tablePatience) else {
+        guard queue.pointee.pauseForTable(at: now, patience: Self.tableTimeout) else {
             return false
         }
         let deadline = queue.pointee.pausedForTable ?? now

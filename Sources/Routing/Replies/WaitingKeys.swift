@@ -31,7 +31,7 @@ struct WaitingKeys {
     }
 
     /// Records a pending command on a key.
-    mutating func note(_ hash: KeyHash) {
+    mutating func insert(_ hash: KeyHash) {
         waiting[Int(hash.value & 3)] |= 1 &<< (hash.value &>> 2)
         if first.hash == hash { first.isFollowed = true }
     }

@@ -169,8 +169,8 @@ struct LoadOptions: ParsableArguments {
         if let valueSize { settings.valueSizes = try SizeDistribution(valueSize) }
         if let keys {
             settings.keys = try KeyDistribution(keys)
-            if case .trace(let trace) = settings.keys, let doubt = trace.doubt {
-                complain("\(keys): \(doubt); using it unchanged")
+            if case .trace(let trace) = settings.keys, let doubt = trace.encodingWarning {
+                printError("\(keys): \(doubt); using it unchanged")
             }
         }
         settings.warmupSeconds = warmup

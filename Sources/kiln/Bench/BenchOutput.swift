@@ -22,13 +22,13 @@ struct ScenarioOutput: ParsableArguments {
             if !prefix.isEmpty {
                 snapshot.phase = snapshot.phase.isEmpty ? prefix : "\(prefix), \(snapshot.phase)"
             }
-            complain(ProgressLine.overwriting(snapshot), end: "")
+            printError(ProgressLine.overwriting(snapshot), end: "")
         }
     }
 
     /// Erases the progress line.
     func endProgress() {
-        if showsProgress { complain(ProgressLine.erased, end: "") }
+        if showsProgress { printError(ProgressLine.erased, end: "") }
     }
 
     /// Runs a scenario, and shows its result.
@@ -44,7 +44,7 @@ struct ScenarioOutput: ParsableArguments {
         try reporting { () throws(ConsoleError) in
             if let show { try show(result) } else { try output.show(result) }
         }
-        if let error = result.error { complain("kiln bench: \(error)") }
+        if let error = result.error { printError("kiln bench: \(error)") }
         if result.hasFailed { throw ExitCode(1) }
         if let error = result.error { throw ExitCode(error.exitCode) }
     }
@@ -122,8 +122,8 @@ func reportingLoad<Result>(_ body: () throws(LoadError) -> Result) throws -> Res
     do throws(LoadError) {
         return try body()
     } catch {
-        if isatty(STDERR_FILENO) == 1 { complain(ProgressLine.erased, end: "") }
-        complain("kiln bench: \(error)")
+        if isatty(STDERR_FILENO) == 1 { printError(ProgressLine.erased, end: "") }
+        printError("kiln bench: \(error)")
         throw ExitCode(error.exitCode)
     }
 }

@@ -171,7 +171,7 @@ struct ChangedCluster: ParsableArguments {
                 }, onProgress: output.screen.progress())
             report.add(outcome)
             output.screen.endProgress()
-            if let failure { complain("kiln bench: \(failure)") }
+            if let failure { printError("kiln bench: \(failure)") }
             return report
         }
         if failure != nil { throw ExitCode(1) }

@@ -60,10 +60,10 @@ struct ConfigCommand: ParsableCommand {
                 let node = try settings.nodeConfiguration(cores: ServeStart.cores)
                 try CacheNodeMain.check(node)
                 for warning in ServeStart.warnings(for: node) {
-                    complain("kiln: \(printable(file)): warning: \(warning)")
+                    printError("kiln: \(printable(file)): warning: \(warning)")
                 }
             } catch {
-                complain("kiln: \(printable(file)): \(ServeCommand.message(for: error))")
+                printError("kiln: \(printable(file)): \(ServeCommand.message(for: error))")
                 throw ExitCode(78)
             }
             try reporting { () throws(ConsoleError) in

@@ -68,7 +68,7 @@ struct ConfigurationFile {
     }
 
     private mutating func read(_ line: TextFile.Line) throws(TextProblem) {
-        let text = trimmed((line.doubt == nil ? try line.text() : line.fromLatin1)[...])
+        let text = trimmed((line.encodingProblem == nil ? try line.text() : line.fromLatin1)[...])
         if text.isEmpty { return }
         guard let equals = text.firstIndex(of: "="), text.first != "-" else {
             throw line.problem("a line must be `name = value`, without leading dashes")

@@ -212,7 +212,7 @@ struct ServeSettings {
     private static func problem(with setting: Setting) -> String? {
         let option = setting.option
         switch option.kind {
-        case .flag where truth(setting.values) == nil: return option.allowed
+        case .flag where boolean(setting.values) == nil: return option.allowed
         case .count where !["0", "1", "2", "3"].contains(setting.values.first):
             return option.allowed
         default: break
@@ -268,14 +268,14 @@ struct ServeSettings {
         let name = "--\(setting.option.name)"
         switch setting.option.kind {
         case .value, .list: return setting.values.map { "\(name)=\($0)" }
-        case .flag: return truth(setting.values) == true ? [name] : []
+        case .flag: return boolean(setting.values) == true ? [name] : []
         case .count:
             let count = setting.values.first.flatMap { Int($0) } ?? 0
             return Array(repeating: name, count: count)
         }
     }
 
-    private static func truth(_ values: [String]) -> Bool? {
+    private static func boolean(_ values: [String]) -> Bool? {
         switch values.first?.lowercased() {
         case "true", "yes", "on", "1": true
         case "false", "no", "off", "0": false

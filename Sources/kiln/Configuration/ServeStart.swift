@@ -61,7 +61,7 @@ struct ServeStart {
             }
             if code != 0 { throw ExitCode(code) }
         } catch let error as NodeError {
-            complain("kiln: \(error)")
+            printError("kiln: \(error)")
             throw ExitCode(error.exitCode)
         }
     }
@@ -69,7 +69,7 @@ struct ServeStart {
     /// Returns `settings` if they are valid; otherwise prints the problems and exits with code 78.
     static func checked(_ settings: ServeSettings) throws -> ServeSettings {
         guard settings.problems.isEmpty else {
-            for problem in settings.problems { complain("kiln: \(problem)") }
+            for problem in settings.problems { printError("kiln: \(problem)") }
             throw ExitCode(78)
         }
         return settings

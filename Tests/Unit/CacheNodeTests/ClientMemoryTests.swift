@@ -14,13 +14,13 @@ import Testing
     func limitsUnreadReplies() {
         var memory = Self.memory(megabytes: 1_024, threads: 4)
         #expect(memory.unreadLimit == 64 << 20 && memory.share == 256 << 20)
-        memory.keep(64 << 20)
+        memory.addUnreadBytes(64 << 20)
         #expect(!memory.isOverUnreadLimit)
-        memory.keep(1)
+        memory.addUnreadBytes(1)
         #expect(memory.isOverUnreadLimit && !memory.isExhausted)
-        memory.keep(192 << 20)
+        memory.addUnreadBytes(192 << 20)
         #expect(memory.isExhausted)
-        memory.keep(-memory.unreadBytes)
+        memory.addUnreadBytes(-memory.unreadBytes)
         #expect(memory.bufferBytes == 0 && !memory.isOverUnreadLimit)
     }
 

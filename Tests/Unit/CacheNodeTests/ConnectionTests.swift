@@ -38,32 +38,35 @@ import Testing
         let (error, command) = (ProtocolError(.unknownCommand), Command(verb: .get, lineCount: 0))
         let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
         let ends = (0..<33).map { _ in
-            connection.judge(error, command, in: nothing, at: 100).closes
+            connection.handleParseError(error, command, in: nothing, at: 100).closes
         }
         #expect(ends == Array(repeating: false, count: 32) + [true])
-        let isForgiven = !connection.judge(error, command, in: nothing, at: 102).closes
+        let isForgiven = !connection.handleParseError(error, command, in: nothing, at: 102).closes
         #expect(isForgiven)
         for _ in 0..<100 {
-            let judged = connection.judge(ProtocolError(.badFormat), command, in: nothing, at: 102)
+            let judged = connection.handleParseError(
+                ProtocolError(.badFormat), command, in: nothing, at: 102)
             #expect(judged == ProtocolError(.badFormat))
         }
-        let refusal = connection.review(command, in: nothing)
+        let refusal = connection.checkPermission(command, in: nothing)
         #expect(refusal == nil)
-        let (isReviewed, errorCount) = (connection.isReviewed, connection.errorCount)
-        #expect(!isReviewed && errorCount == 0)
+        let (needsPermissionCheck, errorCount) = (
+            connection.needsPermissionCheck, connection.errorCount
+        )
+        #expect(!needsPermissionCheck && errorCount == 0)
     }
 
     @Test("a command has ten seconds, and a value as long as 16 KiB a second take")
     func isPatient() {
         var connection = Self.connection()
-        connection.notePartial(isLeft: true, hasBegun: false, at: 100)
+        connection.updatePartialStart(isLeft: true, hasBegun: false, at: 100)
         let began = connection.partialSecond
         for (bytes, end) in [(0, began + 10), (160 << 10, began + 20)] as [(Int, UInt32)] {
             connection.neededBytes = bytes
             let verdicts = [connection.isTooSlow(at: end), connection.isTooSlow(at: end + 1)]
             #expect(verdicts == [false, true])
         }
-        connection.notePartial(isLeft: false, hasBegun: true, at: 120)
+        connection.updatePartialStart(isLeft: false, hasBegun: true, at: 120)
         let isTooSlow = connection.isTooSlow(at: 1_000)
         #expect(!isTooSlow)
     }

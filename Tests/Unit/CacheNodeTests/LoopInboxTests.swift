@@ -15,7 +15,7 @@ import Testing
             inbox.post(.broadcast([1]))
             inbox.post(.send([]))
         }
-        #expect(inbox.takeAll().count == LoopInbox.newsLimit)
+        #expect(inbox.takeAll().count == LoopInbox.updateLimit)
         for _ in 0..<1_000 { inbox.post(.router(.results([]))) }
         inbox.post(.broadcast([1]))
         inbox.post(.stop)

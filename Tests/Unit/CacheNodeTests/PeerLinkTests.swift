@@ -12,7 +12,7 @@ import Testing
         name: "own", client: NodeAddress(host: "a", port: 1), peer: NodeAddress(host: "a", port: 2))
 
     private static func cluster() throws -> ClusterShared {
-        try ClusterShared(ClusterConfiguration(), member: own, life: 1, loops: 1)
+        try ClusterShared(ClusterConfiguration(), member: own, bootID: 1, loops: 1)
     }
 
     /// A link that is never idle still frees the bytes that it has sent.

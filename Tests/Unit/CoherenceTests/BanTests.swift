@@ -138,17 +138,17 @@ import Testing
         #expect(pair.ban() == 20)
     }
 
-    @Test("a ban outlives the holder's sessions and its life")
+    @Test("a ban outlives the holder's sessions and its process")
     func outlivesSessions() {
         var pair = Pair()
         pair.beSilent()
         pair.now = pair.now + milliseconds(9_000)
         // Another node's request removes the expired entries.
         _ = pair.sessions.give(bob, at: pair.now)
-        let session = pair.sessions.give(ann, life: 2, at: pair.now)
+        let session = pair.sessions.give(ann, bootID: 2, at: pair.now)
         #expect(session != 0 && !pair.sessions.mayKeep(ann, session: session, at: pair.now))
         pair.now = pair.now + milliseconds(1_000)
-        let other = pair.sessions.give(ann, life: 2, at: pair.now)
+        let other = pair.sessions.give(ann, bootID: 2, at: pair.now)
         #expect(pair.sessions.mayKeep(ann, session: other, at: pair.now))
     }
 
@@ -175,7 +175,7 @@ import Testing
         #expect(pair.sessions.mayKeep(bob, session: other, at: pair.now))
     }
 
-    @Test("sessions that end with a recall or a life are no offence")
+    @Test("sessions that end with a recall or a restart are no offence")
     func endsWithoutABan() {
         var pair = Pair()
         _ = pair.sessions.recallAll(at: pair.now)

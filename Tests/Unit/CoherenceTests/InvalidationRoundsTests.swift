@@ -30,7 +30,7 @@ import Testing
         let first = sessions.give(ann, at: at(0))
         for _ in 0..<3 { #expect(rounds.keep(apple, by: ann, session: first) == true) }
         #expect(rounds.holderCount(apple) == 1)
-        let second = sessions.give(ann, life: 2, at: at(1))
+        let second = sessions.give(ann, bootID: 2, at: at(1))
         #expect(rounds.keep(apple, by: ann, session: second) == true)
         #expect(rounds.keep(apple, by: bob, session: sessions.give(bob, at: at(1))) == true)
         #expect(rounds.holderCount(apple) == 3)

@@ -32,16 +32,16 @@ func command(_ ticket: UInt64, bytes: Int = 1) -> QueuedCommand {
 extension ReadSessions {
     /// Sessions of a node that began long ago.
     static func settled() -> ReadSessions {
-        ReadSessions(life: 1, at: Instant(nanoseconds: -milliseconds(10_000)))
+        ReadSessions(bootID: 1, at: Instant(nanoseconds: -milliseconds(10_000)))
     }
 
     /// Renews the lease of a holder's first process and returns the session number, or 0 if
     /// refused.
     mutating func give(
-        _ id: NodeID, life: UInt64 = 1, session: UInt64 = 0, at now: Instant,
+        _ id: NodeID, bootID: UInt64 = 1, session: UInt64 = 0, at now: Instant,
         until serveUntil: Instant = always
     ) -> UInt64 {
-        renew(id, life: life, session: session, at: now, serveUntil: serveUntil)?.session ?? 0
+        renew(id, bootID: bootID, session: session, at: now, serveUntil: serveUntil)?.session ?? 0
     }
 }
 

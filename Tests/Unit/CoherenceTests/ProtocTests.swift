@@ -23,8 +23,8 @@ import Testing
         "the schema's names mean what ours mean",
         arguments: [
             (
-                "renewal { life: 2 session: 3 clock: -4 }",
-                .renewal(.init(life: 2, session: 3, clock: Instant(nanoseconds: -4)))
+                "renewal { boot_id: 2 session: 3 clock: -4 }",
+                .renewal(.init(bootID: 2, session: 3, clock: Instant(nanoseconds: -4)))
             ),
             (
                 "lease { session: 2 nanoseconds: 3 echo: -4 }",

@@ -11,7 +11,7 @@ extension RandomWalk {
         let now = clock(of: holder)
         guard !holders[holder].isStalled, holders[holder].lease.isDue(at: now) else { return }
         let question = CoherenceMessage.Renewal(
-            life: holders[holder].life, session: holders[holder].lease.session, clock: now)
+            bootID: holders[holder].bootID, session: holders[holder].lease.session, clock: now)
         send(.renewal(question), from: holders[holder].id, to: ann)
     }
 
@@ -35,8 +35,8 @@ extension RandomWalk {
     /// The holder's process ends, and another one begins.
     mutating func startAgain(_ holder: Int) {
         let old = holders[holder]
-        holders[holder] = WalkHolder(id: old.id, clock: old.clock, life: old.life + 1)
-        counts.holderLives += 1
+        holders[holder] = WalkHolder(id: old.id, clock: old.clock, bootID: old.bootID + 1)
+        counts.holderRestarts += 1
     }
 
     mutating func take(_ body: CoherenceMessage.Body, _ holder: Int) {
@@ -44,7 +44,7 @@ extension RandomWalk {
         switch body {
         case .lease(let lease):
             let echo = bug == .leaseCountsFromTheAnswer ? clock(of: holder) : lease.echo
-            holders[holder].lease.take(lease.grant, echo: echo)
+            holders[holder].lease.apply(lease.grant, echo: echo)
             let kept = holders[holder].lease.session
             if roll(2) == 0 && bug != .sessionIsIgnored {
                 _ = holders[holder].remoteCopies.sweep(at: clock(of: holder)) { _, session in

@@ -10,7 +10,7 @@ extension RandomWalk {
             let limit = bug == .readLeaseOutlivesServeLease ? always : serveUntil
             guard now < serveUntil,
                 let grant = sessions.renew(
-                    message.sender, life: renewal.life, session: renewal.session,
+                    message.sender, bootID: renewal.bootID, session: renewal.session,
                     at: now,
                     serveUntil: limit)
             else { return }
@@ -114,7 +114,7 @@ extension RandomWalk {
         var ended = rounds.step(&sessions, at: now)
         if bug == .suspensionEndsTheRound, rounds.suspensions > before { ended = Self.keys }
         for hash in ended { runQueue(hash) }
-        if isNew && (bug == .nextLifeWaitsForNobody || sessions.isRecallDone(at: now)) {
+        if isNew && (bug == .restartedOwnerDoesNotWait || sessions.isRecallDone(at: now)) {
             isNew = false
         }
         if isRecalling && (bug == .handOffWaitsForNobody || sessions.isRecallDone(at: now)) {
@@ -154,12 +154,12 @@ extension RandomWalk {
     }
 
     /// The owner's process ends, and another one begins.
-    mutating func beginLife() {
+    mutating func restartOwner() {
         guard !isRecalling else { return }
-        life += 1
-        counts.ownerLives += 1
+        bootID += 1
+        counts.ownerRestarts += 1
         counts.suspensions += rounds.suspensions
-        sessions = ReadSessions(life: life, at: now)
+        sessions = ReadSessions(bootID: bootID, at: now)
         rounds = InvalidationRounds()
         uploading = [false, false]
         isNew = true

@@ -29,7 +29,7 @@ enum PlantedBug: CaseIterable, Sendable {
     /// Arcs are handed off before the recall is done.
     case handOffWaitsForNobody
     /// A restarted owner does not wait for the leases granted by its previous process.
-    case nextLifeWaitsForNobody
+    case restartedOwnerDoesNotWait
     /// Read leases are given for longer than the serve lease lasts.
     case readLeaseOutlivesServeLease
     /// A copy that was lent while a round waits is kept like any other.
@@ -43,8 +43,8 @@ struct WalkCounts {
     var suspensions: UInt64 = 0
     var handOffs = 0
     var takeovers = 0
-    var ownerLives = 0
-    var holderLives = 0
+    var ownerRestarts = 0
+    var holderRestarts = 0
     var uploads = 0
     var loans = 0
 
@@ -54,8 +54,8 @@ struct WalkCounts {
         suspensions += other.suspensions
         handOffs += other.handOffs
         takeovers += other.takeovers
-        ownerLives += other.ownerLives
-        holderLives += other.holderLives
+        ownerRestarts += other.ownerRestarts
+        holderRestarts += other.holderRestarts
         uploads += other.uploads
         loans += other.loans
     }
@@ -75,7 +75,7 @@ struct DriftingClock {
 struct WalkHolder {
     let id: NodeID
     let clock: DriftingClock
-    var life: UInt64 = 1
+    var bootID: UInt64 = 1
     var lease = ReadLease()
     var remoteCopies = RemoteCopies()
     /// Values by key.
@@ -101,7 +101,7 @@ struct RandomWalk {
 
     // The owner.
     let clock: DriftingClock
-    var life: UInt64 = 1
+    var bootID: UInt64 = 1
     var sessions: ReadSessions
     var rounds = InvalidationRounds()
     /// The end of its serve lease, on its clock.
@@ -129,7 +129,7 @@ struct RandomWalk {
         self.clock = clock()
         holders = [WalkHolder(id: bob, clock: clock()), WalkHolder(id: cid, clock: clock())]
         let start = self.clock.show(-2_000_000_000)
-        sessions = ReadSessions(life: 1, at: start)
+        sessions = ReadSessions(bootID: 1, at: start)
         self.random = random
         serveUntil = now + milliseconds(2_000)
     }
@@ -168,7 +168,7 @@ struct RandomWalk {
         case 920..<950: holders[holder].isStalled.toggle()
         case 950..<955: startAgain(holder)
         case 955..<960: handOff()
-        case 960..<965: beginLife()
+        case 960..<965: restartOwner()
         case 965..<975: recall(key)
         case 975..<980: bag.removeAll { _ in random.next() % 2 == 0 }
         default: renewServeLease()

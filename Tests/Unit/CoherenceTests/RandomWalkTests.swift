@@ -23,7 +23,7 @@ import Testing
         #expect(counts.served > 1_000, "\(counts)")
         #expect(counts.changes > 1_000 && counts.suspensions > 100, "\(counts)")
         #expect(counts.handOffs > 50 && counts.takeovers > 50, "\(counts)")
-        #expect(counts.ownerLives > 50 && counts.holderLives > 50, "\(counts)")
+        #expect(counts.ownerRestarts > 50 && counts.holderRestarts > 50, "\(counts)")
         #expect(counts.uploads > 50 && counts.loans > 0, "\(counts)")
     }
 

@@ -39,12 +39,12 @@ import Testing
         let slot = try slot(1)
         #expect(leases.cells.openSession(slot, at: at(1)) == nil)
         #expect(!leases.cells.covers(slot, 0, at: at(1)))
-        #expect(leases.take(lease(7, askedAt: 10), from: NodeID(1)) == 0)
+        #expect(leases.apply(lease(7, askedAt: 10), from: NodeID(1)) == 0)
         #expect(leases.cells.openSession(slot, at: at(20)) == 7)
         #expect(leases.cells.covers(slot, 7, at: at(504)))
         #expect(
             !leases.cells.covers(slot, 7, at: at(505)) && !leases.cells.covers(slot, 6, at: at(20)))
-        #expect(leases.take(lease(9, askedAt: 20), from: NodeID(1)) == 0)
+        #expect(leases.apply(lease(9, askedAt: 20), from: NodeID(1)) == 0)
         #expect(
             !leases.cells.covers(slot, 7, at: at(30)) && leases.cells.covers(slot, 9, at: at(30)))
         #expect(leases.forget(9, of: NodeID(1)) == 0)
@@ -53,18 +53,18 @@ import Testing
 
     @Test("who was never asked gives nothing")
     func ignoresStrangers() {
-        #expect(leases.take(lease(7, askedAt: 10), from: NodeID(5)) == nil)
+        #expect(leases.apply(lease(7, askedAt: 10), from: NodeID(5)) == nil)
         #expect(leases.forget(7, of: NodeID(5)) == nil && leases.entries.isEmpty)
     }
 
     @Test("an owner is asked again after a while, for the session that there is")
     func renews() throws {
         let slot = try slot(1)
-        #expect(leases.renewal(slot, life: 3, at: at(0))?.session == 0)
-        #expect(leases.renewal(slot, life: 3, at: at(100)) == nil)
-        _ = leases.take(lease(7, askedAt: 1), from: NodeID(1))
-        let renewal = leases.renewal(slot, life: 3, at: at(167))
-        #expect(renewal == .init(life: 3, session: 7, clock: at(167)))
+        #expect(leases.renewal(slot, bootID: 3, at: at(0))?.session == 0)
+        #expect(leases.renewal(slot, bootID: 3, at: at(100)) == nil)
+        _ = leases.apply(lease(7, askedAt: 1), from: NodeID(1))
+        let renewal = leases.renewal(slot, bootID: 3, at: at(167))
+        #expect(renewal == .init(bootID: 3, session: 7, clock: at(167)))
     }
 
     /// Programs may still read its memory.
@@ -72,7 +72,7 @@ import Testing
     func answersForThisProcessAlone() {
         _ = leases.slot(of: NodeID(1))
         #expect(leases.answer(toRecallOf: 5, by: NodeID(1)) == nil)
-        _ = leases.take(lease(7, askedAt: 1), from: NodeID(1))
+        _ = leases.apply(lease(7, askedAt: 1), from: NodeID(1))
         #expect(!leases.wereGiven(6, by: NodeID(1)) && leases.wereGiven(7, by: NodeID(1)))
         #expect(leases.answer(toRecallOf: 5, by: NodeID(1)) == nil)
         #expect(leases.answer(toRecallOf: 7, by: NodeID(1)) == .forgotten(session: 7))

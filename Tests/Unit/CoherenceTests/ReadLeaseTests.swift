@@ -13,7 +13,7 @@ import Testing
         _ session: UInt64 = 5, _ count: Int64 = 500, echo: Instant = at(1_000)
     ) -> ReadLease {
         var lease = ReadLease()
-        lease.take(grant(session, count), echo: echo)
+        lease.apply(grant(session, count), echo: echo)
         return lease
     }
 
@@ -44,30 +44,30 @@ import Testing
         #expect(Self.lease(5, 60_000).end == at(1_495))
         #expect(Self.lease(5, -60_000).end == at(1_000))
         var extreme = ReadLease()
-        extreme.take(.init(session: 5, nanoseconds: .max), echo: at(1_000))
+        extreme.apply(.init(session: 5, nanoseconds: .max), echo: at(1_000))
         #expect(extreme.end == at(1_495))
-        extreme.take(.init(session: 6, nanoseconds: .min), echo: at(1_001))
+        extreme.apply(.init(session: 6, nanoseconds: .min), echo: at(1_001))
         #expect(extreme.end == at(1_001))
     }
 
     @Test("a later answer extends the lease of the same session")
     func isExtended() {
         var lease = Self.lease()
-        lease.take(Self.grant(5, 500), echo: at(1_167))
+        lease.apply(Self.grant(5, 500), echo: at(1_167))
         #expect(lease.session == 5 && lease.end == at(1_662))
     }
 
     @Test("a shorter answer for the same session takes nothing back")
     func keepsWhatItHas() {
         var lease = Self.lease()
-        lease.take(Self.grant(5, 100), echo: at(1_001))
+        lease.apply(Self.grant(5, 100), echo: at(1_001))
         #expect(lease.end == at(1_495))
     }
 
     @Test("another session ends with its own grant, however long the one before was")
     func anotherSessionCountsAnew() {
         var lease = Self.lease()
-        lease.take(Self.grant(6, 100), echo: at(1_001))
+        lease.apply(Self.grant(6, 100), echo: at(1_001))
         #expect(lease.session == 6 && lease.end == at(1_100))
         #expect(!lease.covers(5, at: at(1_002)))
     }
@@ -78,7 +78,7 @@ import Testing
     func ignoresTheOvertaken(session: UInt64, echo: Double) {
         var lease = Self.lease(5, 200)
         let before = lease
-        lease.take(Self.grant(session, 500), echo: at(echo))
+        lease.apply(Self.grant(session, 500), echo: at(echo))
         #expect(lease == before)
     }
 
@@ -95,10 +95,10 @@ import Testing
         var lease = Self.lease()
         lease.forget(5)
         for (session, echo) in [(UInt64(5), 1_100.0), (4, 1_200), (0, 1_300)] {
-            lease.take(Self.grant(session, 500), echo: at(echo))
+            lease.apply(Self.grant(session, 500), echo: at(echo))
             #expect(lease.session == 0 && !lease.covers(session, at: at(echo)))
         }
-        lease.take(Self.grant(6, 500), echo: at(1_400))
+        lease.apply(Self.grant(6, 500), echo: at(1_400))
         #expect(lease.covers(6, at: at(1_401)))
     }
 
@@ -106,7 +106,7 @@ import Testing
     func anAnswerUnderWayOpensNothing() {
         var lease = ReadLease()
         lease.forget(9)
-        lease.take(Self.grant(9, 500), echo: at(1_000))
+        lease.apply(Self.grant(9, 500), echo: at(1_000))
         #expect(lease.session == 0 && !lease.covers(9, at: at(1_001)))
     }
 
@@ -115,7 +115,7 @@ import Testing
         var lease = Self.lease(6)
         lease.forget(5)
         #expect(lease.covers(6, at: at(1_001)))
-        lease.take(Self.grant(6, 500), echo: at(1_167))
+        lease.apply(Self.grant(6, 500), echo: at(1_167))
         #expect(lease.end == at(1_662))
     }
 
@@ -123,9 +123,9 @@ import Testing
     func answersForItsOwnSessions() {
         var lease = ReadLease()
         #expect(!lease.wasGiven(0) && !lease.wasGiven(5))
-        lease.take(Self.grant(5, 500), echo: at(1_000))
+        lease.apply(Self.grant(5, 500), echo: at(1_000))
         #expect(lease.wasGiven(5) && !lease.wasGiven(4))
-        lease.take(Self.grant(8, 500), echo: at(1_100))
+        lease.apply(Self.grant(8, 500), echo: at(1_100))
         lease.forget(8)
         // Copies of an earlier session of its own are gone as well.
         #expect(lease.wasGiven(5) && lease.wasGiven(8) && !lease.wasGiven(4))
@@ -136,7 +136,7 @@ import Testing
         var lease = Self.lease(9)
         lease.forget(9)
         lease.forget(3)
-        lease.take(Self.grant(8, 500), echo: at(1_100))
+        lease.apply(Self.grant(8, 500), echo: at(1_100))
         #expect(lease.session == 0)
     }
 
@@ -161,8 +161,8 @@ import Testing
     func survivesAnyEcho() {
         var lease = Self.lease()
         let before = lease
-        lease.take(Self.grant(6, 500), echo: Instant(nanoseconds: .max))
-        lease.take(Self.grant(6, 500), echo: Instant(nanoseconds: .min))
+        lease.apply(Self.grant(6, 500), echo: Instant(nanoseconds: .max))
+        lease.apply(Self.grant(6, 500), echo: Instant(nanoseconds: .min))
         #expect(lease == before)
     }
 }

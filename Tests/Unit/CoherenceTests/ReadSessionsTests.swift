@@ -26,7 +26,7 @@ import Testing
     func nestsInTheServeLease(serveUntil: Double, given: Int64?) {
         var sessions = ReadSessions.settled()
         let grant = sessions.renew(
-            ann, life: 1, session: 0, at: at(1_000), serveUntil: at(serveUntil))
+            ann, bootID: 1, session: 0, at: at(1_000), serveUntil: at(serveUntil))
         #expect(grant?.nanoseconds == given)
     }
 
@@ -57,9 +57,9 @@ import Testing
         var sessions = ReadSessions.settled()
         let start = at(1_000)
         let grant = sessions.renew(
-            ann, life: 1, session: 0, at: start, serveUntil: start + given)
+            ann, bootID: 1, session: 0, at: start, serveUntil: start + given)
         var lease = ReadLease()
-        lease.take(grant ?? .init(session: 0, nanoseconds: 0), echo: start)
+        lease.apply(grant ?? .init(session: 0, nanoseconds: 0), echo: start)
         let served = lease.end.nanoseconds - start.nanoseconds
         let end = sessions.end(of: lease.session, ann, at: start) ?? start
         let counted = end.nanoseconds - start.nanoseconds
@@ -107,11 +107,11 @@ import Testing
         #expect(sessions.end(of: first, ann, at: at(1_400)) == at(1_505) + 1)
     }
 
-    @Test("another life of a holder gets another session; the one before still counts")
-    func anotherLifeAnotherSession() {
+    @Test("a restarted holder gets another session; the one before still counts")
+    func aNewBootIDGetsANewSession() {
         var sessions = ReadSessions.settled()
-        let first = sessions.give(ann, life: 1, at: at(1_000))
-        let second = sessions.give(ann, life: 2, at: at(1_001))
+        let first = sessions.give(ann, bootID: 1, at: at(1_000))
+        let second = sessions.give(ann, bootID: 2, at: at(1_001))
         #expect(second > first)
         #expect(!sessions.mayKeep(ann, session: first, at: at(1_002)))
         #expect(sessions.mayKeep(ann, session: second, at: at(1_002)))
@@ -131,14 +131,14 @@ import Testing
         #expect(sessions.mayKeep(bob, session: second, at: at(2)))
     }
 
-    @Test("numbers rise over the lives of the owner")
+    @Test("numbers rise across restarts of the owner")
     func numbersRise() {
         var last: UInt64 = 0
-        for life in [UInt64(1), 2, 1_700_000_000_000, 1_700_000_000_001] {
-            var sessions = ReadSessions(life: life, at: at(0))
+        for bootID in [UInt64(1), 2, 1_700_000_000_000, 1_700_000_000_001] {
+            var sessions = ReadSessions(bootID: bootID, at: at(0))
             for round in 0..<100 {
                 let session = sessions.give(ann, at: at(Double(round) * 600))
-                #expect(session > last, "life \(life)")
+                #expect(session > last, "boot ID \(bootID)")
                 last = session
             }
         }
@@ -160,12 +160,12 @@ import Testing
     @Test("a holder with eight sessions that have not run out gets no ninth until one has")
     func sessionsAreLimited() {
         var sessions = ReadSessions.settled()
-        for life in 1...UInt64(ReadSessions.sessionLimit) {
-            #expect(sessions.give(ann, life: life, at: at(1_000 + Double(life))) != 0)
+        for bootID in 1...UInt64(ReadSessions.sessionLimit) {
+            #expect(sessions.give(ann, bootID: bootID, at: at(1_000 + Double(bootID))) != 0)
         }
         #expect(ReadSessions.sessionLimit == 8)
-        #expect(sessions.give(ann, life: 9, at: at(1_100)) == 0)
-        #expect(sessions.give(bob, life: 9, at: at(1_100)) != 0)
-        #expect(sessions.give(ann, life: 9, at: at(1_506) + 1) != 0)
+        #expect(sessions.give(ann, bootID: 9, at: at(1_100)) == 0)
+        #expect(sessions.give(bob, bootID: 9, at: at(1_100)) != 0)
+        #expect(sessions.give(ann, bootID: 9, at: at(1_506) + 1) != 0)
     }
 }

@@ -16,8 +16,8 @@ import Testing
     func tellsAll() {
         var sessions = ReadSessions.settled()
         _ = sessions.give(cid, at: at(0))
-        let first = sessions.give(ann, life: 1, at: at(600))
-        let second = sessions.give(ann, life: 2, at: at(601))
+        let first = sessions.give(ann, bootID: 1, at: at(600))
+        let second = sessions.give(ann, bootID: 2, at: at(601))
         let third = sessions.give(bob, at: at(602))
         let told = sessions.recallAll(at: at(700))
         #expect(told.map(\.session) == [first, second, third])
@@ -93,9 +93,9 @@ import Testing
         #expect(sessions.isRecallDone(at: at(4)) == true)
     }
 
-    @Test("no recall is done before the leases of an earlier life are over")
-    func waitsForAnEarlierLife() {
-        var sessions = ReadSessions(life: 2, at: at(0))
+    @Test("no recall is done before the leases of an earlier process are over")
+    func waitsForThePreviousProcess() {
+        var sessions = ReadSessions(bootID: 2, at: at(0))
         _ = sessions.recallAll(at: at(1))
         // A lease granted just before the process ended counts as long as any other.
         for moment in [1.0, 250, 500, 505] {

@@ -178,7 +178,7 @@ struct HeldWorld {
 
     @Test("an ack in one session of a holder leaves its other one in the list")
     mutating func countsForOneSession() {
-        let other = world.sessions.give(ann, life: 2, at: at(1))
+        let other = world.sessions.give(ann, bootID: 2, at: at(1))
         #expect(world.rounds.keep(apple, by: ann, session: other) == true)
         world.change(1, at: at(2))
         #expect(world.effects.count == 3)

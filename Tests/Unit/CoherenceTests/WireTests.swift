@@ -24,9 +24,9 @@ import Testing
 
     static let bodies: [CoherenceMessage.Body] =
         [
-            .renewal(.init(life: .max, session: 5, clock: Instant(nanoseconds: .max))),
-            .renewal(.init(life: 1, session: 0, clock: Instant(nanoseconds: .min))),
-            .renewal(.init(life: 0, session: 0, clock: Instant(nanoseconds: 0))),
+            .renewal(.init(bootID: .max, session: 5, clock: Instant(nanoseconds: .max))),
+            .renewal(.init(bootID: 1, session: 0, clock: Instant(nanoseconds: .min))),
+            .renewal(.init(bootID: 0, session: 0, clock: Instant(nanoseconds: 0))),
             .lease(.init(grant: .init(session: .max, nanoseconds: 500_000_000), echo: at(-1))),
             .lease(.init(grant: .init(session: 0, nanoseconds: .min), echo: at(0))),
             .invalidation(order), .acknowledged(order),
@@ -271,11 +271,11 @@ import Testing
                 guard let read = try? CoherenceMessage(protobuf: bytes) else { continue }
                 readCount += 1
                 switch read.body {
-                case .lease(let answer): lease.take(answer.grant, echo: answer.echo)
+                case .lease(let answer): lease.apply(answer.grant, echo: answer.echo)
                 case .recall(let session): lease.forget(session)
                 case .renewal(let renewal):
                     _ = sessions.renew(
-                        read.sender, life: renewal.life, session: renewal.session,
+                        read.sender, bootID: renewal.bootID, session: renewal.session,
                         at: at(1_000), serveUntil: always)
                 case .forgotten(let session): sessions.forgotten(session, by: read.sender)
                 default: _ = read.protobuf

@@ -61,7 +61,7 @@ import Testing
     @Test func percentilesScatterAsDrawnSamplesDo() {
         let latency = LatencyHistogram(
             recorded: (1...10_000).map { (nanoseconds: UInt64($0) * 1_000, count: UInt64(1)) })
-        let sample = FigureSample(percentile: 90, of: latency)
+        let sample = MetricSample(percentile: 90, of: latency)
         var random = BootstrapResampler(seed: 3)
         let drawn = (0..<4_000).map { _ in sample.drawn(&random) / 1_000 }
         let mean = drawn.reduce(0, +) / 4_000

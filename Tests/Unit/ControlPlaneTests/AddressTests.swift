@@ -41,14 +41,14 @@ import Testing
         #expect(moved.clientListNumber > told.clientListNumber)
     }
 
-    @Test("a member that restarts has the address of its new life, and hears all others")
+    @Test("a member that restarts has the address of its new process, and hears all others")
     func restart() throws {
         var cluster = try formed()
         for name in Self.names { cluster.step(.resolved(clientIP: "192.0.2.1"), on: name) }
         cluster.run(milliseconds: 3_000)
         let leader = try #require(cluster.leader)
         let name = try #require(Self.names.last { $0 != leader })
-        try cluster.start(name, .join([SWIMInstance.Address("\(leader):21211")]), life: 2)
+        try cluster.start(name, .join([SWIMInstance.Address("\(leader):21211")]), bootID: 2)
         cluster.run(milliseconds: 6_000)
         let expected = Self.names.map { $0 == name ? $0 : "192.0.2.1" }
         #expect(lists(cluster) == Array(repeating: expected, count: 3))
@@ -60,7 +60,7 @@ import Testing
 
     @Test("a former release, which skips the addresses, comes to the same epoch")
     func formerRelease() throws {
-        let told = ToldAddress(member: NodeID(1), life: 1, address: "192.0.2.1")
+        let told = ReportedAddress(member: NodeID(1), bootID: 1, address: "192.0.2.1")
         let (renewal, telling) = (Command.renew.protobuf, Command.tell([told]).protobuf)
         #expect(Array(telling.prefix(renewal.count)) == renewal)
         var (former, present) = (

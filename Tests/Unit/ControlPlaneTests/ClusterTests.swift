@@ -117,16 +117,16 @@ import Testing
         #expect(!cluster.members(leader).contains(victim))
     }
 
-    @Test func aRestartIsAnotherLifeAndBeginsWithNothing() throws {
+    @Test func aRestartGetsANewBootIDAndStartsEmpty() throws {
         var cluster = try formed()
         let leader = try #require(cluster.leader)
         let victim = try #require(Self.names.first { $0 != leader })
         let before = try #require(cluster[leader].installed)
         try cluster.start(
-            victim, .join([SWIMInstance.Address("\(leader):21211")]), life: 2)
+            victim, .join([SWIMInstance.Address("\(leader):21211")]), bootID: 2)
         cluster.run(milliseconds: 4_000)
         let after = try #require(cluster[leader].installed)
-        #expect(after.members.map(\.incarnation).sorted() == [1, 1, 2])
+        #expect(after.members.map(\.bootID).sorted() == [1, 1, 2])
         #expect(before.losers(to: after) == [Member.id(ofName: victim)])
         #expect(cluster.mayServe(victim, since: after.epoch))
     }
@@ -227,7 +227,7 @@ import Testing
         // The node restarts with the disk still full and has the flush after all; the other node
         // keeps serving.
         cluster.writesLater = true
-        try cluster.start("a", .join([SWIMInstance.Address("b:21211")]), life: 2)
+        try cluster.start("a", .join([SWIMInstance.Address("b:21211")]), bootID: 2)
         cluster.step(.diskFailed, on: "a")
         cluster.run(milliseconds: 20_000)
         #expect(cluster["b"].installed?.epoch == cluster["a"].installed?.epoch)
@@ -270,7 +270,7 @@ import Testing
         var cluster = try TestNodes.cluster(["a"])
         cluster.run(milliseconds: 1_000)
         cluster.writesLater = true
-        try cluster.start("a", .found(RingSettings()), life: 2)
+        try cluster.start("a", .found(RingSettings()), bootID: 2)
         cluster.step(.diskFailed, on: "a")
         cluster.run(milliseconds: 5_000)
         #expect(cluster.mayServe("a", since: 1))

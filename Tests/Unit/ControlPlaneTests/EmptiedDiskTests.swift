@@ -30,11 +30,11 @@ import Testing
         let id = Member.id(ofName: victim)
         cluster.drops = { message in
             if case .raft = message.body, message.sender == id { words.count += 1 }
-            if case .leaseResponse(let response) = message.body { return response.life > 1 }
+            if case .leaseResponse(let response) = message.body { return response.bootID > 1 }
             return false
         }
         cluster.empty(victim)
-        try cluster.start(victim, .join([SWIMInstance.Address("\(leader):21211")]), life: 2)
+        try cluster.start(victim, .join([SWIMInstance.Address("\(leader):21211")]), bootID: 2)
         cluster.run(milliseconds: 2_000)
         return (cluster, victim)
     }
@@ -64,7 +64,7 @@ import Testing
         let victim = try #require(Self.names.first { $0 != leader })
         let id = Member.id(ofName: victim)
         cluster.empty(victim)
-        try cluster.start(victim, .join([SWIMInstance.Address("\(leader):21211")]), life: 2)
+        try cluster.start(victim, .join([SWIMInstance.Address("\(leader):21211")]), bootID: 2)
         cluster.nodes[victim]?.persists = false
         for _ in 0..<4_000 where cluster[victim].instance.writesUntilTrust == nil {
             cluster.finishOneWrite(on: victim)
@@ -84,7 +84,7 @@ import Testing
         let words = Words()
         var (cluster, victim) = try emptied(words)
         let leader = try #require(cluster.leader)
-        try cluster.start(victim, .join([SWIMInstance.Address("\(leader):21211")]), life: 3)
+        try cluster.start(victim, .join([SWIMInstance.Address("\(leader):21211")]), bootID: 3)
         #expect(cluster[victim].instance.raft.term > 0, "the disk is not empty any more")
         cluster.run(milliseconds: 1_000)
         #expect(words.count == 0)
@@ -97,7 +97,7 @@ import Testing
         let others = Self.names.filter { $0 != leader }
         cluster.isolated = [leader]
         cluster.empty(others[0])
-        try cluster.start(others[0], .join([SWIMInstance.Address("\(others[1]):21211")]), life: 2)
+        try cluster.start(others[0], .join([SWIMInstance.Address("\(others[1]):21211")]), bootID: 2)
         cluster.run(milliseconds: 5_000)
         #expect(cluster.leader == nil)
         // The node that kept its disk restores the quorum.
@@ -121,7 +121,7 @@ import Testing
             return append.previousIndex == 1
         }
         cluster.empty("a")
-        try cluster.start("a", .join([SWIMInstance.Address("b:21211")]), life: 2)
+        try cluster.start("a", .join([SWIMInstance.Address("b:21211")]), bootID: 2)
         cluster.run(milliseconds: 3_000)
         try #require(cluster["a"].instance.raft.configuration.voters == [id])
         cluster.isolated = ["a"]
@@ -156,7 +156,7 @@ import Testing
         cluster.run(milliseconds: 1_000)
         cluster.isolated = []
         cluster.empty("a")
-        try cluster.start("a", Self.join("b"), life: 2)
+        try cluster.start("a", Self.join("b"), bootID: 2)
         cluster.nodes["a"]?.persists = false
         return cluster
     }
@@ -174,7 +174,7 @@ import Testing
             cluster.run(milliseconds: 40)
             var ended = cluster
             ended.isolated = ["a"]
-            try ended.start("a", Self.join("b"), life: 3, cluster: number)
+            try ended.start("a", Self.join("b"), bootID: 3, cluster: number)
             ended.run(milliseconds: 20)
             let raft = ended["a"].instance.raft
             if raft.configuration.voters == [raft.id] { startsAsOnlyVoter += 1 }
@@ -211,7 +211,7 @@ import Testing
         cluster.run(milliseconds: 1_000)
         let number = cluster["a"].instance.identity.cluster
         cluster.forgetFounding("a")
-        try cluster.start("a", .found(RingSettings()), life: 2)
+        try cluster.start("a", .found(RingSettings()), bootID: 2)
         cluster.run(milliseconds: 2_000)
         #expect(cluster.leader == "a")
         #expect(cluster["a"].instance.identity.cluster == number)

@@ -74,7 +74,7 @@ import Testing
         var memory = FlushMemory()
         add(["a:"], 2, to: &memory)
         let former = memory
-        #expect(!lost.formerOwners.isEmpty && !memory.hasSwept(through: 9, lost))
+        #expect(!lost.previousOwners.isEmpty && !memory.hasSwept(through: 9, lost))
         // The wait is bounded: before the record is full, that member's items are invalidated.
         for number in 0...UInt64(PrefixFlush.limit / 128) {
             let prefixes = (0..<64).map { "\(number)/\($0)/" }

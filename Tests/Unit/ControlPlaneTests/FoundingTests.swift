@@ -60,7 +60,7 @@ import Testing
         try cluster.start(names[3], expectThree)
         cluster.run(milliseconds: 1_000)
         let number = cluster[names[0]].instance.identity.cluster
-        try cluster.start(names[1], expectThree, life: 2, cluster: number)
+        try cluster.start(names[1], expectThree, bootID: 2, cluster: number)
         cluster.run(milliseconds: 3_000)
         #expect(gotShareAtOnce(names[2], in: cluster) == [true])
         #expect(gotShareAtOnce(names[3], in: cluster) == [false])

@@ -52,22 +52,22 @@ import Testing
     }
 
     @Test(
-        "a node is back as soon where the date was wrong in its former life",
+        "a node is back as soon where the date was wrong in its previous process",
         arguments: [1_001, 5] as [UInt64], [0, 4_000])
-    func comesBackWhateverTheDateWas(life: UInt64, absentMilliseconds: Int) throws {
+    func comesBackWhateverTheDateWas(bootID: UInt64, absentMilliseconds: Int) throws {
         var cluster = try TestNodes.cluster(["a", "b"])
         let seeds = [SWIMInstance.Address("a:21211")]
-        try cluster.start("c", .join(seeds), life: 1_000, hasDisk: false)
+        try cluster.start("c", .join(seeds), bootID: 1_000, hasDisk: false)
         cluster.run(milliseconds: 4_000)
         try #require(cluster.members("a") == Self.names)
         cluster.nodes["c"] = nil
         cluster.run(milliseconds: absentMilliseconds)
-        try cluster.start("c", .join(seeds), life: life, hasDisk: false)
+        try cluster.start("c", .join(seeds), bootID: bootID, hasDisk: false)
         var milliseconds = 0
         func isBack() -> Bool {
             let topology = cluster["c"].installed
             let epoch = topology?.epoch ?? .max
-            return topology?.members.last?.incarnation == life
+            return topology?.members.last?.bootID == bootID
                 && cluster.mayServe("c", since: epoch)
         }
         while !isBack(), milliseconds < 20_000 {
@@ -129,14 +129,14 @@ import Testing
         }
         while !isDead(), cluster.members(leader) == Self.names { cluster.run(milliseconds: 10) }
         try #require(isDead() && cluster.members(leader) == Self.names)
-        try cluster.start(victim, .join([SWIMInstance.Address("\(leader):21211")]), life: 2)
+        try cluster.start(victim, .join([SWIMInstance.Address("\(leader):21211")]), bootID: 2)
         cluster.run(milliseconds: 4_000)
         #expect(cluster.members(leader) == Self.names)
         let epoch = try #require(cluster[leader].instance.topology?.epoch)
         #expect(cluster.mayServe(victim, since: epoch))
     }
 
-    @Test("the table says once for each life whose items a node has, whoever comes and goes")
+    @Test("the table says once for each boot ID whose items a node has, whoever comes and goes")
     func settlesHeritageOnce() throws {
         var cluster = try formed()
         let seeds = [SWIMInstance.Address("a:21211")]
@@ -144,7 +144,7 @@ import Testing
             cluster["a"].instance.topology?.members.first { $0.name == "c" }?.heirOf
         }
         cluster.nodes["c"] = nil
-        try cluster.start("c", .join(seeds), life: 2, heirOf: 1)
+        try cluster.start("c", .join(seeds), bootID: 2, heirOf: 1)
         cluster.run(milliseconds: 4_000)
         #expect(cluster.members("a") == Self.names && heritage() == 1)
         // If it ended, a node of an older release would see no change, while the others would.
@@ -164,7 +164,7 @@ import Testing
         for name in Self.names { cluster.nodes[name] = nil }
         let seeds = ["a", "b"].map { SWIMInstance.Address("\($0):21211") }
         for name in ["a", "b"] {
-            try cluster.start(name, .join(seeds), life: 2, cluster: number, heirOf: 1)
+            try cluster.start(name, .join(seeds), bootID: 2, cluster: number, heirOf: 1)
         }
         var heirs: Set<String> = []
         for _ in 0..<60 where heirs.count < 2 {

@@ -26,7 +26,7 @@ import Testing
     }
 
     private func say(
-        _ news: HandOffReport.News, of id: UInt64, by name: String, _ cluster: inout TestNodes
+        _ news: HandOffReport.Status, of id: UInt64, by name: String, _ cluster: inout TestNodes
     ) {
         cluster.step(.handOff(HandOffReport(id: id, news: news)), on: name)
         cluster.run(milliseconds: 30)

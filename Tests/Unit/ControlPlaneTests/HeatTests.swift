@@ -163,7 +163,7 @@ import Testing
             where !(50..<90).contains(second) {
                 let arc = HeatReport.Arc(mark, operations: rate * 9, largestKey: 0)
                 let report = HeatReport(
-                    life: 1, operations: index == 1 ? rate * 10 : rate,
+                    bootID: 1, operations: index == 1 ? rate * 10 : rate,
                     arcs: index == 1 ? [arc] : [])
                 balancer.note(report, from: member.id, at: now)
             }
@@ -178,7 +178,7 @@ import Testing
         for second in 0..<60 {
             let now = Instant(nanoseconds: Int64(second) * 1_000_000_000)
             for (index, member) in world.topology.members.enumerated().dropFirst() {
-                let report = HeatReport(life: 1, operations: index == 1 ? 9_000 : 900, arcs: [])
+                let report = HeatReport(bootID: 1, operations: index == 1 ? 9_000 : 900, arcs: [])
                 balancer.note(report, from: member.id, at: now)
             }
             #expect(balancer.next(world.topology, at: now) == nil)

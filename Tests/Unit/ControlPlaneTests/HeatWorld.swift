@@ -146,7 +146,7 @@ struct HeatWorld {
                         largestKey: UInt64(largest * noise)))
             }
             balancer.note(
-                HeatReport(life: 1, operations: UInt64(all), arcs: listed),
+                HeatReport(bootID: 1, operations: UInt64(all), arcs: listed),
                 from: topology.members[index].id, at: now)
         }
     }

@@ -33,7 +33,7 @@ import Testing
         cluster.step(.request(Self.pin("dated"), ticket: 2), on: "a")
         #expect(Self.pins(cluster["a"]).map(\.isHistory) == [false, false])
         #expect(Self.catchesUp(cluster["a"]) == 0)
-        try cluster.start("a", .found(RingSettings()), life: 2)
+        try cluster.start("a", .found(RingSettings()), bootID: 2)
         cluster.run(milliseconds: 5_000)
         let again = Self.pins(cluster["a"])
         #expect(again.map(\.isHistory) == [true, true])
@@ -83,7 +83,7 @@ import Testing
         let node = Member.id(ofName: "b")
         cluster.step(.request(.steer(.weigh(.init(node, 3))), ticket: 1), on: "a")
         cluster.run(milliseconds: 1_000)
-        cluster.step(.request(.steer(.drain(.init(node, life: 1))), ticket: 2), on: "a")
+        cluster.step(.request(.steer(.drain(.init(node, bootID: 1))), ticket: 2), on: "a")
         cluster.run(milliseconds: 1_000)
         let changes = cluster["a"].events.compactMap { event -> [Int]? in
             guard case .memberAdmitted(_, let member, let former?, let isDrained) = event,
@@ -108,7 +108,7 @@ import Testing
         cluster.run(milliseconds: 60_000)
         for name in ["a", "b"] { #expect(cluster[name].instance.swim.member(dead) == nil) }
         // It may come back all the same.
-        try cluster.start("c", .join(["a:21211"]), life: 2)
+        try cluster.start("c", .join(["a:21211"]), bootID: 2)
         cluster.run(milliseconds: 15_000)
         #expect(cluster.members("a").contains("c"))
     }

@@ -41,8 +41,8 @@ import Testing
         while try lock(cluster) != nil, began.duration(to: cluster.now) < .seconds(60) {
             try changeLeader(&cluster, for: 2_500)
         }
-        let life = began.duration(to: cluster.now)
-        #expect(life > .seconds(5) && life < .seconds(25), "it took \(life)")
+        let lifetime = began.duration(to: cluster.now)
+        #expect(lifetime > .seconds(5) && lifetime < .seconds(25), "it took \(lifetime)")
     }
 
     @Test func aHolderThatRenewsKeepsItsLockWhoeverLeads() throws {

@@ -30,10 +30,11 @@ import Testing
     }
 
     private static func caller(
-        _ request: UInt64, session: UInt64 = 0, node: String = "a", life: UInt64 = 1
+        _ request: UInt64, session: UInt64 = 0, node: String = "a", bootID: UInt64 = 1
     ) -> LockCaller {
         LockCaller(
-            node: Member.id(ofName: node), life: life, session: session == 0 ? request : session,
+            node: Member.id(ofName: node), bootID: bootID,
+            session: session == 0 ? request : session,
             request: request)
     }
 
@@ -155,12 +156,12 @@ import Testing
     @Test func nobodyIsGivenALockWhoseNodeIsGone() throws {
         var log = try Log()
         #expect(log.apply(Self.acquire(Self.caller(1, node: "c"))) == .stranger)
-        #expect(log.apply(Self.acquire(Self.caller(1, life: 2))) == .stranger)
+        #expect(log.apply(Self.acquire(Self.caller(1, bootID: 2))) == .stranger)
         log.apply(Self.acquire(Self.caller(1, node: "b")))
         let held = log.index
         log.apply(Self.acquire(Self.caller(2, node: "b")))
         log.apply(Self.acquire(Self.caller(3)))
-        _ = log.state.apply(.remove(Member.id(ofName: "b"), life: 1, .died))
+        _ = log.state.apply(.remove(Member.id(ofName: "b"), bootID: 1, .died))
         #expect(log.lock?.waiters.map(\.caller.request) == [3])
         #expect(log.lock?.token == held, "a holder has its time: it may come back by another node")
         #expect(log.state.locks.waiterCount == 1)
@@ -168,7 +169,7 @@ import Testing
         #expect(log.lock?.holder.caller.request == 3)
         // A restarted node knows nothing about the clients of its previous process.
         log.apply(Self.acquire(Self.caller(4)))
-        _ = log.state.apply(.join(member("a", life: 2)))
+        _ = log.state.apply(.join(member("a", bootID: 2)))
         #expect(log.lock?.waiters.isEmpty == true)
     }
 
@@ -261,7 +262,7 @@ import Testing
     }
 
     @Test func commandsAndSnapshotsKeepTheirMeaning() throws {
-        let caller = Self.caller(3, session: 4, node: "b", life: 5)
+        let caller = Self.caller(3, session: 4, node: "b", bootID: 5)
         let commands: [LockCommand] = [
             Self.acquire(caller, opaque: "x", waits: true),
             Self.acquire(caller, seconds: 1, waits: false), .withdraw(Self.name, caller),

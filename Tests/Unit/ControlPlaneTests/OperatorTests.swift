@@ -38,7 +38,7 @@ import Testing
         var cluster = try TestNodes.cluster(Self.names)
         cluster.run(milliseconds: 6_000)
         for (ticket, name) in ["b", "c"].enumerated() {
-            let drain = OperatorOverrides.Drain(Member.id(ofName: name), life: 1)
+            let drain = OperatorOverrides.Drain(Member.id(ofName: name), bootID: 1)
             cluster.step(.request(.steer(.drain(drain)), ticket: UInt64(ticket)), on: "a")
             cluster.run(milliseconds: 1_000)
         }
@@ -57,12 +57,13 @@ import Testing
         let instance = cluster["b"].instance
         try #require(cluster.mayServe("b", since: 1))
         let news = SWIMInstance.Update(
-            id: instance.id, incarnation: instance.swim.myself.incarnation, life: 1, status: .dead)
+            id: instance.id, incarnation: instance.swim.myself.incarnation, bootID: 1, status: .dead
+        )
         func message(ofCluster number: UInt64) -> Message {
             let gossip = SWIMInstance.Message(
-                sender: Member.id(ofName: "a"), life: 1, cluster: number, body: .gossip,
+                sender: Member.id(ofName: "a"), bootID: 1, cluster: number, body: .gossip,
                 updates: [news])
-            return Message(sender: gossip.sender, life: 1, cluster: number, body: .swim(gossip))
+            return Message(sender: gossip.sender, bootID: 1, cluster: number, body: .swim(gossip))
         }
         let own = instance.identity.cluster
         cluster.step(.received(message(ofCluster: own ^ 1), from: "a:21211"), on: "b")

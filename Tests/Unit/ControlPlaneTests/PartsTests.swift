@@ -46,8 +46,8 @@ import Testing
         var settled = SettledEpochs()
         var topology = try Topology(founding: [member("a"), member("b")])
         settled.begin(at: topology)
-        for life in 2..<UInt64(SettledEpochs.limit) + 20 {
-            let next = try topology.changing(members: [member("a", life: life), member("b")])
+        for bootID in 2..<UInt64(SettledEpochs.limit) + 20 {
+            let next = try topology.changing(members: [member("a", bootID: bootID), member("b")])
             settled.add(topology, next)
             topology = next
         }
@@ -70,15 +70,16 @@ import Testing
         #expect(answers == [false, true, true, false])
     }
 
-    @Test("what a restarted node has installed does not count for the lease of its former life")
-    func aFormerLifesLeaseIsWaitedFor() {
+    @Test(
+        "what a restarted node has installed does not count for the lease of its previous process")
+    func thePreviousProcessLeaseIsWaitedFor() {
         let start = Instant(nanoseconds: 0)
         var leaderState = LeaderState(at: start, earlierLeases: .seconds(0))
         var request = LeaseRequest(
-            clock: 0, life: 1, installedEpoch: 4, settledEpoch: 0, mayVote: true)
+            clock: 0, bootID: 1, installedEpoch: 4, settledEpoch: 0, mayVote: true)
         leaderState.note(request, from: Self.a, isNamed: true, at: start)
         leaderState.grant(Self.a, until: start.advanced(by: .seconds(2)), at: start)
-        request.life = 2
+        request.bootID = 2
         request.installedEpoch = 9
         let early = start.advanced(by: .seconds(1))
         leaderState.note(request, from: Self.a, isNamed: false, at: early)
@@ -95,7 +96,7 @@ import Testing
         var now = Instant(nanoseconds: 0)
         var leaderState = LeaderState(at: now, earlierLeases: .seconds(0))
         func request(_ mayVote: Bool) -> LeaseRequest {
-            LeaseRequest(clock: 0, life: 1, installedEpoch: 4, settledEpoch: 0, mayVote: mayVote)
+            LeaseRequest(clock: 0, bootID: 1, installedEpoch: 4, settledEpoch: 0, mayVote: mayVote)
         }
         // These were delayed since before the node's disk filled up.
         for mayVote in [true, true, true, false] {
@@ -117,7 +118,7 @@ import Testing
         now = now.advanced(by: .milliseconds(200))
         #expect(leaderState.isFitToVote(Self.a, at: now))
         var restarted = request(true)
-        restarted.life = 2
+        restarted.bootID = 2
         leaderState.note(restarted, from: Self.a, isNamed: true, at: now)
         #expect(!leaderState.isFitToVote(Self.a, at: now))
     }
@@ -128,7 +129,7 @@ import Testing
         #expect(leaderState.mayServePast(Self.a, 5, at: start.advanced(by: .seconds(1))))
         #expect(!leaderState.mayServePast(Self.a, 5, at: start.advanced(by: .seconds(2))))
         let request = LeaseRequest(
-            clock: 0, life: 1, installedEpoch: 4, settledEpoch: 0, mayVote: true)
+            clock: 0, bootID: 1, installedEpoch: 4, settledEpoch: 0, mayVote: true)
         leaderState.note(request, from: Self.a, isNamed: true, at: start)
         #expect(leaderState.mayServePast(Self.a, 5, at: start.advanced(by: .seconds(1))))
         #expect(!leaderState.mayServePast(Self.a, 4, at: start.advanced(by: .seconds(1))))
@@ -138,18 +139,21 @@ import Testing
         #expect(!leaderState.mayServePast(nil, 5, at: granted.advanced(by: .seconds(2))))
         // A restarted process knows nothing about the previous process's table.
         var later = request
-        later.life = 2
+        later.bootID = 2
         later.installedEpoch = 0
         leaderState.note(later, from: Self.a, isNamed: true, at: granted)
         #expect(
-            leaderState.entry(Self.a)?.installedEpoch == 0 && leaderState.entry(Self.a)?.life == 2)
+            leaderState.entry(Self.a)?.installedEpoch == 0 && leaderState.entry(Self.a)?.bootID == 2
+        )
         leaderState.note(request, from: Self.a, isNamed: true, at: granted)
-        #expect(leaderState.entry(Self.a)?.life == 2, "what an earlier life said comes too late")
+        #expect(
+            leaderState.entry(Self.a)?.bootID == 2, "what an earlier process said comes too late")
         // The process that keeps sending is alive; the later process was a rival for its name.
         let next = granted.advanced(by: .seconds(1))
         leaderState.note(request, from: Self.a, isNamed: true, at: next)
         #expect(
-            leaderState.entry(Self.a)?.life == 1 && leaderState.entry(Self.a)?.installedEpoch == 4)
+            leaderState.entry(Self.a)?.bootID == 1 && leaderState.entry(Self.a)?.installedEpoch == 4
+        )
     }
 
     @Test("what a follower alone has applied has not spread: its leader still gives older leases")
@@ -157,7 +161,7 @@ import Testing
         let start = Instant(nanoseconds: 0)
         var leaderState = LeaderState(at: start, earlierLeases: .seconds(0))
         let request = LeaseRequest(
-            clock: 0, life: 1, installedEpoch: 5, settledEpoch: 0, mayVote: true)
+            clock: 0, bootID: 1, installedEpoch: 5, settledEpoch: 0, mayVote: true)
         leaderState.note(request, from: Self.a, isNamed: true, at: start)
         leaderState.grant(Self.a, until: start.advanced(by: .seconds(2)), at: start)
         #expect(leaderState.spreadEpoch(4, at: start) == 4)
@@ -178,10 +182,10 @@ import Testing
         state = try CoordinatorState(founding: 9, member("a"), RingSettings())
         #expect(state.apply(.join(member("b"))) == .changed(epoch: 2))
         #expect(state.apply(.join(member("b"))) == .unchanged(.outdated))
-        #expect(state.apply(.join(member("b", life: 2))) == .changed(epoch: 3))
-        #expect(state.apply(.join(member("b", life: 1))) == .unchanged(.outdated))
+        #expect(state.apply(.join(member("b", bootID: 2))) == .changed(epoch: 3))
+        #expect(state.apply(.join(member("b", bootID: 1))) == .unchanged(.outdated))
         let b = Member.id(ofName: "b")
-        #expect(state.apply(.remove(b, life: 1, .died)) == .unchanged(.outdated))
+        #expect(state.apply(.remove(b, bootID: 1, .died)) == .unchanged(.outdated))
         #expect(state.apply(.flush) == .changed(epoch: 4))
         #expect(state.apply(.renew) == .changed(epoch: 5))
         #expect(state.apply(.split(.position(17))) == .changed(epoch: 6))
@@ -192,9 +196,9 @@ import Testing
         #expect(state.apply(.replicate(.position(18), [b])) == .unchanged(.outdated))
         let many = [NodeID](repeating: b, count: Override.replicaLimit + 1)
         #expect(state.apply(.replicate(.position(17), many)) == .unchanged(.impossible))
-        #expect(state.apply(.remove(b, life: 2, .left)) == .changed(epoch: 8))
+        #expect(state.apply(.remove(b, bootID: 2, .left)) == .changed(epoch: 8))
         let a = Member.id(ofName: "a")
-        #expect(state.apply(.remove(a, life: 1, .left)) == .unchanged(.impossible))
+        #expect(state.apply(.remove(a, bootID: 1, .left)) == .unchanged(.impossible))
         #expect(try CoordinatorState(snapshot: state.protobuf) == state)
     }
 
@@ -213,13 +217,13 @@ import Testing
         }
         #expect(present.topology?.epoch == 2)
         // After a restart, the member reports all its properties again.
-        near.incarnation = 2
+        near.bootID = 2
         #expect(present.apply(.admit(near)) == .changed(epoch: 3))
         #expect(present.topology?.members.last?.isNear == true)
     }
 
     static let commands: [Command] =
-        [.join(member("a", weight: 3, life: 77)), .flush, .renew, .split(.position(.max))]
+        [.join(member("a", weight: 3, bootID: 77)), .flush, .renew, .split(.position(.max))]
         + [.split(.boundary([0, 255]))]
         + [.replicate(.position(5), [a]), .replicate(.boundary([]), [])]
         + [
@@ -228,8 +232,8 @@ import Testing
                     epoch: 9, cuts: [[1], [2, 3]],
                     overrides: [Override(.boundary([1]), owner: a), Override(.boundary([2, 3]))]))
         ]
-        + Departure.allCases.map { .remove(NodeID(.max), life: 5, $0) }
-        + [.admit(member("a", weight: 3, life: 77))]
+        + Departure.allCases.map { .remove(NodeID(.max), bootID: 5, $0) }
+        + [.admit(member("a", weight: 3, bootID: 77))]
         + [
             .beginHandOff([.positions(after: 0, through: .max)], from: a, to: NodeID(0)),
             .beginHandOff([.keys(from: [], to: [1]), .keys(from: [3], to: nil)], from: a, to: a),
@@ -239,9 +243,9 @@ import Testing
         }
         + [.switchHandOff(0), .endHandOff(1), .abortHandOff(.max), .beginCold(3)]
         + [.steer(.pause), .steer(.resume), .steer(.keep(a)), .steer(.unweigh(NodeID(0)))]
-        + [.steer(.drain(.init(a, life: .max))), .steer(.weigh(.init(a, 0)))]
+        + [.steer(.drain(.init(a, bootID: .max))), .steer(.weigh(.init(a, 0)))]
         + [.pin(Pin(key: [0, 255], copies: 64)), .unpin([0, 255]), .unpin([])]
-        + [.tell([ToldAddress(member: a, life: 5, address: "192.0.2.1")])]
+        + [.tell([ReportedAddress(member: a, bootID: 5, address: "192.0.2.1")])]
         + [.flushPrefixes([[0], [97, 58]], sweptThrough: 7), .flushPrefixes([], sweptThrough: 0)]
 
     @Test func commandsReadBack() throws {
@@ -274,32 +278,32 @@ import Testing
     }
 
     static let messages: [Message] = [
-        .swim(SWIMInstance.Message(sender: a, life: 3, cluster: 4, body: .gossip)),
+        .swim(SWIMInstance.Message(sender: a, bootID: 3, cluster: 4, body: .gossip)),
         .raft(RaftInstance.Message(term: 7, body: .timeoutNow)),
         .leaseRequest(
             LeaseRequest(
-                clock: -5, life: 2, installedEpoch: 3, settledEpoch: 4, mayVote: true,
+                clock: -5, bootID: 2, installedEpoch: 3, settledEpoch: 4, mayVote: true,
                 knownFlush: 10, sweptFlush: 9, willVote: true)),
         .leaseResponse(
             LeaseResponse(
-                clock: .max, life: 2, milliseconds: 1_800, settledEpoch: 3, spreadEpoch: 4,
+                clock: .max, bootID: 2, milliseconds: 1_800, settledEpoch: 3, spreadEpoch: 4,
                 isNoVoter: true, commitIndex: 5, spreadFlush: 9, sweptFlush: 8, latestFlush: 0)),
         .rangeReport(
             RangeReport(
-                life: 3, epoch: 7,
+                bootID: 3, epoch: 7,
                 ranges: [
                     RangeCount(.boundary([]), items: 12_000, cuts: [[1], [2]]),
                     RangeCount(.boundary([9]), items: 0),
                 ])),
         .heatReport(
             HeatReport(
-                life: 3, operations: 9_000,
+                bootID: 3, operations: 9_000,
                 arcs: [.init(.position(7), operations: 5, largestKey: 3)])),
         .handOffReport(HandOffReport(id: 0, news: .caughtUp)),
         .handOffReport(HandOffReport(id: 7, news: .delivered)),
         .handOffReport(HandOffReport(id: 8, news: .undelivered)),
         .handOffReport(HandOffReport(id: .max, news: .failed)),
-    ].map { Message(sender: a, life: 3, cluster: 4, receiver: NodeID(2), body: $0) }
+    ].map { Message(sender: a, bootID: 3, cluster: 4, receiver: NodeID(2), body: $0) }
 
     @Test func messagesReadBack() throws {
         for message in Self.messages {
@@ -315,7 +319,7 @@ import Testing
     }
 
     @Test func anIdentityReadsBackOrIsNone() {
-        var identity = Identity(name: "n", cluster: 5, life: 6, incarnation: 7)
+        var identity = Identity(name: "n", cluster: 5, bootID: 6, incarnation: 7)
         #expect(Identity(framed: identity.framed) == identity)
         identity.isVoteVoid = true
         #expect(Identity(framed: identity.framed) == identity)
@@ -332,9 +336,9 @@ import Testing
         let start = Instant(nanoseconds: 0)
         var leaderState = LeaderState(at: start, earlierLeases: .seconds(2))
         let learner = NodeID(7)
-        func hear(_ life: UInt64, _ milliseconds: Int) -> LeaderState.Hearing {
+        func hear(_ bootID: UInt64, _ milliseconds: Int) -> LeaderState.Hearing {
             leaderState.hear(
-                learner, life: life, learners: [learner],
+                learner, bootID: bootID, learners: [learner],
                 at: start.advanced(by: .milliseconds(milliseconds)))
         }
         #expect(hear(1, 0) == .same)
@@ -342,6 +346,6 @@ import Testing
         #expect(hear(1, 500) == .outdated, "it may have been under way")
         #expect(hear(1, 1_010) == .restarted, "the other one is gone")
         #expect(hear(1, 1_020) == .same)
-        #expect(leaderState.hear(NodeID(8), life: 1, learners: [learner], at: start) == .same)
+        #expect(leaderState.hear(NodeID(8), bootID: 1, learners: [learner], at: start) == .same)
     }
 }

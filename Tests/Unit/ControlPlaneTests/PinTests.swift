@@ -116,7 +116,7 @@ import Testing
         try cluster.start("c", .join(["a:21211"]))
         cluster.run(milliseconds: 2_000)
         #expect(cluster["c"].pins == [pin])
-        try cluster.start("b", .join(["a:21211"]), life: 2)
+        try cluster.start("b", .join(["a:21211"]), bootID: 2)
         cluster.run(milliseconds: 3_000)
         #expect(cluster["b"].pins == [pin])
     }

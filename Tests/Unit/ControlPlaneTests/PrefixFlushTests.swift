@@ -152,7 +152,7 @@ import Testing
             flush("a:", 1, on: name, &cluster)
             #expect(cluster[name].answers[1] == .refused(.formerRelease))
         }
-        try cluster.start("c", .join(["a:21211"]), life: 2)
+        try cluster.start("c", .join(["a:21211"]), bootID: 2)
         cluster.run(milliseconds: 5_000)
         flush("a:", 2, on: "a", &cluster)
         cluster.run(milliseconds: 100)
@@ -183,7 +183,7 @@ import Testing
 
     @Test func aMemberThatHasJustRestartedIsNotCalledFormer() throws {
         var cluster = try formed()
-        try cluster.start("c", .join(["a:21211"]), life: 2)
+        try cluster.start("c", .join(["a:21211"]), bootID: 2)
         var answers: [Answer] = []
         for ticket in 1...UInt64(50) {
             cluster.run(milliseconds: 20)
@@ -202,7 +202,7 @@ import Testing
         cluster.run(milliseconds: 100)
         #expect(cluster["a"].answers[1] == nil)
         cluster.settings.protocolVersion = 0
-        try cluster.start("c", .join(["a:21211"]), life: 2)
+        try cluster.start("c", .join(["a:21211"]), bootID: 2)
         cluster.run(milliseconds: 3_000)
         guard case .incomplete = cluster["a"].answers[1] else {
             Issue.record("\(cluster["a"].answers)")
@@ -307,7 +307,7 @@ import Testing
         c = cluster["c"].instance
         func hear(index: UInt64) {
             let response = LeaseResponse(
-                clock: cluster.now.nanoseconds, life: 1, milliseconds: 1_800,
+                clock: cluster.now.nanoseconds, bootID: 1, milliseconds: 1_800,
                 settledEpoch: known.epoch, spreadEpoch: known.epoch, isNoVoter: false,
                 commitIndex: index)
             c.receive(response, at: cluster.now, &effects)

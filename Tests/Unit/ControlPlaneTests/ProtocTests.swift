@@ -12,7 +12,7 @@ import Testing
 
     init() throws { schema = try SchemaCheck("control.proto") }
 
-    private static let caller = LockCaller(node: NodeID(1), life: 2, session: 3, request: 4)
+    private static let caller = LockCaller(node: NodeID(1), bootID: 2, session: 3, request: 4)
 
     private static let lockCommands: [LockCommand] = [
         .acquire([7], LockClaim(caller: caller, opaque: [8], seconds: 9), waits: true),
@@ -26,14 +26,15 @@ import Testing
     private static func state() throws -> CoordinatorState {
         var state = try CoordinatorState(founding: 2, member("a"), RingSettings())
         for command in [
-            .pin(Pin(key: [1], copies: 2)), .steer(.drain(.init(Member.id(ofName: "a"), life: 1))),
+            .pin(Pin(key: [1], copies: 2)),
+            .steer(.drain(.init(Member.id(ofName: "a"), bootID: 1))),
             .steer(.weigh(.init(Member.id(ofName: "a"), 3))),
         ] as [Command] { _ = state.apply(command) }
         _ = state.flush([[1], [2]], sweptThrough: 0, at: 5)
         _ = state.flush([], sweptThrough: 5, at: 6)
         _ = state.flush([[3]], sweptThrough: 5, at: 7)
         var grants: [LockTable.Grant] = []
-        let holder = LockCaller(node: Member.id(ofName: "a"), life: 1, session: 3, request: 4)
+        let holder = LockCaller(node: Member.id(ofName: "a"), bootID: 1, session: 3, request: 4)
         var next = holder
         next.request = 5
         let commands: [LockCommand] = [
@@ -48,12 +49,12 @@ import Testing
     }
 
     @Test func everythingPassesThroughProtoc() throws {
-        let renewal = LockRenewal(life: 1, request: 2, name: [3], token: 4, seconds: 5)
+        let renewal = LockRenewal(bootID: 1, request: 2, name: [3], token: 4, seconds: 5)
         let verdicts = [.renewed, .notFound, .otherToken, .needsEntry].map {
-            Message.Body.lockVerdict(LockVerdict(life: 1, request: 2, finding: $0))
+            Message.Body.lockVerdict(LockVerdict(bootID: 1, request: 2, finding: $0))
         }
         let others = ([.lockRenewal(renewal)] + verdicts).map {
-            Message(sender: NodeID(1), life: 3, cluster: 4, receiver: NodeID(2), body: $0)
+            Message(sender: NodeID(1), bootID: 3, cluster: 4, receiver: NodeID(2), body: $0)
         }
         for message in PartsTests.messages + others {
             let bytes = try schema.pass(message.protobuf, as: "Message")
@@ -70,7 +71,7 @@ import Testing
         let state = try Self.state()
         let copy = try schema.pass(state.protobuf, as: "CoordinatorState")
         #expect(try CoordinatorState(snapshot: copy) == state)
-        var identity = Identity(name: "n", cluster: 5, life: 6, incarnation: 7)
+        var identity = Identity(name: "n", cluster: 5, bootID: 6, incarnation: 7)
         identity.isVoteVoid = true
         let content = Array(
             identity.framed.dropFirst(RecordFrame.headBytes).dropLast(RecordFrame.footBytes))

@@ -115,7 +115,7 @@ import Testing
         func note(_ topology: Topology, _ items: UInt64, at now: Instant) {
             for member in list {
                 let ranges = [RangeCount(.boundary([2]), items: items)]
-                let report = RangeReport(life: 1, epoch: topology.epoch, ranges: ranges)
+                let report = RangeReport(bootID: 1, epoch: topology.epoch, ranges: ranges)
                 reports.note(report, from: member.id, at: now)
             }
         }

@@ -58,7 +58,7 @@ import Testing
         let leaver = topology.members[1].id
         let bytes = topology.members.map { $0.id == leaver ? UInt64(5 << 20) : 9 << 30 }
         let operatorOverrides = OperatorOverrides().after(
-            .drain(.init(leaver, life: topology.members[1].incarnation)))
+            .drain(.init(leaver, bootID: topology.members[1].bootID)))
         let plan = Rebalancing(topology, operatorOverrides)
         let known = try holdings(topology, bytes, draining: leaver)
         let cost = RebalancingCost(plan, known, HandOffPace())

@@ -64,7 +64,7 @@ import Testing
             var topology = try Topology(founding: members, ring: ring)
             // Each drain leaves small arcs behind for the next.
             for drained in members + members {
-                let wishes = OperatorOverrides().after(.drain(.init(drained.id, life: 1)))
+                let wishes = OperatorOverrides().after(.drain(.init(drained.id, bootID: 1)))
                 longest = max(longest, try steps(&topology, wishes, part: 0.25, afterFailure: true))
             }
         }
@@ -74,7 +74,7 @@ import Testing
     @Test func aSliverIsNotHeldUpByAnotherMemberThatKeepsFailing() throws {
         let (large, small, taker) = (member("large"), member("small"), member("taker"))
         var topology = try Topology(founding: [large, small, taker])
-        var wishes = OperatorOverrides().after(.drain(.init(small.id, life: 1)))
+        var wishes = OperatorOverrides().after(.drain(.init(small.id, bootID: 1)))
         // All but a thousandth of the ring leaves the one, then the other is drained, too.
         while case let plan = Rebalancing(topology, wishes),
             case let left = plan.transfers.filter(\.isDrain).reduce(0, { $0 + $1.share }),
@@ -84,7 +84,7 @@ import Testing
         {
             topology = try topology.moving(arcs, from: source, to: target)
         }
-        wishes = wishes.after(.drain(.init(large.id, life: 1)))
+        wishes = wishes.after(.drain(.init(large.id, bootID: 1)))
         let plan = Rebalancing(topology, wishes)
         try #require(plan.transfers.map(\.from) == [large.id, small.id])
         try #require(plan.transfers[1].share < 0.003)

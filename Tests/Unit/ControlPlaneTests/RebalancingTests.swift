@@ -89,7 +89,7 @@ private struct Mover {
         let leaver = mover.topology.members[Int(seed) % count]
         let share = try #require(try mover.loads()[leaver.name]) / Double(count)
         mover.operatorOverrides = mover.operatorOverrides.after(
-            .drain(.init(leaver.id, life: leaver.incarnation)))
+            .drain(.init(leaver.id, bootID: leaver.bootID)))
         try mover.settle()
         #expect(!mover.topology.owns(leaver.id))
         #expect(mover.moved <= share * 1.1, "\(mover.moved) of at least \(share)")
@@ -193,7 +193,7 @@ private struct Mover {
         #expect(Rebalancing(mover.topology).next(part: 1, drainsOnly: true) { _ in true } == nil)
         let first = try #require(mover.topology.members.last)
         let operatorOverrides = mover.operatorOverrides.after(
-            .drain(.init(first.id, life: first.incarnation)))
+            .drain(.init(first.id, bootID: first.bootID)))
         let drained = Rebalancing(mover.topology, operatorOverrides)
         #expect(drained.next(part: 1, drainsOnly: true) { _ in true } != nil)
 
@@ -203,19 +203,19 @@ private struct Mover {
             scheduler.note(command, patience: .seconds(30), at: now)
             return scheduler.returnEnd == now.advanced(by: .seconds(30))
         }
-        #expect(waits(after: .remove(first.id, life: 1, .died)))
+        #expect(waits(after: .remove(first.id, bootID: 1, .died)))
         #expect(waits(after: .renew), "nothing has come of it yet")
         #expect(!waits(after: .admit(first)))
-        #expect(waits(after: .remove(first.id, life: 1, .leaseless)))
-        #expect(!waits(after: .remove(first.id, life: 1, .forgotten)))
-        #expect(!waits(after: .remove(first.id, life: 1, .left)))
+        #expect(waits(after: .remove(first.id, bootID: 1, .leaseless)))
+        #expect(!waits(after: .remove(first.id, bootID: 1, .forgotten)))
+        #expect(!waits(after: .remove(first.id, bootID: 1, .left)))
     }
 
     @Test func handOffsTakeAboutASecond() throws {
         var mover = try Mover(3)
         let plan = Rebalancing(
             mover.topology,
-            mover.operatorOverrides.after(.drain(.init(mover.topology.members[0].id, life: 1))))
+            mover.operatorOverrides.after(.drain(.init(mover.topology.members[0].id, bootID: 1))))
         guard
             case .beginHandOff(let arcs, let from, let to, _)? =
                 plan.next(part: 0.01, { _ in true })
@@ -241,7 +241,7 @@ private struct Mover {
         let founders = (0..<2).map { member("n\($0)") }
         let topology = try Topology(founding: founders, ring: RingSettings(.range, splits: splits))
         let operatorOverrides = OperatorOverrides().after(
-            .drain(.init(topology.members[0].id, life: 1)))
+            .drain(.init(topology.members[0].id, bootID: 1)))
         let next = Rebalancing(topology, operatorOverrides).next(part: 1, { _ in true })
         let command = try #require(next)
         guard case .beginHandOff(let arcs, _, _, _) = command else { return #expect(Bool(false)) }
@@ -267,7 +267,7 @@ private struct Mover {
         var operatorOverrides = OperatorOverrides()
         for member in mover.topology.members {
             operatorOverrides = operatorOverrides.after(
-                .drain(.init(member.id, life: member.incarnation)))
+                .drain(.init(member.id, bootID: member.bootID)))
         }
         #expect(Rebalancing(mover.topology, operatorOverrides).isDone)
     }
@@ -300,11 +300,12 @@ private struct Mover {
         #expect(operatorOverrides.apply(.pause) == nil && operatorOverrides.isPaused)
         #expect(operatorOverrides.apply(.pause) == .outdated)
         #expect(operatorOverrides.apply(.resume) == nil && !operatorOverrides.isPaused)
-        #expect(operatorOverrides.apply(.drain(.init(a, life: 2))) == nil)
+        #expect(operatorOverrides.apply(.drain(.init(a, bootID: 2))) == nil)
         #expect(
-            operatorOverrides.isDraining(a, life: 2) && !operatorOverrides.isDraining(a, life: 3))
+            operatorOverrides.isDraining(a, bootID: 2)
+                && !operatorOverrides.isDraining(a, bootID: 3))
         #expect(
-            operatorOverrides.apply(.keep(a)) == nil && !operatorOverrides.isDraining(a, life: 2))
+            operatorOverrides.apply(.keep(a)) == nil && !operatorOverrides.isDraining(a, bootID: 2))
         #expect(operatorOverrides.apply(.keep(a)) == .outdated)
         #expect(operatorOverrides.apply(.weigh(.init(a, 101))) == .impossible)
         #expect(
@@ -327,13 +328,13 @@ private struct Mover {
         var state = try CoordinatorState(founding: 5, member("a"), RingSettings())
         let epoch = try #require(state.topology?.epoch)
         for change: OperatorOverrides.Change in [
-            .pause, .drain(.init(a, life: 1)), .weigh(.init(a, 3)),
+            .pause, .drain(.init(a, bootID: 1)), .weigh(.init(a, 3)),
         ] {
             #expect(state.apply(.steer(change)) == .changed(epoch: epoch), "it makes no table")
         }
         #expect(try CoordinatorState(snapshot: state.protobuf) == state)
         // A later process of that name is not drained.
-        #expect(state.apply(.join(member("a", life: 2))) != .unchanged(.outdated))
+        #expect(state.apply(.join(member("a", bootID: 2))) != .unchanged(.outdated))
         #expect(
             state.operatorOverrides.drains.isEmpty && state.operatorOverrides.weight(of: a) == 3)
     }

@@ -6,20 +6,20 @@ import Testing
 /// Tests the installation of tables on a node's loops and shards.
 @Suite struct TableInstallerTests {
     private let own = Member.id(ofName: "one")
-    private let tables: [TableNews]
+    private let tables: [TableUpdate]
     private var installer = TableInstaller()
 
     init() throws {
         let member = Member(
-            name: "one", incarnation: 1, weight: 1, zone: "",
+            name: "one", bootID: 1, weight: 1, zone: "",
             client: NodeAddress(host: "one", port: 1), peer: NodeAddress(host: "one", port: 2))
         var tables = [try Topology(founding: [member])]
         while tables.count < 4 { tables.append(try tables[tables.count - 1].renewed()) }
-        self.tables = tables.map { TableNews($0) }
+        self.tables = tables.map { TableUpdate($0) }
     }
 
     /// Goes through all steps with the table that the loops were told of.
-    private mutating func finish() -> TableNews? {
+    private mutating func finish() -> TableUpdate? {
         _ = installer.loopsFollow(of: own, hasFlushedCopies: false)
         _ = installer.copiesHaveEnded()
         return installer.shardsFollow()?.next
@@ -63,7 +63,7 @@ import Testing
     }
 
     /// Goes through all steps with a table; returns true if copies had to end.
-    private mutating func install(_ news: TableNews, hasFlushedCopies: Bool = false) -> Bool {
+    private mutating func install(_ news: TableUpdate, hasFlushedCopies: Bool = false) -> Bool {
         _ = installer.add(news)
         let mustRecall = installer.loopsFollow(of: own, hasFlushedCopies: hasFlushedCopies)
         _ = installer.copiesHaveEnded()
@@ -79,7 +79,7 @@ import Testing
         #expect(isSpared && !installer.isBusy)
         let endsWithFlushes = install(tables[0], hasFlushedCopies: true)
         #expect(endsWithFlushes)
-        let endsWithItems = install(TableNews(try tables[0].topology.flushed()))
+        let endsWithItems = install(TableUpdate(try tables[0].topology.flushed()))
         #expect(endsWithItems, "everything stored before is void")
     }
 }

@@ -8,10 +8,10 @@ import Testing
 
 /// A member that listens on its own name.
 func member(
-    _ name: String, weight: Int = 1, life: UInt64 = 1, zone: String = ""
+    _ name: String, weight: Int = 1, bootID: UInt64 = 1, zone: String = ""
 ) -> Member {
     Member(
-        name: name, incarnation: life, weight: weight, zone: zone,
+        name: name, bootID: bootID, weight: weight, zone: zone,
         client: NodeAddress(host: name, port: 11_211), peer: NodeAddress(host: name, port: 21_211))
 }
 
@@ -58,7 +58,7 @@ struct TestNodes: CustomTestStringConvertible {
     var writesLater = false
     /// The time that loops take to install a new table.
     var installMilliseconds = 0
-    private var installations: [(due: Instant, name: String, TableNews)] = []
+    private var installations: [(due: Instant, name: String, TableUpdate)] = []
     /// Nodes that request leases in the format that predates prefix flushes.
     var formers: Set<String> = []
     /// The contents of the disks; a node that starts without a disk has none.
@@ -68,16 +68,16 @@ struct TestNodes: CustomTestStringConvertible {
     static let millisecond: Int64 = 1_000_000
 
     mutating func start(
-        _ name: String, _ start: Start, weight: Int = 1, life: UInt64 = 1, hasDisk: Bool = true,
+        _ name: String, _ start: Start, weight: Int = 1, bootID: UInt64 = 1, hasDisk: Bool = true,
         cluster: UInt64 = 0, heirOf: UInt64 = 0, isNear: Bool = false
     ) throws {
         seed += 1
         let disk = hasDisk ? disks[name] ?? RaftInstance.PersistedState() : nil
         disks[name] = disk
-        var identity = Identity(name: name, cluster: cluster, life: life)
+        var identity = Identity(name: name, cluster: cluster, bootID: bootID)
         if hasDisk { identity.isVoteVoid = identities[name]?.isVoteVoid ?? false }
         var effects: [ControlPlaneInstance.Effect] = []
-        var member = member(name, weight: weight, life: life, zone: zone(name))
+        var member = member(name, weight: weight, bootID: bootID, zone: zone(name))
         member.heirOf = heirOf
         member.isNear = isNear
         let instance = try ControlPlaneInstance(
@@ -111,7 +111,7 @@ struct TestNodes: CustomTestStringConvertible {
     /// Restores the disk of a founder that ended after it wrote the state of its cluster and before
     /// its own.
     mutating func forgetFounding(_ name: String) {
-        var identity = Identity(name: name, cluster: 0, life: 1)
+        var identity = Identity(name: name, cluster: 0, bootID: 1)
         identity.isVoteVoid = true
         identities[name] = identity
     }
@@ -145,8 +145,8 @@ struct TestNodes: CustomTestStringConvertible {
             !isolated.contains(letter.from), !drops(letter.3)
         else { return }
         // As it comes from the wire.
-        let isFormer = formers.contains(letter.from)
-        let bytes = isFormer ? letter.3.formerProtobuf : letter.3.protobuf
+        let usesOldFormat = formers.contains(letter.from)
+        let bytes = usesOldFormat ? letter.3.formerProtobuf : letter.3.protobuf
         guard let message = try? Message(protobuf: bytes) else { return }
         step(.received(message, from: SWIMInstance.Address("\(letter.from):21211")), on: letter.to)
     }
@@ -195,7 +195,7 @@ struct TestNodes: CustomTestStringConvertible {
         }
     }
 
-    private mutating func install(_ news: TableNews, on name: String) {
+    private mutating func install(_ news: TableUpdate, on name: String) {
         if nodes[name]?.installed?.epoch != news.topology.epoch { nodes[name]?.installations += 1 }
         nodes[name]?.installed = news.topology
         nodes[name]?.flushes = news.flushes
@@ -231,11 +231,11 @@ extension Message {
         guard case .leaseRequest(let request) = body else { return protobuf }
         var writer = ProtobufWriter(capacity: 64)
         writer.fixed64(sender.value, field: 1)
-        writer.varint(life, field: 2)
+        writer.varint(bootID, field: 2)
         writer.fixed64(cluster, field: 3)
         writer.message(field: 6) { inner in
             inner.fixed64(UInt64(bitPattern: request.clock), field: 1)
-            inner.varint(request.life, field: 2)
+            inner.varint(request.bootID, field: 2)
             inner.varint(request.installedEpoch, field: 3)
             inner.varint(request.settledEpoch, field: 4)
             inner.bool(request.mayVote, field: 5)

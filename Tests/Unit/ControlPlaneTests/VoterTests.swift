@@ -171,7 +171,7 @@ import Testing
             lastIndex: raft.commitIndex + 100, lastTerm: raft.term, isTransfer: true)
         for (receiver, gain) in [(leader, UInt64(0)), (others[0], 3)] {
             let message = Message(
-                sender: Member.id(ofName: others[1]), life: 1,
+                sender: Member.id(ofName: others[1]), bootID: 1,
                 cluster: cluster[leader].instance.identity.cluster,
                 receiver: Member.id(ofName: receiver),
                 body: .raft(
@@ -197,7 +197,7 @@ import Testing
         let request = RaftInstance.VoteRequest(
             lastIndex: raft.commitIndex + 100, lastTerm: raft.term, isTransfer: true)
         let message = Message(
-            sender: Member.id(ofName: candidate), life: 1,
+            sender: Member.id(ofName: candidate), bootID: 1,
             cluster: cluster[leader].instance.identity.cluster,
             body: .raft(RaftInstance.Message(term: raft.term + 3, body: .voteRequest(request))))
         let address = SWIMInstance.Address("\(candidate):21211")

@@ -42,7 +42,7 @@ struct FencedWriteTests {
 
     @Test func beyondItsBoundTheMemoryErrsOnTheSafeSide() {
         var memory = FenceMemory()
-        for number in 1...UInt64(FenceMemory.limit) + 1 { memory.note(number, number) }
+        for number in 1...UInt64(FenceMemory.limit) + 1 { memory.record(number, number) }
         #expect(memory.count <= FenceMemory.limit / 2 + 1)
         #expect(memory.floor > 0)
         #expect(memory.highest(1, isOnItem: false) >= 1, "a forgotten key may have seen it")

@@ -193,7 +193,7 @@ import Testing
         #expect(!leases.isOver(KeyHash(value: 8), token: 8, at: later(10)))
         let endings = leases.takeEndings()
         #expect(endings == [.init(hash: hash, loops: 8)])
-        #expect(!leases.hasNews)
+        #expect(!leases.hasPendingEvents)
         // The next winner gets no more time than the first, because no filler was slow.
         leases.grant(hash, token: 9, milliseconds: 0, until: .never, at: later(11))
         #expect(!leases.isOver(hash, token: 9, at: later(2_010)))

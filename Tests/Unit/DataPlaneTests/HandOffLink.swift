@@ -74,7 +74,7 @@ final class HandOffLink {
             return nil
         }
         if header.kind == .changes {
-            warmReturn.take(header, span)
+            warmReturn.mergeChanges(header, span)
             return header.answer(.notReady)
         }
         if header.kind == .open {

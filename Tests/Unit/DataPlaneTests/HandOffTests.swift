@@ -324,7 +324,7 @@ import Testing
             Issue.record("the source has not said its last word")
             return
         }
-        let countsFirst = link.target.shard.counts(lastWord)
+        let countsFirst = link.target.shard.isCurrentAttempt(lastWord)
         #expect(countsFirst)
         // The next attempt begins before the old link's messages come.
         link.advance(seconds: 0.01)
@@ -332,7 +332,7 @@ import Testing
         link.receive()
         for message in late { _ = link.take(message) }
         #expect(link.target.picture(of: key)?.value == Array("a".utf8))
-        let countsLater = link.target.shard.counts(lastWord)
+        let countsLater = link.target.shard.isCurrentAttempt(lastWord)
         #expect(!countsLater)
         link.finish()
         #expect(link.target.picture(of: key)?.value == Array("b".utf8))

@@ -201,11 +201,11 @@ import Testing
     func endedHoldersLeave() {
         let harness = ShardHarness()
         _ = harness.run("set k 0 0 1\r\nx\r\n")
-        var sessions = ReadSessions(life: 1, at: Instant(nanoseconds: 0))
+        var sessions = ReadSessions(bootID: 1, at: Instant(nanoseconds: 0))
         for _ in 0..<10 {
             harness.advance(seconds: 1)
             let grant = sessions.renew(
-                ShardHarness.holder, life: 1, session: 0, at: harness.now.instant,
+                ShardHarness.holder, bootID: 1, session: 0, at: harness.now.instant,
                 serveUntil: Instant(nanoseconds: .max / 2))
             let session = grant?.session ?? 0
             #expect(harness.answerFetch("k", sessions, session: session) != nil)

@@ -13,9 +13,9 @@ extension ShardHarness {
 
     /// Returns sessions in which the holder has the first session, starting at the harness's time.
     func sessions() -> (sessions: ReadSessions, session: UInt64) {
-        var sessions = ReadSessions(life: 1, at: Instant(nanoseconds: 0))
+        var sessions = ReadSessions(bootID: 1, at: Instant(nanoseconds: 0))
         let grant = sessions.renew(
-            Self.holder, life: 1, session: 0, at: now.instant,
+            Self.holder, bootID: 1, session: 0, at: now.instant,
             serveUntil: Instant(nanoseconds: .max / 2))
         return (sessions, grant?.session ?? 0)
     }

@@ -78,7 +78,7 @@ private final class TestPool: Sendable {
     }
 
     /// Opens the memory left by a previous store.
-    func reopen() -> Remains {
+    func reopen() -> InheritedSegments {
         let (infos, end) = (memory.addresses.infos, memory.slots + 1)
         return pool.withLock { $0.reopen(infos: infos, slotEnd: end)[0] }
     }
@@ -113,8 +113,8 @@ final class ShardHarness {
     private var parser: RequestParser
     /// True if node-to-node commands are accepted.
     var takesLinesOfNodes: Bool {
-        get { parser.limits.areOfNodes }
-        set { parser.limits.areOfNodes = newValue }
+        get { parser.limits.isForPeers }
+        set { parser.limits.isForPeers = newValue }
     }
 
     convenience init(

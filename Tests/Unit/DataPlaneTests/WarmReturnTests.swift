@@ -158,17 +158,17 @@ import Testing
     @Test func changesAreNotedOnlyWhileThatIsOfUse() {
         var memory = ChangeMemory()
         memory.filterBits = 1 << 10
-        memory.note(KeyHash(value: 1))
+        memory.record(KeyHash(value: 1))
         #expect(memory.keys(since: 9) == nil && !memory.isActive)
         memory.begin(since: 9)
-        memory.note(KeyHash(value: 1))
+        memory.record(KeyHash(value: 1))
         #expect(memory.keys(since: 8) == nil, "it knows nothing of what was before")
         #expect(memory.keys(since: 9)?.contains(KeyHash(value: 1)) == true)
         // Losing another node keeps the changes recorded so far.
         memory.begin(since: 12)
         #expect(memory.keys(since: 9)?.count == 1)
         for value in 0..<600 as Range<UInt64> {
-            memory.note(KeyHash(value: value &* 0x9E37_79B9_7F4A_7C15))
+            memory.record(KeyHash(value: value &* 0x9E37_79B9_7F4A_7C15))
         }
         #expect(memory.keys(since: 12) == nil && !memory.isActive, "it is full")
         memory.begin(since: 12)

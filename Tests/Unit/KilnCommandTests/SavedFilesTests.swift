@@ -62,7 +62,7 @@ import Testing
                 ("bob", "se:cret\r"), ("bob", "se"),
             ]
             return logins.map { name, password in
-                if case .admitted = accounts.judge(Array(name.utf8), Array(password.utf8)) {
+                if case .admitted = accounts.checkQuickly(Array(name.utf8), Array(password.utf8)) {
                     "in"
                 } else {
                     "out"

@@ -110,7 +110,7 @@ import Testing
         #expect(read(0, at: .max)?.contains("long after") == true)
         #expect(read(last, at: .max) == nil)
         for number in 0..<40 {
-            history.note(KeyHistory.Event(client: number, text: "", start: 0, end: 0))
+            history.record(KeyHistory.Event(client: number, text: "", start: 0, end: 0))
         }
         #expect(history.events.map(\.client) == Array(16..<40))
     }

@@ -11,7 +11,7 @@ import Testing
     init() throws {
         let members = [("a", 1), ("b", 0), ("c", 3)].enumerated().map { index, facts in
             Member(
-                name: facts.0, incarnation: 1, weight: facts.1, zone: "",
+                name: facts.0, bootID: 1, weight: facts.1, zone: "",
                 client: NodeAddress(host: "10.0.0.\(index)", port: 11_211),
                 peer: NodeAddress(host: "10.0.0.\(index)", port: 1))
         }

@@ -12,7 +12,7 @@ import Testing
         while let rate = walk.next, steps < MaximumSearch.stepLimit {
             steps += 1
             if rate <= capacity { best = max(best, rate) }
-            walk.note(isMet: rate <= capacity)
+            walk.record(isMet: rate <= capacity)
         }
         return (best, steps)
     }

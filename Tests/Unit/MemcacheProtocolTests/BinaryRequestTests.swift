@@ -130,7 +130,7 @@ struct BinaryRequestTests {
         #expect(!parsed.head.isQuiet && parsed.head.opaque == 0x0102_FEFF)
         // Another node parses the text as the same command, but clients may not send that text.
         var limits = ProtocolLimits()
-        limits.areOfNodes = true
+        limits.isForPeers = true
         #expect(Parsed(text, limits: limits).status == .complete)
         #expect((Parsed(text).status == .complete) == text.starts(with: "g"))
         // Older releases support the other commands.

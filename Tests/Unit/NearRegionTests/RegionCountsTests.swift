@@ -14,10 +14,10 @@ import Testing
         var counts = RegionCounts(writing: UInt(bitPattern: region.counts))
         var taken: [UInt64] = []
         for hash in 1...5 as ClosedRange<UInt64> { put(hash, into: region.counts) }
-        #expect(counts.take(limit: 100) { taken.append($0.value) } == 5)
+        #expect(counts.consumeSamples(limit: 100) { taken.append($0.value) } == 5)
         put(6, into: region.counts)
-        #expect(counts.take(limit: 100) { taken.append($0.value) } == 1)
-        #expect(counts.take(limit: 100) { taken.append($0.value) } == 0)
+        #expect(counts.consumeSamples(limit: 100) { taken.append($0.value) } == 1)
+        #expect(counts.consumeSamples(limit: 100) { taken.append($0.value) } == 0)
         #expect(taken == [1, 2, 3, 4, 5, 6])
     }
 
@@ -26,7 +26,8 @@ import Testing
         var counts = RegionCounts(writing: UInt(bitPattern: region.counts))
         for hash in 1...100_000 as ClosedRange<UInt64> { put(hash, into: region.counts) }
         var taken: [UInt64] = []
-        #expect(counts.take(limit: 3) { taken.append($0.value) } == RegionCounts.ringCount)
+        #expect(
+            counts.consumeSamples(limit: 3) { taken.append($0.value) } == RegionCounts.ringCount)
         #expect(taken == [99_998, 99_999, 100_000])
     }
 
@@ -36,11 +37,11 @@ import Testing
         let region = TestRegion()
         var counts = RegionCounts(writing: UInt(bitPattern: region.counts))
         put(1, into: region.counts)
-        _ = counts.take(limit: 1) { _ in }
+        _ = counts.consumeSamples(limit: 1) { _ in }
         near_store_relaxed(region.counts + Int(NEAR_COUNTS_TAIL), tail)
         near_store_relaxed(region.counts + Int(NEAR_COUNTS_PERIOD), .max)
         var calls = 0
-        #expect(counts.take(limit: 1_000) { _ in calls += 1 } <= RegionCounts.ringCount)
+        #expect(counts.consumeSamples(limit: 1_000) { _ in calls += 1 } <= RegionCounts.ringCount)
         #expect(calls <= 1_000)
         #expect(counts.period == 1)
     }

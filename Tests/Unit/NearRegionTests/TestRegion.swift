@@ -27,7 +27,8 @@ final class TestRegion {
         counts = .allocate(byteCount: shape.countsBytes, alignment: 4_096)
         counts.initializeMemory(as: UInt8.self, repeating: 0, count: shape.countsBytes)
         header = RegionHeader(
-            writing: UInt(bitPattern: region), shape, life: 7, secret: Self.secret, timeNamespace: 9
+            writing: UInt(bitPattern: region), shape, bootID: 7, secret: Self.secret,
+            timeNamespace: 9
         )
         parts = []
         for number in 0..<shape.parts {

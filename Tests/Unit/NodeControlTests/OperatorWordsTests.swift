@@ -7,10 +7,10 @@ import Testing
 
 @Suite struct OperatorWordsTests {
     private static func member(
-        weight: Int = 1, life: UInt64 = 1, port: Int = 11_211, zone: String = ""
+        weight: Int = 1, bootID: UInt64 = 1, port: Int = 11_211, zone: String = ""
     ) -> Member {
         Member(
-            name: "n1", incarnation: life, weight: weight, zone: zone,
+            name: "n1", bootID: bootID, weight: weight, zone: zone,
             client: NodeAddress(host: "a", port: port), peer: NodeAddress(host: "a", port: 21_211))
     }
 
@@ -25,7 +25,7 @@ import Testing
             Self.member(weight: 0).change(from: before, isDrained: true)
                 == "n1 is drained and owns no keys")
         #expect(
-            Self.member(life: 2, port: 5).change(from: before, isDrained: false)
+            Self.member(bootID: 2, port: 5).change(from: before, isDrained: false)
                 == "n1 has restarted, serves clients at a:5 now")
         #expect(
             Self.member(zone: "b").change(from: before, isDrained: false)
@@ -113,12 +113,12 @@ import Testing
             // Two causes that take turns.
             let cause = second % 2 == 0 ? "a" : "b"
             let now = Instant(nanoseconds: Int64(second) * 1_000_000_000)
-            if report.isNews(cause, at: now) { told.append(second) }
+            if report.shouldLog(cause, at: now) { told.append(second) }
         }
         #expect(told == [3, 4, 7, 12, 21, 38, 71, 131, 191])
         var steady = StartReport(at: Instant(nanoseconds: 0))
         let times = (0..<200).filter { second in
-            steady.isNews("a", at: Instant(nanoseconds: Int64(second) * 1_000_000_000))
+            steady.shouldLog("a", at: Instant(nanoseconds: Int64(second) * 1_000_000_000))
         }
         #expect(times == [3, 63, 123, 183])
     }

@@ -12,7 +12,7 @@ import Testing
         mutating func add(_ text: String, _ count: Int = 1, at second: Int) -> Int {
             var logged = 0
             for offset in 0..<count
-            where lines.isNews(text, isWarning: true, at: Self.moment(second + offset)) {
+            where lines.shouldLog(text, isWarning: true, at: Self.moment(second + offset)) {
                 logged += 1
             }
             return logged

@@ -10,12 +10,12 @@ struct ClusterKeyringTests {
 
     /// A ring whose file holds these lines.
     private func ring(
-        _ name: String, _ lines: String..., isFormer: Bool = false
+        _ name: String, _ lines: String..., usesOldFormat: Bool = false
     ) throws -> ClusterKeyring {
         let path = "/tmp/kiln-keyring-\(getpid())-\(name)"
         defer { unlink(path) }
         try #require(write(lines.joined(separator: "\n"), to: path))
-        return try ClusterKeyring(file: path, name: name, life: 1, isFormer: isFormer)
+        return try ClusterKeyring(file: path, name: name, bootID: 1, usesOldFormat: usesOldFormat)
     }
 
     private func write(_ text: String, to path: String) -> Bool {
@@ -37,14 +37,14 @@ struct ClusterKeyringTests {
     }
 
     @Test(arguments: [false, true])
-    func aMessageIsOpenedOnce(underKeysOfLives isNewer: Bool) throws {
+    func aMessageIsOpenedOnce(withProcessKeys isNewer: Bool) throws {
         let (sender, receiver) = (try ring("e", Self.old), try ring("f", Self.old))
         if isNewer {
             let greeting = receiver.seal([], .datagram, to: "sender")
             #expect(sender.open(greeting[...], .datagram, from: "receiver") == [])
         }
         let messages = (0..<200).map { sender.seal([UInt8($0)], .datagram, to: "receiver") }
-        #expect(messages.allSatisfy { ($0[0] == LifeMessage.mark) == isNewer })
+        #expect(messages.allSatisfy { ($0[0] == SaltedMessage.mark) == isNewer })
         for message in messages.reversed() {
             #expect(receiver.open(message[...], .stream) == nil, "it went another way")
             #expect(receiver.open(message[...], .datagram) != nil, "they may overtake each other")
@@ -54,7 +54,7 @@ struct ClusterKeyringTests {
 
     @Test func aFormerReleaseIsUnderstoodWhereANewerOneWas() throws {
         let (node, newer) = (try ring("k", Self.old), try ring("l", Self.old))
-        let former = try ring("m", Self.old, isFormer: true)
+        let former = try ring("m", Self.old, usesOldFormat: true)
         let greeting = newer.seal([], .datagram, to: "node")
         #expect(node.open(greeting[...], .datagram, from: "place") == [])
         let sealed = node.seal([1], .stream, to: "place")
@@ -65,10 +65,10 @@ struct ClusterKeyringTests {
         #expect(former.open(again[...], .stream) == [1])
     }
 
-    @Test("two nodes use keys of their lives as soon as both have heard the other")
-    func keysOfLivesAreAgreedOn() throws {
+    @Test("two nodes use per-process keys as soon as both have heard the other")
+    func processKeysAreAgreedOn() throws {
         let (one, other) = (try ring("g", Self.old), try ring("h", Self.new, Self.old))
-        func isNewer(_ message: [UInt8]) -> Bool { message[0] == LifeMessage.mark }
+        func isNewer(_ message: [UInt8]) -> Bool { message[0] == SaltedMessage.mark }
         let first = one.seal([1], .datagram, to: "other")
         #expect(!isNewer(first))
         #expect(other.open(first[...], .datagram, from: "one") == [1])
@@ -93,7 +93,7 @@ struct ClusterKeyringTests {
     @Test("a node of the former release is spoken to in its form, also after a step back")
     func formerNodesAreUnderstood() throws {
         let (newer, former) = (
-            try ring("j", Self.old), try ring("k", Self.old, isFormer: true)
+            try ring("j", Self.old), try ring("k", Self.old, usesOldFormat: true)
         )
         for number in UInt8(1)...3 {
             let question = newer.seal([number], .datagram, to: "k")
@@ -114,7 +114,7 @@ struct ClusterKeyringTests {
     }
 
     @Test func aSaltHasALimit() {
-        var salt = LifeSalt(sealed: LifeSalt.messageLimit - 1)
+        var salt = ProcessSalt(sealed: ProcessSalt.messageLimit - 1)
         let bytes = salt.bytes
         #expect(salt.nextNumber() == 1 << 32)
         #expect(salt.bytes == bytes)
@@ -142,7 +142,7 @@ struct ClusterKeyringTests {
             (3, true), (1_026, true), (3, false), (far, true), (1_026, false), (far - 1_023, true),
         ]
         for (index, one) in cases.enumerated() {
-            let isTaken = window.take(one.number)
+            let isTaken = window.accept(one.number)
             #expect(isTaken == one.isNew, "case \(index): \(one.number)")
         }
     }

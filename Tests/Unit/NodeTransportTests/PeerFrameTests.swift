@@ -48,7 +48,7 @@ import Testing
 
     @Test func aGreetingReadsBackAndNothingElseIsOne() {
         let greeting = PeerGreeting(
-            cluster: 7, life: .max, purpose: .control, nonce: Array(1...16), name: "north-1")
+            cluster: 7, bootID: .max, purpose: .control, nonce: Array(1...16), name: "north-1")
         let bytes = greeting.encoded
         #expect(bytes.withUnsafeBytes { PeerGreeting($0) } == greeting)
         #expect(bytes.prefix(41).withUnsafeBytes { PeerGreeting($0) } == nil, "no name")
@@ -66,7 +66,7 @@ import Testing
         let key = try #require(ClusterKey(Array(repeating: 7, count: 32)))
         let other = try #require(ClusterKey(Array(repeating: 8, count: 32)))
         let greeting = PeerGreeting(
-            cluster: 1, life: 2, purpose: .data, nonce: Array(1...16), name: "n")
+            cluster: 1, bootID: 2, purpose: .data, nonce: Array(1...16), name: "n")
         let nonce = SecureRandom.bytes(PeerGreeting.nonceBytes)
         let challenge = PeerChallenge.make(greeting, key, nonce: nonce)
         func proof(_ challenge: [UInt8], _ key: ClusterKey) -> [UInt8]? {

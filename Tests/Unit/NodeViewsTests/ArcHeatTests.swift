@@ -16,7 +16,7 @@ import Testing
     init() throws {
         let members = ["one", "two", "three"].map { name in
             Member(
-                name: name, incarnation: 1, weight: 1, zone: "",
+                name: name, bootID: 1, weight: 1, zone: "",
                 client: NodeAddress(host: name, port: 1), peer: NodeAddress(host: name, port: 2))
         }
         topology = try Topology(founding: members)

@@ -17,7 +17,7 @@ import Testing
     init() throws {
         let members = ["one", "two", "three"].map { name in
             Member(
-                name: name, incarnation: 1, weight: 1, zone: "",
+                name: name, bootID: 1, weight: 1, zone: "",
                 client: NodeAddress(host: name, port: 1), peer: NodeAddress(host: name, port: 2))
         }
         topology = try Topology(founding: members)
@@ -254,7 +254,7 @@ import Testing
         }
     }
 
-    @Test("an end of hot keys is announced, and so are none at the start: of an earlier life's")
+    @Test("an end of hot keys is announced, and so are none at the start: of an earlier process's")
     mutating func announcesTheEnd() throws {
         let key = try key(of: own)
         #expect(try announce(key, share: 0)?.isEmpty == true)

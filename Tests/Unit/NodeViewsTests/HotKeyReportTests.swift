@@ -138,7 +138,7 @@ import Testing
     func waits() {
         var gatherings = ScatterGather()
         let start = Instant(nanoseconds: 1_000)
-        let end = Instant(nanoseconds: 1_000 + ScatterGather.patienceNanoseconds)
+        let end = Instant(nanoseconds: 1_000 + ScatterGather.timeoutNanoseconds)
         let request = HotKeyRequest(.list(HotKeyQuestion()), loop: 0)
         let (first, second) = (gatherings.takeNumber(), gatherings.takeNumber())
         #expect(first != second && gatherings.deadline == nil)
@@ -149,12 +149,12 @@ import Testing
         }
         #expect(gatherings.deadline == end.nanoseconds)
         #expect(gatherings.takeFinished(at: start).isEmpty)
-        gatherings.take(.init(number: first), of: Self.two)
+        gatherings.recordReply(.init(number: first), of: Self.two)
         // Answers to another request, or from a node that was not asked, are ignored.
-        gatherings.take(.init(number: 99), of: Self.three)
-        gatherings.take(.init(number: first), of: NodeID(77))
+        gatherings.recordReply(.init(number: 99), of: Self.three)
+        gatherings.recordReply(.init(number: first), of: NodeID(77))
         #expect(gatherings.takeFinished(at: start).isEmpty)
-        gatherings.take(.init(number: first), of: Self.three)
+        gatherings.recordReply(.init(number: first), of: Self.three)
         #expect(gatherings.takeFinished(at: start).map { $0.accounts.count } == [3])
         let late = gatherings.takeFinished(at: end)
         #expect(late.map { $0.accounts.map { $0.account == nil } } == [[false, true, true]])

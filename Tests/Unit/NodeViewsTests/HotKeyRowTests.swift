@@ -95,7 +95,7 @@ import Testing
         var count = 0
         while board.nextQuestion() != nil { count += 1 }
         #expect(count == 128)
-        for number in 0..<UInt64(5_000) { board.take(.init(number: number), of: NodeID(1)) }
+        for number in 0..<UInt64(5_000) { board.enqueueReply(.init(number: number), of: NodeID(1)) }
         #expect(board.takeAccounts().count == 4_096 && board.takeAccounts().isEmpty)
     }
 

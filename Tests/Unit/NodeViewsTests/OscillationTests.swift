@@ -32,7 +32,7 @@ private struct Crowd {
     init(nodes: Int) throws {
         let list = (0..<nodes).map { number in
             Member(
-                name: "n\(number)", incarnation: 1, weight: 1, zone: "",
+                name: "n\(number)", bootID: 1, weight: 1, zone: "",
                 client: NodeAddress(host: "n\(number)", port: 1),
                 peer: NodeAddress(host: "n\(number)", port: 2))
         }

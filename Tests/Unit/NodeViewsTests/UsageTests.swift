@@ -17,15 +17,15 @@ import Testing
 
     private static func keys(_ names: [String], limit: Int = 64) -> SampledKeys {
         var keys = SampledKeys(limit: limit)
-        for name in names { bytes(name).withUnsafeBytes { keys.note($0) } }
+        for name in names { bytes(name).withUnsafeBytes { keys.offer($0) } }
         return keys
     }
 
     /// Returns a sample that covers some of a shard's buckets.
     private static func look(
         _ names: [String], ended: Int = 0, buckets: Int = 1, of allBuckets: Int = 1, items: Int
-    ) -> ShardLook {
-        ShardLook(
+    ) -> ShardScan {
+        ShardScan(
             found: names.map { (bytes($0), 100) }, met: names.count + ended, buckets: buckets,
             next: buckets % allBuckets, allBuckets: allBuckets, allItems: items)
     }
@@ -37,9 +37,9 @@ import Testing
     @Test("what is stored is told by the next part of the keys")
     func tellsParts() {
         let board = UsageBoard(shards: 2, delimiter: Self.colon, at: Self.time(0))
-        board.take(
+        board.add(
             Self.look(["u:1:a", "u:1:b", "u:2:a", "x"], items: 4), of: 0, at: Self.time(1))
-        board.take(Self.look(["u:2:b", "p:1"], items: 2), of: 1, at: Self.time(1))
+        board.add(Self.look(["u:2:b", "p:1"], items: 2), of: 1, at: Self.time(1))
         func told(_ prefix: String) -> [String] {
             board.usage(under: Self.bytes(prefix), at: Self.time(1)).map(Self.text)
         }
@@ -59,16 +59,16 @@ import Testing
             return sum
         }
         #expect(items() == 0)
-        sample.take(
+        sample.add(
             Self.look(["a", "b"], ended: 2, buckets: 2, of: 4, items: 8), limit: 9, at: Self.time(1)
         )
         #expect(items() == 4 && sample.next == 2)
-        sample.take(Self.look(["c", "d"], buckets: 2, of: 4, items: 6), limit: 9, at: Self.time(1))
+        sample.add(Self.look(["c", "d"], buckets: 2, of: 4, items: 6), limit: 9, at: Self.time(1))
         #expect(items() == 4)
         // The samples now cover one bucket too many, so the first sample is dropped.
-        sample.take(Self.look(["e"], buckets: 1, of: 4, items: 3), limit: 9, at: Self.time(1))
+        sample.add(Self.look(["e"], buckets: 1, of: 4, items: 3), limit: 9, at: Self.time(1))
         #expect(items() == 3)
-        sample.take(Self.look([], buckets: 1, of: 4, items: 0), limit: 9, at: Self.time(60))
+        sample.add(Self.look([], buckets: 1, of: 4, items: 0), limit: 9, at: Self.time(60))
         #expect(items() == 0, "looks of a minute ago count no more")
     }
 
@@ -77,7 +77,7 @@ import Testing
         var sample = ShardSample()
         for _ in 0..<5 {
             let names = (0..<10).map { "k\($0)" }
-            sample.take(Self.look(names, of: 100, items: 1_000), limit: 25, at: Self.time(1))
+            sample.add(Self.look(names, of: 100, items: 1_000), limit: 25, at: Self.time(1))
         }
         var count = 0
         sample.forEach { _, _, _ in count += 1 }
@@ -92,13 +92,13 @@ import Testing
             recent.forEach(at: Self.time(seconds)) { _, rate in sum += rate }
             return sum
         }
-        recent.note([[1], [2]], weight: 10, at: Self.time(1))
+        recent.record([[1], [2]], weight: 10, at: Self.time(1))
         #expect(rate(at: 2) == 10)
         #expect(abs(rate(at: 60) - 20.0 / 60) < 1e-9)
         #expect(rate(at: 62) == 0)
         for second in 100..<110 {
             let keys = Array(repeating: [UInt8(1)], count: RecentKeys.limit / 4)
-            recent.note(keys, weight: 1, at: Self.time(Int64(second)))
+            recent.record(keys, weight: 1, at: Self.time(Int64(second)))
         }
         // Four seconds are remembered, of which the first began three ago.
         #expect(abs(rate(at: 109) - Double(RecentKeys.limit) / 3) < 1)
@@ -107,16 +107,16 @@ import Testing
     @Test("events count for the prefixes that have a name, from then on")
     func countsNamed() {
         let board = UsageBoard(shards: 1, delimiter: Self.colon, at: Self.time(0))
-        board.note(.hit, Self.keys(["u:1"]), at: Self.time(1))
-        board.name([Self.bytes("u:"), Self.bytes("p:")])
-        board.note(.hit, Self.keys(["u:1", "u:2", "x"]), scale: 8, at: Self.time(1))
-        board.note(.miss, Self.keys(["u:1", "p:1"]), at: Self.time(1))
-        board.note(.eviction, Self.keys((0..<1_000).map { "p:\($0)" }), at: Self.time(1))
+        board.record(.hit, Self.keys(["u:1"]), at: Self.time(1))
+        board.setPrefixes([Self.bytes("u:"), Self.bytes("p:")])
+        board.record(.hit, Self.keys(["u:1", "u:2", "x"]), scale: 8, at: Self.time(1))
+        board.record(.miss, Self.keys(["u:1", "p:1"]), at: Self.time(1))
+        board.record(.eviction, Self.keys((0..<1_000).map { "p:\($0)" }), at: Self.time(1))
         func told() -> [[UInt64]] {
             board.named.map { counts in UsageBoard.Event.allCases.map { counts[$0] } }
         }
         #expect(told() == [[16, 1, 0], [0, 1, 1_000]])
-        board.name([Self.bytes("p:"), Self.bytes("q:")])
+        board.setPrefixes([Self.bytes("p:"), Self.bytes("q:")])
         #expect(told() == [[0, 1, 1_000], [0, 0, 0]], "who keeps the name keeps the count")
     }
 

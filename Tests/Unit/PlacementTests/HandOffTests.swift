@@ -61,7 +61,7 @@ import Testing
     @Test func eachStepIsMadeOnce() throws {
         let begun = try Self.begun()
         #expect(try begun.endingHandOff(3) == nil, "the source still owns the arcs")
-        #expect(try begun.beginningCold(3) == nil)
+        #expect(try begun.startingEmpty(3) == nil)
         #expect(try begun.switchingHandOff(2) == nil)
         let switched = try #require(try begun.switchingHandOff(3))
         #expect(try switched.switchingHandOff(3) == nil)
@@ -75,7 +75,7 @@ import Testing
 
     @Test func aTargetWithoutTheLastChangesBeginsWithNothing() throws {
         let switched = try #require(try Self.begun().switchingHandOff(3))
-        let cold = try #require(try switched.beginningCold(3))
+        let cold = try #require(try switched.startingEmpty(3))
         #expect(cold.handOffs.isEmpty)
         #expect(record(Self.within, cold).minVersion == Version(epoch: 5, counter: 0))
         #expect(record(Self.last, cold).epoch == 5 && record(Self.behind, cold).epoch == 1)
@@ -117,7 +117,7 @@ import Testing
         let list = members(["a", "b", "c"])
         for name in ["a", "b", "c"] {
             let rest = list.filter { $0.name != name }
-            let reborn = rest + [member(name, incarnation: 2)]
+            let reborn = rest + [member(name, bootID: 2)]
             let isNeeded = name != "c"
             #expect(try left(begun, rest) == (isNeeded ? 0 : 1))
             #expect(try left(begun, reborn) == (isNeeded ? 0 : 1))
@@ -168,11 +168,12 @@ import Testing
         #expect(error { _ in } == nil)
         #expect(
             error {
-                $0.phase = .switched; $0.sourceLife = 9
+                $0.phase = .switched; $0.sourceBootID = 9
             } == nil, "it may be gone")
         let wrong: [(inout HandOff) -> Void] = [
             { $0.id = 5 }, { $0.id = 0 }, { $0.arcs = [] }, { $0.target = $0.source },
-            { $0.arcs = [.keys(from: [], to: nil)] }, { $0.sourceLife = 9 }, { $0.targetLife = 9 },
+            { $0.arcs = [.keys(from: [], to: nil)] }, { $0.sourceBootID = 9 },
+            { $0.targetBootID = 9 },
             { $0.arcs = Array(repeating: Self.arc, count: HandOff.arcLimit + 1) },
         ]
         for change in wrong { #expect(error(change) != nil) }

@@ -16,10 +16,10 @@ func members(_ count: Int, prefix: String = "node-", zones: [String] = [""]) -> 
 
 /// A member that listens on its own name.
 func member(
-    _ name: String, weight: Int = 1, zone: String = "", incarnation: UInt64 = 1
+    _ name: String, weight: Int = 1, zone: String = "", bootID: UInt64 = 1
 ) -> Member {
     Member(
-        name: name, incarnation: incarnation, weight: weight, zone: zone,
+        name: name, bootID: bootID, weight: weight, zone: zone,
         client: NodeAddress(host: name, port: 11_211), peer: NodeAddress(host: name, port: 21_211))
 }
 

@@ -44,17 +44,17 @@ import Testing
             epoch: 9
             ring { kind: KIND_RANGE virtual_nodes: 7 splits: "m" }
             members {
-              id: 5 name: "a" incarnation: 2 weight: 3 zone: "z"
+              id: 5 name: "a" boot_id: 2 weight: 3 zone: "z"
               client { host: "c" port: 1 } peer { host: "p" port: 2 } http { host: "h" port: 3 }
               near: true heir_of: 1 protocol_version: 10
             }
             overrides { mark { boundary: "q" } owner: 5 replicas: 6 }
             records { mark { boundary: "" } epoch: 8 min_version: 4 }
-            told_addresses { member: 5 life: 2 address: "192.0.2.1" } client_list_number: 77
+            told_addresses { member: 5 boot_id: 2 address: "192.0.2.1" } client_list_number: 77
             """
         let bytes = try schema.encode(text, as: "Topology")
         var only = Member(
-            name: "a", id: NodeID(5), incarnation: 2, weight: 3, zone: "z",
+            name: "a", id: NodeID(5), bootID: 2, weight: 3, zone: "z",
             client: NodeAddress(host: "c", port: 1), peer: NodeAddress(host: "p", port: 2),
             http: NodeAddress(host: "h", port: 3))
         only.isNear = true
@@ -66,7 +66,7 @@ import Testing
                 Override(.boundary(Array("q".utf8)), owner: NodeID(5), replicas: [NodeID(6)])
             ],
             records: [ArcRecord(.boundary([]), epoch: 8, minVersion: Version(value: 4))],
-            toldAddresses: [ToldAddress(member: NodeID(5), life: 2, address: "192.0.2.1")],
+            toldAddresses: [ReportedAddress(member: NodeID(5), bootID: 2, address: "192.0.2.1")],
             clientListNumber: 77)
         #expect(try Topology(protobuf: bytes) == expected)
     }

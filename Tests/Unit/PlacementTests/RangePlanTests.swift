@@ -98,7 +98,7 @@ func rangesAreChosenWell() throws {
         let loads = (0..<count).map { _ in random.next() % 9 * (random.next() % 3) }
         var plan = try OverridePlan(topology, loads: loads)
         var owners = plan.pieces.map(\.owner)
-        var accounts = Accounts(members: topology.members, loads: plan.loads, .even)
+        var accounts = LoadLedger(members: topology.members, loads: plan.loads, .even)
         while let (fullest, emptiest) = accounts.extremes {
             let peaks = plan.pieces.indices.filter { owners[$0] == fullest }.map { index in
                 let load = plan.pieces[index].load

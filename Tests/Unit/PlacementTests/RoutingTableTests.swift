@@ -191,7 +191,7 @@ func ownTable() throws {
     let extended = table.extended(serveLeaseEnd: Instant(nanoseconds: 9))
     #expect(extended.serveLeaseEnd == Instant(nanoseconds: 9) && extended.slots == table.slots)
     let hot = try HotSet([HotSet.Key(KeyHash(value: 5), holders: [0, 2])])
-    #expect(table.advised(hot).hotSet.index(of: KeyHash(value: 5)) == 0)
+    #expect(table.withHotSet(hot).hotSet.index(of: KeyHash(value: 5)) == 0)
     #expect(table.hotSet.index(of: KeyHash(value: 5)) == nil)
 }
 

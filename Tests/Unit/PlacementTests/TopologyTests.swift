@@ -32,11 +32,11 @@ func changesOfOwner() throws {
     }
 }
 
-@Test("a node that comes back with a new incarnation does not inherit its own arcs")
-func newIncarnation() throws {
+@Test("a node that comes back with a new boot ID does not inherit its own arcs")
+func newBootID() throws {
     let founded = try Topology(founding: members(2))
     let restarted = try founded.changing(
-        members: [member("node-0", incarnation: 2), member("node-1")])
+        members: [member("node-0", bootID: 2), member("node-1")])
     let table = try restarted.table
     for number in 0..<500 {
         let route = table.route("\(number)")
@@ -85,7 +85,7 @@ func flushAndRenewal() throws {
     #expect(topology.losers(to: flushed) == [], "nobody has to stop serving anything")
 }
 
-@Test("who loses arcs by a change: those that owned what a newcomer has, or began another life")
+@Test("who loses arcs by a change: those that owned what a newcomer has, or restarted")
 func losers() throws {
     let topology = try Topology(founding: members(3))
     let ids = members(3).map(\.id).sorted()
@@ -94,7 +94,7 @@ func losers() throws {
     let left = try joined.changing(members: members(3))
     #expect(joined.losers(to: left) == [id("node-3")])
     var again = members(3)
-    again[1].incarnation = 2
+    again[1].bootID = 2
     #expect(try topology.losers(to: topology.changing(members: again)) == [id("node-1")])
     #expect(topology.losers(to: topology) == [])
 }
@@ -145,7 +145,7 @@ func replicatesWhatWasCut() throws {
     #expect(none.overrides == split.overrides)
 }
 
-@Test("who loses an arc, is another life, or whose items are void does not keep all")
+@Test("who loses an arc, has restarted, or whose items are void does not keep all")
 func keepsAll() throws {
     let topology = try Topology(founding: members(3))
     let node = id("node-1")
@@ -160,7 +160,7 @@ func keepsAll() throws {
     #expect(!topology.keepsAll(of: node, in: back))
     #expect(lost.keepsAll(of: node, in: back))
     var again = members(3)
-    again[1].incarnation = 2
+    again[1].bootID = 2
     #expect(try !topology.keepsAll(of: node, in: topology.changing(members: again)))
     #expect(try topology.keepsAll(of: id("node-0"), in: topology.changing(members: again)))
 }

@@ -10,7 +10,7 @@ import Testing
         var list = members(3, zones: ["x", "", "y"]) + [member("router", weight: 0)]
         list[0].http = NodeAddress(host: "::1", port: 31_211)
         list[1].id = NodeID(0)
-        list[1].incarnation = .max
+        list[1].bootID = .max
         let ring = RingSettings(virtualNodes: 3)
         let overrides = [
             Override(.position(0), owner: NodeID(0), replicas: [list[0].id, list[2].id]),
@@ -27,9 +27,9 @@ import Testing
             try ranges.changing(overrides: [Override(.boundary([]), owner: id("node-1"))]),
             try Topology(founding: members(2), ring: RingSettings(.ketama)),
             try founded.losing(list[2].id), try ranges.losing(id("node-1")),
-            try founded.telling([
-                ToldAddress(member: list[2].id, life: 1, address: "2001:db8::1"),
-                ToldAddress(member: NodeID(0), life: .max, address: ""),
+            try founded.withReportedAddresses([
+                ReportedAddress(member: list[2].id, bootID: 1, address: "2001:db8::1"),
+                ReportedAddress(member: NodeID(0), bootID: .max, address: ""),
             ]),
         ]
     }

@@ -80,7 +80,7 @@ import Testing
 
     /// An answer to a previous process's request must not be matched to a new request (the etcd
     /// bug).
-    @Test func anAnswerToAnEarlierLifeIsNotTaken() throws {
+    @Test func aReplyToThePreviousProcessIsIgnored() throws {
         var cluster = try TestCluster(3)
         let leader = try cluster.electLeader()
         cluster.run(milliseconds: 100)

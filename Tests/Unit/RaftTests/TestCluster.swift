@@ -32,7 +32,7 @@ struct TestCluster {
         var outcomes: [UInt64: RaftInstance.ProposalOutcome] = [:]
         var snapshotsWanted = 0
         var restored = 0
-        var lives: UInt64 = 0
+        var starts: UInt64 = 0
     }
 
     var now = Instant(nanoseconds: 0)
@@ -71,12 +71,12 @@ struct TestCluster {
         settings: RaftInstance.Settings? = nil
     ) throws {
         if !ids.contains(id) { ids.append(id) }
-        let lives = (servers[id]?.lives ?? 0) + 1
+        let starts = (servers[id]?.starts ?? 0) + 1
         let instance = try RaftInstance(
             id: id, state: disk, settings: settings ?? self.settings,
-            seed: random.next() &+ lives, at: now)
+            seed: random.next() &+ starts, at: now)
         servers[id] = Server(
-            instance: instance, disk: disk, appliedIndex: disk.snapshot.index, lives: lives)
+            instance: instance, disk: disk, appliedIndex: disk.snapshot.index, starts: starts)
     }
 
     mutating func crash(_ id: NodeID) { servers[id]?.isUp = false }

@@ -39,7 +39,7 @@ final class Bench {
         throws
     {
         (host.loop, host.loops) = (loop, loop + 1)
-        router = ClusterRouter(host, id: Self.member(0).id, life: 1, balance: balance)
+        router = ClusterRouter(host, id: Self.member(0).id, bootID: 1, balance: balance)
         let topology = try Topology(founding: (0..<members).map(Self.member))
         table = try RoutingTable(topology, for: Self.member(0).id)
         install()
@@ -60,7 +60,7 @@ final class Bench {
     }
 
     private func install() {
-        router.install(ServeGate(table), OwnHandOffs(table, life: 1), ClusterFlushes())
+        router.install(ServeGate(table), OwnHandOffs(table, bootID: 1), ClusterFlushes())
         router.readLease(at: clocks)
         settle()
     }
@@ -250,7 +250,7 @@ final class Bench {
         let id = Self.member(member).id
         var output = ByteWriter(capacity: 64)
         try CoherenceMessage(sender: id, body: body).protobuf.withUnsafeBytes {
-            try router.take(
+            try router.handleMessage(
                 PeerFrame(.coherence, epoch: epoch), $0, of: id, over: connection, answer: &output)
         }
         return try Self.messages(in: Self.frames(in: Array(output.unsafeBytes))).first

@@ -104,7 +104,7 @@ import Testing
                 key.span.bytes, KeyHash(of: key.span.bytes))
             return if case .serve? = verdict { true } else { false }
         }
-        bench.router.install(ServeGate(table), OwnHandOffs(table, life: 1), ClusterFlushes())
+        bench.router.install(ServeGate(table), OwnHandOffs(table, bootID: 1), ClusterFlushes())
         #expect(!isServed())
         bench.turn()
         let before = bench.host.shard.epoch

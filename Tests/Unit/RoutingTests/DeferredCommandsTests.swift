@@ -129,7 +129,7 @@ import Testing
         else { return #expect(Bool(false), "both wait") }
         // The first comes back from a loop that might not run it.
         let stored = DeferredResult(ticket: second, command: [], reply: Array("STORED\r\n".utf8))
-        bench.router.take(
+        bench.router.handleMail(
             .results([stored, DeferredResult(ticket: first, command: Array(set("a").utf8))]))
         #expect(bench.take(client) == "SERVER_ERROR owner unreachable\r\nSTORED\r\n")
         let retries = bench.router.forwarder.retries.waiting
@@ -211,7 +211,7 @@ import Testing
     func answersFetches() throws {
         let node = bench.connect(isPeer: true)
         _ = bench.run(set("a"), of: bench.connect())
-        let renewal = CoherenceMessage.Renewal(life: 1, session: 0, clock: bench.now)
+        let renewal = CoherenceMessage.Renewal(bootID: 1, session: 0, clock: bench.now)
         guard case .lease(let lease)? = try bench.hear(.renewal(renewal), from: 2, over: node)
         else { return #expect(Bool(false), "no lease") }
         func isGiven(epoch: UInt64) throws -> Bool {

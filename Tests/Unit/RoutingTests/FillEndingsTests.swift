@@ -27,17 +27,17 @@ import Testing
         let isFree = !endings.listen(hash, in: bench, at: now)
         #expect(isFree, "nobody has the right")
         run("mg k v N30\r\n")
-        let node = ConnectionNumber(place: 4, life: 0)
+        let node = ConnectionNumber(place: 4, generation: 0)
         let isHeld = endings.listen(hash, for: node, in: bench, at: now)
         var other = FillEndings(loop: 2, of: 3)
         let isHeldToo = other.listen(hash, in: bench, at: now)
         #expect(isHeld && isHeldToo && endings.hasListeners)
         run("set k 0 0 1\r\nx\r\n")
         endings.collect(from: &bench.shard)
-        #expect(endings.hasNews)
-        let news = endings.takeNews()
+        #expect(endings.hasUndispatched)
+        let news = endings.dispatch()
         #expect(news.map(\.loop) == [2] && news.map(\.hash) == [hash])
-        #expect(endings.hasEnded && !endings.hasNews)
+        #expect(endings.hasEnded && !endings.hasUndispatched)
         let ended = endings.takeEnded()
         #expect(ended.map(\.hash) == [hash] && ended.map(\.listeners) == [[node]])
         #expect(!endings.hasEnded && !endings.hasListeners)
@@ -48,8 +48,8 @@ import Testing
         let isHeld = endings.listen(hash, in: bench, at: now)
         let later = now.advanced(by: .nanoseconds(FillLeases.firstNanoseconds))
         endings.step(in: bench, at: now)
-        let isEarly = endings.hasNews
+        let isEarly = endings.hasUndispatched
         endings.step(in: bench, at: later)
-        #expect(isHeld && !isEarly && endings.hasNews)
+        #expect(isHeld && !isEarly && endings.hasUndispatched)
     }
 }

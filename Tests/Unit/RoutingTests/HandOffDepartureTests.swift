@@ -29,7 +29,7 @@ import Testing
         var calledOff: Int?
         for opening in 1...1_000 where calledOff == nil {
             let time = second(Double(opening))
-            let isAnother = departure.take(opening: opening, at: time)
+            let isAnother = departure.update(opening: opening, at: time)
             #expect(isAnother)
             // Each time some of it is sent before the link breaks.
             departure.noteProgress(at: time)

@@ -36,15 +36,15 @@ import Testing
         let isFirstAll = progress.complete(header(0))
         let isSameAll = progress.complete(header(0))
         #expect(!isFirstAll && !isSameAll)
-        #expect(progress.takeNews(of: 7, at: time(0)) == nil)
+        #expect(progress.takeReport(of: 7, at: time(0)) == nil)
         let areAll = progress.complete(header(1))
         #expect(areAll)
         #expect(progress.hear(header(1), at: time(0)) == .refused)
-        #expect(progress.takeNews(of: 7, at: time(0)) == nil, "its shards are yet to be told")
+        #expect(progress.takeReport(of: 7, at: time(0)) == nil, "its shards are yet to be told")
         progress.deliver(7)
-        #expect(progress.takeNews(of: 7, at: time(0)) == .delivered)
-        #expect(progress.takeNews(of: 7, at: time(199)) == nil)
-        #expect(progress.takeNews(of: 7, at: time(200)) == .delivered)
+        #expect(progress.takeReport(of: 7, at: time(0)) == .delivered)
+        #expect(progress.takeReport(of: 7, at: time(199)) == nil)
+        #expect(progress.takeReport(of: 7, at: time(200)) == .delivered)
     }
 
     @Test mutating func aSourceThatIsGoneIsGivenUpOnce() {
@@ -64,7 +64,7 @@ import Testing
         #expect(progress.hear(header(0), at: time(9_700)) == .refused)
         let isComplete = progress.complete(header(0)) || progress.complete(header(1))
         #expect(!isComplete)
-        #expect(progress.takeNews(of: 7, at: time(9_700)) == .undelivered)
+        #expect(progress.takeReport(of: 7, at: time(9_700)) == .undelivered)
     }
 
     @Test mutating func onlyAllLoopsTogetherHaveCaughtUp() {
@@ -74,7 +74,8 @@ import Testing
             (1, true, 2), (0, false, 300), (0, true, 301),
         ]
         let areReady = steps.map { step in
-            progress.note(7, loop: step.loop, isReady: step.isReady, of: 2, at: time(step.at))
+            progress.recordReadiness(
+                7, loop: step.loop, isReady: step.isReady, of: 2, at: time(step.at))
         }
         #expect(areReady == [false, true, false, false, true])
     }

@@ -12,13 +12,13 @@ import Testing
     /// A node with one loop and one shard.
     private final class Node: ShardSet, SharedHandOffProgress {
         let id: NodeID
-        let life: UInt64
+        let bootID: UInt64
         let bench = ShardBench()
         var handOffs = LoopHandOffs(loop: 0, of: 1)
         var effects: [LoopHandOffs.Effect] = []
         private var progress = HandOffProgress()
 
-        init(_ member: Member, life: UInt64 = 1) { (id, self.life) = (member.id, life) }
+        init(_ member: Member, bootID: UInt64 = 1) { (id, self.bootID) = (member.id, bootID) }
 
         var isSettled: Bool { handOffs.incoming == nil && !handOffs.isPurging }
         var count: Int { 1 }
@@ -30,7 +30,7 @@ import Testing
         /// Installs a table as the only one in use.
         func install(_ topology: Topology, at now: Instant) throws {
             let table = try RoutingTable(topology, for: id)
-            let own = OwnHandOffs(table, life: life)
+            let own = OwnHandOffs(table, bootID: bootID)
             handOffs.install(own, in: self, self, at: now, effects: &effects)
             if bench.shard.epoch < topology.epoch { bench.shard.adopt(epoch: topology.epoch) }
             handOffs.finish(in: self, effects: &effects)
@@ -50,10 +50,10 @@ import Testing
         }
 
         /// Returns the updates for the control plane since the last call.
-        func takeNews() -> [HandOffReport.News] {
+        func takeNews() -> [HandOffReport.Status] {
             defer { effects = [] }
             return effects.compactMap {
-                if case .report(let report) = $0 { report.news } else { nil }
+                if case .report(let report) = $0 { report.status } else { nil }
             }
         }
     }
@@ -69,7 +69,7 @@ import Testing
     init() throws {
         members = ["one", "two"].map { name in
             let address = NodeAddress(host: name, port: 1)
-            return Member(name: name, incarnation: 1, client: address, peer: address)
+            return Member(name: name, bootID: 1, client: address, peer: address)
         }
         topology = try Topology(founding: members)
         source = Node(members[0])
@@ -208,7 +208,7 @@ import Testing
         let key = try begin()
         try run(turns: 20)
         #expect(source.run("set \(key) 0 0 3\r\nnew\r\n", key: key, at: now) == "STORED\r\n")
-        source = Node(members[0], life: 2)
+        source = Node(members[0], bootID: 2)
         target.effects = []
         try finish()
         try run(turns: 200)

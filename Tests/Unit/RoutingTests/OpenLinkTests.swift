@@ -15,7 +15,7 @@ import Testing
 
         init(version: UInt16 = PeerVersions.latest, clock: Instant = Instant(nanoseconds: 0)) {
             link = OpenLink(
-                version: version, ClockDistance(clock, at: Instant(nanoseconds: 0)), first: 0)
+                version: version, ClockOffset(clock, at: Instant(nanoseconds: 0)), first: 0)
         }
 
         /// Adds a request that times out after `second`.
@@ -26,7 +26,7 @@ import Testing
             return link.add(
                 PendingRequest(
                     PeerCommand(.get, KeyHash(value: 1), .end),
-                    of: ConnectionNumber(place: 0, life: 0), slot: slots, isUnordered: true,
+                    of: ConnectionNumber(place: 0, generation: 0), slot: slots, isUnordered: true,
                     at: began))
         }
 
@@ -41,7 +41,7 @@ import Testing
             return output.count
         }
 
-        var underWay: Int { link.underWay }
+        var underWay: Int { link.inFlight }
         var brokenInvariant: String? { link.brokenInvariant }
     }
 
@@ -93,7 +93,7 @@ import Testing
         let request = tested.link.takeAnswered(by: answer, heardAt: second(9))
         #expect(request == nil, "nobody waits for it")
         let distance = tested.link.clockDistance
-        #expect(distance == ClockDistance(second(409), at: second(9)))
+        #expect(distance == ClockOffset(second(409), at: second(9)))
         #expect(tested.askForTime(at: second(13)) == PeerFrame.headerBytes, "it has answered")
         #expect(tested.askForTime(at: second(14)) == 2 * PeerFrame.headerBytes)
         #expect(tested.askForTime(at: second(18)) == 2 * PeerFrame.headerBytes)

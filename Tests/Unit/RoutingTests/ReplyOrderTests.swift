@@ -51,7 +51,7 @@ import Testing
             #expect(waits)
         }
         let resumed = (Int64(-1)...1).map { offset in
-            let now = Instant(nanoseconds: ReplyOrder.tablePatience + offset)
+            let now = Instant(nanoseconds: ReplyOrder.tableTimeout + offset)
             return effects { replies.resumeForTable(at: now, effects: &$0) }
         }
         #expect(resumed == [[], [.resume(nodes[0])], [.resume(nodes[1])]])

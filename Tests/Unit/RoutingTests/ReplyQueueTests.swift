@@ -5,7 +5,7 @@ import Testing
 
 /// Boxes a queue, because the test macros copy their arguments.
 final class TestedQueue {
-    var queue = ReplyQueue(1, ConnectionNumber(place: 0, life: 0))
+    var queue = ReplyQueue(1, ConnectionNumber(place: 0, generation: 0))
 
     var isEmpty: Bool { queue.isEmpty }
     var isFull: Bool { queue.isFull }
@@ -175,8 +175,8 @@ final class TestedQueue {
     func gatheredKeysStayNoted() {
         var keys = WaitingKeys()
         keys.beginLine()
-        keys.note(lost)
-        keys.note(other)
+        keys.insert(lost)
+        keys.insert(other)
         // The first owner's part fails at once, and nothing is waited for at that moment.
         keys.forget()
         #expect(keys.mayWait(for: other), "a copy could overtake the owner's answer")

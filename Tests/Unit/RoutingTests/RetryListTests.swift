@@ -6,7 +6,7 @@ import Testing
 
 /// Requests that wait until a change of the table is over.
 @Suite struct RetryListTests {
-    private static let client = ConnectionNumber(place: 0, life: 0)
+    private static let client = ConnectionNumber(place: 0, generation: 0)
 
     private func retry(
         _ slot: Int, due: Int64 = 0, epoch: UInt64 = 0, hash: UInt64 = 0, bytes: Int = 9,
@@ -94,7 +94,7 @@ import Testing
                 isPart: true, isUnordered: false, at: Instant(nanoseconds: 0))
         }
         #expect(list.holds(before: other(Self.client)), "it may have had the key, too")
-        #expect(!list.holds(before: other(ConnectionNumber(place: 0, life: 1))))
+        #expect(!list.holds(before: other(ConnectionNumber(place: 0, generation: 1))))
         #expect(list.take(before: other(Self.client)).map(\.slot) == [3])
         #expect(list.isEmpty)
     }

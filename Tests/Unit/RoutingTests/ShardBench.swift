@@ -32,14 +32,14 @@ final class ShardBench: RouterHost {
     }
 
     var shard: ShardInstance
-    var sessions = ReadSessions(life: 1, at: Instant(nanoseconds: 0))
+    var sessions = ReadSessions(bootID: 1, at: Instant(nanoseconds: 0))
     var leases: ReadLeaseTable
     var progress = HandOffProgress()
     var (loop, loops) = (0, 1)
     var now = Instant(nanoseconds: 5_000_000_000)
     var lease = ServeLease(end: Instant(nanoseconds: .max / 2), settled: .max, delivered: .max)
     var (isAlone, copiesHotKeys) = (false, true)
-    var news: [RouterNews] = []
+    var news: [RouterEvent] = []
     private let memory: [UnsafeMutableRawPointer]
     private let parser = RequestParser(limits: ProtocolLimits(valueBytes: 1 << 10))
 
@@ -73,7 +73,7 @@ final class ShardBench: RouterHost {
     /// Has the other node hold a copy of a key, by a lease from `now` on.
     func lend(_ key: String, at now: Instant) {
         let answer = sessions.answer(
-            .init(life: 1, session: 0, clock: now), of: Self.holder, at: now,
+            .init(bootID: 1, session: 0, clock: now), of: Self.holder, at: now,
             serveUntil: Instant(nanoseconds: .max / 2))
         guard case .lease(let lease)? = answer else { return }
         _ = shard.rounds.keep(
@@ -86,8 +86,8 @@ final class ShardBench: RouterHost {
 
     func shard(of hash: KeyHash) -> Int { 0 }
     func forbidsCopies(of key: UnsafeRawBufferPointer) -> Bool { false }
-    func take(_ message: CoherenceMessage) -> CoherenceMessage.Body? { nil }
-    func tell(_ news: RouterNews) { self.news.append(news) }
+    func handle(_ message: CoherenceMessage) -> CoherenceMessage.Body? { nil }
+    func notify(_ news: RouterEvent) { self.news.append(news) }
     func use(_ body: (inout HandOffProgress) -> Void) { body(&progress) }
 
     func use<Result: Sendable>(_ number: Int, _ body: (inout ShardInstance) -> Result) -> Result {

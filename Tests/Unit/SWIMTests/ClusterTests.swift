@@ -111,7 +111,7 @@ import Testing
         // Let the last update finish spreading: each member sends it 12 times, three every 100 ms
         // plus pings.
         cluster.run(milliseconds: 1_000)
-        for node in cluster.nodes { #expect(node.instance.newsCount == 0) }
+        for node in cluster.nodes { #expect(node.instance.pendingUpdateCount == 0) }
     }
 
     @Test("49 % die at once: the others agree on that, and doubt none of themselves")

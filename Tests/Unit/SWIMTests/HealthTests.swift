@@ -70,7 +70,7 @@ import Testing
     @Test("an answer in time repairs 1, and a stale, foreign or repeated one nothing")
     func success() throws {
         var (instance, sequence, target, start) = try probing(last: 3)
-        for _ in 0..<4 { instance.health.note(.probeFailed) }
+        for _ in 0..<4 { instance.health.record(.probeFailed) }
         let other: UInt64 = target == NodeID(2) ? 3 : 2
         Lone.receive(.ack(sequence: sequence), from: other, &instance)
         Lone.receive(.ack(sequence: sequence &+ 77), from: target.value, &instance)
@@ -109,7 +109,7 @@ import Testing
     @Test("who is less healthy probes more slowly: period and timeout are multiplied")
     func slowness() throws {
         var (instance, _, target, start) = try probing(last: 2)
-        for _ in 0..<3 { instance.health.note(.probeFailed) }
+        for _ in 0..<3 { instance.health.record(.probeFailed) }
         // The probe in flight keeps its timeout; afterwards 300 ms become 5 * 300.
         _ = Lone.tick(until: start + 300, &instance)
         #expect(instance.member(target)?.status == .suspect)

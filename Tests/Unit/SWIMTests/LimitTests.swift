@@ -18,7 +18,7 @@ import Testing
         let effects = Lone.hear(Lone.update(77), &instance)
         #expect(effects.first == .memberForgotten(NodeID(5)))
         #expect(instance.members.map(\.id.value) == [2, 3, 4, 6, 7, 8, 9, 10, 77])
-        #expect(instance.newsCount <= 10)
+        #expect(instance.pendingUpdateCount <= 10)
     }
 
     @Test("closed links beyond the limits wait, beyond those nobody keeps them")
@@ -90,7 +90,7 @@ import Testing
                 for update in message.updates { told[update.id, default: 0] += 1 }
             }
         }
-        #expect(instance.news.entries.map(\.id) == [NodeID(2)], "it is not told of itself")
+        #expect(instance.gossipQueue.entries.map(\.id) == [NodeID(2)], "it is not told of itself")
         // 59 members have two decimal digits: 6 * 2.
         for id in UInt64(3)..<60 { #expect(told[NodeID(id)] == 12, "\(id)") }
     }
@@ -108,13 +108,13 @@ import Testing
         facts.onlyJoins = true
         try facts.validate()
         let greatest = SWIMInstance.Update(
-            id: NodeID(.max), incarnation: SWIMInstance.Update.incarnationLimit, life: .max,
+            id: NodeID(.max), incarnation: SWIMInstance.Update.incarnationLimit, bootID: .max,
             status: .alive, metadata: facts)
         let accusation = SWIMInstance.Update(
-            id: NodeID(.max), incarnation: SWIMInstance.Update.incarnationLimit, life: .max,
+            id: NodeID(.max), incarnation: SWIMInstance.Update.incarnationLimit, bootID: .max,
             status: .suspect, accusers: (0..<8).map { NodeID(.max - $0) })
         let message = SWIMInstance.Message(
-            sender: NodeID(.max), life: .max, cluster: .max, stored: .max,
+            sender: NodeID(.max), bootID: .max, cluster: .max, stored: .max,
             body: .ping(sequence: .max, target: NodeID(.max)), updates: [accusation, greatest])
         let bound =
             message.body.datagramBytesBound + greatest.wireBytesBound + accusation.wireBytesBound

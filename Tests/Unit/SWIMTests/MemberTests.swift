@@ -51,7 +51,8 @@ import Testing
         func hear(_ stored: UInt32) {
             var effects: [SWIMInstance.Effect] = []
             let message = SWIMInstance.Message(
-                sender: NodeID(2), life: 1, stored: stored, body: .gossip, updates: [Lone.update(3)]
+                sender: NodeID(2), bootID: 1, stored: stored, body: .gossip,
+                updates: [Lone.update(3)]
             )
             instance.step(
                 .received(message, from: "m2:1"), at: instance.lastInstant, effects: &effects)
@@ -86,11 +87,12 @@ import Testing
         _ body: SWIMInstance.Body, cluster: UInt64, of own: UInt64 = 7
     ) throws -> (count: Int, cluster: UInt64) {
         var instance = try SWIMInstance(
-            id: NodeID(1), life: 1, metadata: .init(name: "a", peer: "a:1"), cluster: own, seed: 1,
+            id: NodeID(1), bootID: 1, metadata: .init(name: "a", peer: "a:1"), cluster: own,
+            seed: 1,
             at: Instant(nanoseconds: 0))
         var effects: [SWIMInstance.Effect] = []
         let message = SWIMInstance.Message(
-            sender: NodeID(2), life: 1, cluster: cluster, body: body, updates: [Lone.update(2)])
+            sender: NodeID(2), bootID: 1, cluster: cluster, body: body, updates: [Lone.update(2)])
         instance.step(.received(message, from: "m2:1"), at: instance.lastInstant, effects: &effects)
         return (effects.count, instance.cluster)
     }

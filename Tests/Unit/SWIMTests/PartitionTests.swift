@@ -41,7 +41,7 @@ import Testing
             cluster.partition([0, 1], [2, 3])
             let everybody = (0..<4).map(TestCluster.address)
             for index in 0..<4 {
-                try cluster.restart(index, life: 2)
+                try cluster.restart(index, bootID: 2)
                 cluster.input(.join(everybody), to: index)
             }
             cluster.run(milliseconds: 20_000)
@@ -136,12 +136,12 @@ import Testing
         cluster.crash(1)
         cluster.run(milliseconds: isKnownDead ? 6_000 : 50)
         #expect(cluster.all([0, 2, 3, 4], hold: [1], for: isKnownDead ? .dead : .alive))
-        try cluster.restart(1, life: 2)
+        try cluster.restart(1, bootID: 2)
         cluster.input(.join([TestCluster.address(0), TestCluster.address(1)]), to: 1)
         #expect(cluster.run(atMost: .seconds(10)) { $0.agree } != nil)
         #expect(cluster.nodes[1].instance.myself.incarnation > 8)
         for observer in [0, 2, 3, 4] {
-            #expect(cluster.nodes[observer].instance.member(TestCluster.id(1))?.life == 2)
+            #expect(cluster.nodes[observer].instance.member(TestCluster.id(1))?.bootID == 2)
         }
         cluster.run(milliseconds: 5_000)
         #expect(!cluster.nodes[1].events.contains { $0.effect == .nameTaken(by: "n2:1") })
@@ -153,7 +153,7 @@ import Testing
     func rivals(seed: UInt64) throws {
         var cluster = try TestCluster(5, seed: seed)
         let rival = cluster.add(
-            try cluster.makeInstance(1, life: 2, incarnation: 5, at: "elsewhere:1"))
+            try cluster.makeInstance(1, bootID: 2, incarnation: 5, at: "elsewhere:1"))
         cluster.input(.join([TestCluster.address(3)]), to: rival)
         let took = cluster.run(atMost: .seconds(5)) {
             $0.nodes[rival].instance.phase == .silent
@@ -166,7 +166,7 @@ import Testing
         for observer in [0, 2, 3, 4] {
             let member = try #require(
                 cluster.nodes[observer].instance.member(TestCluster.id(1)))
-            #expect(member.life == 1 && member.metadata.peer == "n2:1")
+            #expect(member.bootID == 1 && member.metadata.peer == "n2:1")
         }
     }
 

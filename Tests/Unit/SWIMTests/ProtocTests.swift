@@ -26,10 +26,10 @@ import Testing
     @Test("the schema's names mean what ours mean")
     func names() throws {
         let text = """
-            version: 1 least_version: 1 sender: 1 life: 2 cluster: 3 stored: 4
+            version: 1 least_version: 1 sender: 1 boot_id: 2 cluster: 3 stored: 4
             ping_request { sequence: 5 target: 6 address: "six:1" }
             updates {
-              id: 7 incarnation: 8 life: 9 status: STATUS_SUSPECT accusers: 10 accusers: 11
+              id: 7 incarnation: 8 boot_id: 9 status: STATUS_SUSPECT accusers: 10 accusers: 11
               metadata {
                 name: "n" peer: "p:1" client: "c:1" http: "h:1" zone: "z" weight: 12
                 client_ip: "i" protocol_version: 14 near: true heir_of: 15 only_joins: true
@@ -46,13 +46,13 @@ import Testing
         facts.heirOf = 15
         facts.onlyJoins = true
         let expected = SWIMInstance.Message(
-            sender: NodeID(1), life: 2, cluster: 3, stored: 4,
+            sender: NodeID(1), bootID: 2, cluster: 3, stored: 4,
             body: .pingRequest(sequence: 5, target: NodeID(6), address: "six:1"),
             updates: [
                 .init(
-                    id: NodeID(7), incarnation: 8, life: 9, status: .suspect,
+                    id: NodeID(7), incarnation: 8, bootID: 9, status: .suspect,
                     accusers: [NodeID(10), NodeID(11)], metadata: facts),
-                .init(id: NodeID(13), incarnation: 0, life: 0, status: .left),
+                .init(id: NodeID(13), incarnation: 0, bootID: 0, status: .left),
             ])
         #expect(try SWIMInstance.Message(protobuf: bytes) == expected)
     }

@@ -7,9 +7,9 @@ import Testing
 @Suite struct RuleTests {
     private static let precedences: [SWIMInstance.Precedence] = (0...2).flatMap { incarnation in
         SWIMInstance.Status.allCases.flatMap { status in
-            (1...2).map { life in
+            (1...2).map { bootID in
                 SWIMInstance.Precedence(
-                    incarnation: UInt64(incarnation), status: status, life: UInt64(life))
+                    incarnation: UInt64(incarnation), status: status, bootID: UInt64(bootID))
             }
         }
     }
@@ -32,7 +32,7 @@ import Testing
     func overriding() {
         func precedence(_ incarnation: UInt64, _ status: SWIMInstance.Status)
             -> SWIMInstance.Precedence
-        { .init(incarnation: incarnation, status: status, life: 1) }
+        { .init(incarnation: incarnation, status: status, bootID: 1) }
         #expect(precedence(1, .alive) < precedence(1, .suspect))
         #expect(precedence(1, .suspect) < precedence(1, .dead))
         #expect(precedence(1, .dead) < precedence(1, .left))
@@ -44,7 +44,7 @@ import Testing
         let facts = SWIMInstance.Metadata(name: "b", peer: "b:1")
         let news = Self.precedences.map {
             SWIMInstance.Update(
-                id: NodeID(2), incarnation: $0.incarnation, life: $0.life, status: $0.status,
+                id: NodeID(2), incarnation: $0.incarnation, bootID: $0.bootID, status: $0.status,
                 metadata: facts)
         }
         var random = SeededGenerator(seed: 1)
@@ -66,7 +66,7 @@ import Testing
         let short = SWIMInstance.Metadata(name: "b", peer: "b:1")
         func news(_ facts: SWIMInstance.Metadata, incarnation: UInt64 = 1) -> SWIMInstance.Update {
             .init(
-                id: NodeID(2), incarnation: incarnation, life: 1, status: .alive, metadata: facts)
+                id: NodeID(2), incarnation: incarnation, bootID: 1, status: .alive, metadata: facts)
         }
         var instance = try Lone.instance()
         Lone.hear(news(short), &instance)
@@ -135,16 +135,16 @@ import Testing
     @Test("local health stays from 1 through its limit")
     func healthBounds() {
         var health = LocalHealth(limit: 8)
-        health.note(.probeSucceeded)
+        health.record(.probeSucceeded)
         #expect(health.multiplier == 1)
         let falls: [LocalHealth.Event] = [.probeFailed, .nackMissed, .refuted, .overslept]
         for (count, event) in falls.enumerated() {
-            health.note(event)
+            health.record(event)
             #expect(health.multiplier == count + 2)
         }
-        for _ in 0..<20 { health.note(.probeFailed) }
+        for _ in 0..<20 { health.record(.probeFailed) }
         #expect(health.multiplier == 8)
-        health.note(.probeSucceeded)
+        health.record(.probeSucceeded)
         #expect(health.multiplier == 7)
     }
 
@@ -159,7 +159,7 @@ import Testing
 
     @Test("news told least often goes first, then the newest; each entry so often and no more")
     func newsOrder() {
-        var queue = NewsQueue()
+        var queue = GossipQueue()
         for id in 1...5 { queue.add(NodeID(UInt64(id))) }
         func take(_ count: Int) -> [UInt64] {
             let taken = queue.entries.prefix(count).map(\.id.value)
@@ -177,7 +177,7 @@ import Testing
 
     @Test("what does not fit is kept, what must not be told is dropped")
     func newsHandling() {
-        var queue = NewsQueue()
+        var queue = GossipQueue()
         for id in 1...4 { queue.add(NodeID(UInt64(id))) }
         queue.settle(sent: [2], dropped: [1, 3], limit: 9)
         #expect(queue.entries.map(\.id) == [NodeID(4), NodeID(2)])
@@ -194,13 +194,13 @@ import Testing
         ) { try settings.validate() }
         #expect(throws: SWIMError.self) {
             try SWIMInstance(
-                id: NodeID(1), life: 1,
+                id: NodeID(1), bootID: 1,
                 metadata: .init(name: String(repeating: "x", count: 1_001), peer: ""), seed: 1,
                 at: Instant(nanoseconds: 0))
         }
         #expect(throws: SWIMError.self) {
             try SWIMInstance(
-                id: NodeID(1), life: 1, incarnation: .max, metadata: .init(name: "", peer: ""),
+                id: NodeID(1), bootID: 1, incarnation: .max, metadata: .init(name: "", peer: ""),
                 seed: 1, at: Instant(nanoseconds: 0))
         }
     }
@@ -212,17 +212,17 @@ enum Lone {
         _ settings: SWIMInstance.Settings = .init(), incarnation: UInt64 = 1
     ) throws -> SWIMInstance {
         try SWIMInstance(
-            id: NodeID(1), life: 1, incarnation: incarnation,
+            id: NodeID(1), bootID: 1, incarnation: incarnation,
             metadata: .init(name: "a", peer: "a:1"), settings: settings, seed: 1,
             at: Instant(nanoseconds: 0))
     }
 
     static func update(
         _ id: UInt64, _ status: SWIMInstance.Status = .alive, incarnation: UInt64 = 1,
-        life: UInt64 = 1, accusers: [NodeID] = []
+        bootID: UInt64 = 1, accusers: [NodeID] = []
     ) -> SWIMInstance.Update {
         .init(
-            id: NodeID(id), incarnation: incarnation, life: life, status: status,
+            id: NodeID(id), incarnation: incarnation, bootID: bootID, status: status,
             accusers: accusers, metadata: .init(name: "m\(id)", peer: Address("m\(id):1")))
     }
 
@@ -241,7 +241,7 @@ enum Lone {
     ) -> [SWIMInstance.Effect] {
         var effects: [SWIMInstance.Effect] = []
         let message = SWIMInstance.Message(
-            sender: NodeID(sender), life: 1, body: body, updates: updates)
+            sender: NodeID(sender), bootID: 1, body: body, updates: updates)
         let now =
             milliseconds.map { Instant(nanoseconds: $0 * 1_000_000) } ?? instance.lastInstant
         instance.step(.received(message, from: Address("m\(sender):1")), at: now, effects: &effects)

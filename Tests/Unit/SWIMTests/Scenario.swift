@@ -8,11 +8,11 @@ import Testing
 /// ```
 /// tick 300                             time passes, in steps of 10 ms
 /// sleep 5000                           time passes unseen
-/// gossip from n2: n3 suspect 1 by n2, n4 alive 2 life 7
+/// gossip from n2: n3 suspect 1 by n2, n4 alive 2 boot-id 7
 /// ack #1 from n3                       also nack, ping and stream-ping (of n1)
 /// ping #1 n5 from n3                   of another target
 /// ping-request #7 n5 from n2           push-pull from n2: ...    push-pull-answer from n2: ...
-/// name-taken from n1 at elsewhere      by a process of life 1, or `life 3`
+/// name-taken from n1 at elsewhere      by a process of boot-id 1, or `bootID 3`
 /// join s1 s2     link n2     serving no     weight 3     stored 5     leave
 /// ```
 /// A sequence number `#1` is the first one that `n1` drew itself; others are written `77`.
@@ -24,7 +24,7 @@ struct Scenario: Scripted {
 
     init() throws {
         instance = try SWIMInstance(
-            id: NodeID(1), life: 2, metadata: .init(name: "n1", peer: "n1"), seed: 1,
+            id: NodeID(1), bootID: 2, metadata: .init(name: "n1", peer: "n1"), seed: 1,
             at: Instant(nanoseconds: 0))
     }
 
@@ -67,11 +67,11 @@ struct Scenario: Scripted {
         }
         let sender = words[from + 1]
         let address = value("at", in: words) ?? sender
-        let life = try value("life", in: words).map { try #require(UInt64($0)) } ?? 1
+        let bootID = try value("boot-id", in: words).map { try #require(UInt64($0)) } ?? 1
         step(
             .received(
                 .init(
-                    sender: try Self.id(sender), life: life, body: try body(words),
+                    sender: try Self.id(sender), bootID: bootID, body: try body(words),
                     updates: news), from: SWIMInstance.Address(address)))
     }
 
@@ -81,8 +81,8 @@ struct Scenario: Scripted {
         case "push-pull": return .pushPullRequest
         case "push-pull-answer": return .pushPullResponse
         case "name-taken":
-            let life = try value("by", in: words).map { try #require(UInt64($0)) }
-            return .nameTaken(life: life ?? 2)
+            let bootID = try value("by", in: words).map { try #require(UInt64($0)) }
+            return .nameTaken(bootID: bootID ?? 2)
         case "ack": return .ack(sequence: try sequence(words[1]))
         case "nack": return .nack(sequence: try sequence(words[1]))
         case "ping":
@@ -116,21 +116,21 @@ struct Scenario: Scripted {
         NodeID(try #require(UInt64(word.dropFirst()), "\(word)"))
     }
 
-    /// `n3 suspect 1 by n2 n4 life 7, n4 left 2`.
+    /// `n3 suspect 1 by n2 n4 bootID 7, n4 left 2`.
     private static func news(_ text: Substring) throws -> [SWIMInstance.Update] {
         try text.split(separator: ",").map { part in
             let words = part.split(separator: " ").map(String.init)
             let status = try #require(
                 SWIMInstance.Status.allCases.first { "\($0)" == words[1] }, "\(part)")
             var update = SWIMInstance.Update(
-                id: try id(words[0]), incarnation: try #require(UInt64(words[2])), life: 1,
+                id: try id(words[0]), incarnation: try #require(UInt64(words[2])), bootID: 1,
                 status: status, metadata: .init(name: words[0], peer: .init(words[0])))
             var option = ""
             for word in words.dropFirst(3) {
                 switch (option, word) {
-                case (_, "by"), (_, "life"), (_, "at"): option = word
+                case (_, "by"), (_, "boot-id"), (_, "at"): option = word
                 case ("by", _): update.accusers.append(try id(word))
-                case ("life", _): update.life = try #require(UInt64(word))
+                case ("boot-id", _): update.bootID = try #require(UInt64(word))
                 case ("at", _): update.metadata?.peer = .init(word)
                 default: throw Unreadable(line: String(part))
                 }
@@ -187,7 +187,7 @@ extension Scenario {
             case .gossip: "gossip"
             case .pushPullRequest: "push-pull"
             case .pushPullResponse: "push-pull-answer"
-            case .nameTaken(let life): "name-taken life \(life)"
+            case .nameTaken(let bootID): "name-taken boot-id \(bootID)"
             }
         text += " to \(address)"
         if message.stored > 0 { text += " stored \(message.stored)" }
@@ -207,7 +207,7 @@ extension Scenario {
         if !update.accusers.isEmpty {
             text += " by " + update.accusers.map(\.description).joined(separator: " ")
         }
-        if update.life != 1 { text += " life \(update.life)" }
+        if update.bootID != 1 { text += " boot-id \(update.bootID)" }
         return text
     }
 
@@ -216,7 +216,7 @@ extension Scenario {
         if !member.accusers.isEmpty {
             text += " by " + member.accusers.map(\.description).joined(separator: " ")
         }
-        if member.life != 1 { text += " life \(member.life)" }
+        if member.bootID != 1 { text += " boot-id \(member.bootID)" }
         if let trial = member.trialUntil {
             text += " on trial until \(trial.nanoseconds / 1_000_000)"
         }

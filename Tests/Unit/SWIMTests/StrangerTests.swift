@@ -17,7 +17,7 @@ import Testing
             settings.suspicionMinimumMilliseconds = 600_000
             settings.suspicionMaximumMilliseconds = 600_000
             instance = try SWIMInstance(
-                id: NodeID(1_000), life: 1, metadata: .init(name: "me", peer: "me:1"),
+                id: NodeID(1_000), bootID: 1, metadata: .init(name: "me", peer: "me:1"),
                 settings: settings, cluster: 7, seed: seed, at: now)
             for id in 1...others { say(.alive, incarnation: 1, of: id) }
             step(.join(["alias:1"]))
@@ -26,11 +26,12 @@ import Testing
         /// Delivers gossip about the member `id`.
         mutating func say(_ status: SWIMInstance.Status, incarnation: UInt64, of id: UInt64) {
             let update = SWIMInstance.Update(
-                id: NodeID(id), incarnation: incarnation, life: 1, status: status,
+                id: NodeID(id), incarnation: incarnation, bootID: 1, status: status,
                 metadata: .init(name: "n\(id)", peer: Address("n\(id):1")))
             step(
                 .received(
-                    .init(sender: NodeID(1), life: 1, cluster: 7, body: .gossip, updates: [update]),
+                    .init(
+                        sender: NodeID(1), bootID: 1, cluster: 7, body: .gossip, updates: [update]),
                     from: "n1:1"))
         }
 

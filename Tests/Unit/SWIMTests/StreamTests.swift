@@ -53,7 +53,7 @@ import Testing
         cluster.run(milliseconds: 20_000)
         #expect(cluster.changes(to: .suspect, of: [0, 1, 2], seenBy: [0, 1, 2]).isEmpty)
         #expect(cluster.changes(to: .dead, of: [0, 1, 2], seenBy: [3]).isEmpty)
-        #expect(cluster.nodes[3].instance.isDeaf)
+        #expect(cluster.nodes[3].instance.isIsolated)
         #expect(cluster.nodes[3].events.contains { $0.effect == .deaf(true) })
         cluster.cuts = []
         #expect(cluster.run(atMost: .seconds(20)) { $0.agree } != nil)

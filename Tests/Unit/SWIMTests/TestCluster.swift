@@ -60,11 +60,11 @@ struct TestCluster {
     static func address(_ index: Int) -> Address { Address("n\(index + 1):1") }
 
     mutating func makeInstance(
-        _ index: Int, life: UInt64 = 1, incarnation: UInt64 = 1, at address: Address? = nil
+        _ index: Int, bootID: UInt64 = 1, incarnation: UInt64 = 1, at address: Address? = nil
     ) throws -> SWIMInstance {
         let address = address ?? Self.address(index)
         return try SWIMInstance(
-            id: Self.id(index), life: life, incarnation: incarnation,
+            id: Self.id(index), bootID: bootID, incarnation: incarnation,
             metadata: .init(name: address.text, peer: address, zone: "z\(index % 3)"),
             settings: settings, cluster: 7, seed: random.next(), at: now)
     }
@@ -75,9 +75,9 @@ struct TestCluster {
         return nodes.count - 1
     }
 
-    mutating func restart(_ index: Int, life: UInt64, incarnation: UInt64 = 1) throws {
+    mutating func restart(_ index: Int, bootID: UInt64, incarnation: UInt64 = 1) throws {
         nodes[index] = Node(
-            instance: try makeInstance(index, life: life, incarnation: incarnation))
+            instance: try makeInstance(index, bootID: bootID, incarnation: incarnation))
     }
 
     mutating func crash(_ index: Int) { nodes[index].isCrashed = true }

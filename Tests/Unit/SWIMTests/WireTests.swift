@@ -32,7 +32,7 @@ import Testing
             id: NodeID(random.next()),
             incarnation: UInt64.random(
                 in: 0...SWIMInstance.Update.incarnationLimit, using: &random),
-            life: random.next(), status: status,
+            bootID: random.next(), status: status,
             accusers: (0..<accusers).map { _ in NodeID(random.next()) }, metadata: facts)
     }
 
@@ -43,10 +43,10 @@ import Testing
             .nack(sequence: sequence),
             .streamPing(sequence: sequence | 1, target: NodeID(random.next())),
             .pingRequest(sequence: sequence, target: NodeID(random.next()), address: "host:1"),
-            .gossip, .pushPullRequest, .pushPullResponse, .nameTaken(life: sequence),
+            .gossip, .pushPullRequest, .pushPullResponse, .nameTaken(bootID: sequence),
         ]
         return .init(
-            sender: NodeID(random.next()), life: random.next(),
+            sender: NodeID(random.next()), bootID: random.next(),
             cluster: Bool.random(using: &random) ? 0 : random.next(),
             stored: UInt32(truncatingIfNeeded: random.next()),
             body: bodies[Int.random(in: 0..<bodies.count, using: &random)],
@@ -119,7 +119,7 @@ import Testing
     @Test("fields of a later version are skipped, wherever they stand")
     func unknownFields() throws {
         let message = SWIMInstance.Message(
-            sender: NodeID(1), life: 2, body: .ping(sequence: 3, target: NodeID(4)),
+            sender: NodeID(1), bootID: 2, body: .ping(sequence: 3, target: NodeID(4)),
             updates: [Lone.update(9, .suspect, accusers: [NodeID(5)])])
         var bytes = message.protobuf
         var later = ProtobufWriter()

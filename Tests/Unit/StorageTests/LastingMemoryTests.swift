@@ -10,7 +10,7 @@ struct LastingMemoryTests {
     private static let second: Int64 = 1_000_000_000
     /// A node that began 100 seconds after its machine, and was seen last at 1,100.
     private static let last = MachineClocks(
-        boot: 7, sinceBoot: 1_100 * second, date: 5_000 * second)
+        machineBootID: 7, sinceBoot: 1_100 * second, date: 5_000 * second)
 
     private func header() -> (header: LastingHeader, words: UnsafeMutablePointer<UInt64>) {
         let words = UnsafeMutablePointer<UInt64>.allocate(capacity: 512)
@@ -25,10 +25,11 @@ struct LastingMemoryTests {
     }
 
     /// The node's clock at the start of the next process, in seconds.
-    private func seconds(_ boot: UInt64, sinceBoot: Int64, date: Int64) throws -> Int64 {
+    private func seconds(_ machineBootID: UInt64, sinceBoot: Int64, date: Int64) throws -> Int64 {
         let clocks = MachineClocks(
-            boot: boot, sinceBoot: sinceBoot * Self.second, date: date * Self.second)
-        let origin = try header().header.judge(Self.shape, isCopy: true, clocks)
+            machineBootID: machineBootID, sinceBoot: sinceBoot * Self.second,
+            date: date * Self.second)
+        let origin = try header().header.validate(Self.shape, isCopy: true, clocks)
         return (clocks.sinceBoot - origin) / Self.second
     }
 
@@ -39,7 +40,7 @@ struct LastingMemoryTests {
         // Half a minute passed while it was off.
         #expect(try seconds(8, sinceBoot: 10, date: 5_030) == 1_030)
         #expect(try seconds(8, sinceBoot: 9_000, date: 5_030) == 1_030)
-        // The same boot with a lower uptime indicates a container that was moved.
+        // The same machineBootID with a lower uptime indicates a container that was moved.
         #expect(try seconds(7, sinceBoot: 10, date: 5_030) == 1_030)
         #expect(throws: LastingRefusal.dateWentBack) { try seconds(8, sinceBoot: 10, date: 4_999) }
         #expect(throws: LastingRefusal.damaged) { try seconds(8, sinceBoot: 10, date: 1 << 32) }
@@ -49,17 +50,17 @@ struct LastingMemoryTests {
     func unknownBoot() throws {
         let header = header().header
         var clocks = Self.last
-        clocks.boot = 0
-        header.goOn(since: 100 * Self.second, clocks)
+        clocks.machineBootID = 0
+        header.resume(since: 100 * Self.second, clocks)
         // The machine was off for an hour, and its uptime is a second more than it was.
         clocks.sinceBoot += Self.second
         clocks.date += 3_600 * Self.second
-        for boot: UInt64 in [0, 7] {
-            clocks.boot = boot
-            let saved = try header.judge(Self.shape, isCopy: true, clocks)
-            let inRAM = try header.judge(Self.shape, isVolatile: true, clocks)
+        for machineBootID: UInt64 in [0, 7] {
+            clocks.machineBootID = machineBootID
+            let saved = try header.validate(Self.shape, isCopy: true, clocks)
+            let inRAM = try header.validate(Self.shape, isVolatile: true, clocks)
             #expect(clocks.sinceBoot - saved == 4_600 * Self.second && inRAM == saved)
-            #expect(throws: LastingRefusal.unknownBoot) { try header.judge(Self.shape, clocks) }
+            #expect(throws: LastingRefusal.unknownBoot) { try header.validate(Self.shape, clocks) }
         }
     }
 
@@ -81,7 +82,7 @@ struct LastingMemoryTests {
             let (header, words) = header()
             change(header, words)
             do throws(LastingRefusal) {
-                _ = try header.judge(Self.shape, Self.last)
+                _ = try header.validate(Self.shape, Self.last)
                 return nil
             } catch { return error }
         }
@@ -91,9 +92,10 @@ struct LastingMemoryTests {
         #expect(refusal { $1[1] = 2 } == .otherLayout(2))
         #expect(refusal { $1[5] ^= 1 } == .damaged)
         // A file on a disk: not all that was written last may be there.
-        let later = MachineClocks(boot: 8, sinceBoot: Self.second, date: Self.last.date + 1)
+        let later = MachineClocks(
+            machineBootID: 8, sinceBoot: Self.second, date: Self.last.date + 1)
         #expect(throws: LastingRefusal.machineRestarted) {
-            try header().header.judge(Self.shape, later)
+            try header().header.validate(Self.shape, later)
         }
         #expect(refusal { header, _ in header.slotEnd = 0 } == .damaged)
         #expect(refusal { header, _ in header.owner = (5, 6) } == .otherNode)

@@ -210,10 +210,10 @@ import Testing
         #expect(hits() == ["4:old", "2:new", "4:new"])
         // Items from other nodes are checked by flush number.
         let key = Array("3:a".utf8)
-        let (isOld, isNew) = (
+        let (needsRefresh, isNew) = (
             store.isFlushed(key.span.bytes, after: 2), store.isFlushed(key.span.bytes, after: 3)
         )
-        #expect(isOld && !isNew)
+        #expect(needsRefresh && !isNew)
         let bound = Version(value: store.latestVersion.value + 1)
         store.remember(flushes, after: known, below: bound)
         store.latestVersion = bound

@@ -5,7 +5,7 @@ import Testing
 @Suite struct SampledKeysTests {
     private static func note(_ count: Int, in sample: inout SampledKeys) {
         for number in 0..<count {
-            Array("\(number)".utf8).withUnsafeBytes { sample.note($0) }
+            Array("\(number)".utf8).withUnsafeBytes { sample.offer($0) }
         }
     }
 

@@ -8,7 +8,9 @@ import Testing
 
 struct SavedSegmentTests {
     /// Copies all segments of a pool to another one; returns how they arrive.
-    private func bring(_ old: TestPool, to new: TestPool, _ remains: inout Remains) -> [Arrival] {
+    private func bring(_ old: TestPool, to new: TestPool, _ remains: inout InheritedSegments)
+        -> [Arrival]
+    {
         guard let source = old.lasting, let target = new.lasting else { return [] }
         let size = old.segmentBytes
         var arrivals: [Arrival] = []
@@ -43,7 +45,7 @@ struct SavedSegmentTests {
             let (copy, now) = (bed.pool.another(), bed.clock.now)
             // Make the slot numbers differ from the saved ones.
             let spare = copy.pool.withLock { $0.acquire(3, shard: 0) }
-            var remains = Remains()
+            var remains = InheritedSegments()
             let arrivals = bring(bed.pool, to: copy, &remains)
             #expect(arrivals.count > 6)
             if let spare { copy.pool.withLock { $0.release(spare, count: 3, shard: 0) } }
@@ -78,7 +80,7 @@ struct SavedSegmentTests {
         var bed = StoreBed(limitBytes: 4 << 20, isLasting: true)
         for number in 0..<2_000 { bed.set("key \(number)", 100) }
         let (copy, now) = (bed.pool.another(), bed.clock.now)
-        var remains = Remains()
+        var remains = InheritedSegments()
         let arrivals = bring(bed.pool, to: copy, &remains)
         // Other shards have the rest.
         while copy.pool.withLock({ $0.acquire(1, shard: 0) }) != nil {}
@@ -98,7 +100,7 @@ struct SavedSegmentTests {
         var bed = StoreBed(limitBytes: 4 << 20, isLasting: true)
         for number in 0..<2_000 { bed.set("key \(number)", 100) }
         let copy = bed.pool.another()
-        var remains = Remains()
+        var remains = InheritedSegments()
         _ = bring(bed.pool, to: copy, &remains)
         var store = copy.makeStore()
         store.reopen(remains)

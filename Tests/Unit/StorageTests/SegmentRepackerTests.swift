@@ -11,7 +11,7 @@ struct SegmentRepackerTests {
         _ old: TestPool, into new: TestPool, at now: Instant, _ check: (inout Store) -> Void
     ) throws {
         let (source, target) = (try #require(old.lasting), try #require(new.lasting))
-        let clocks = MachineClocks(boot: 1, sinceBoot: 1, date: 1)
+        let clocks = MachineClocks(machineBootID: 1, sinceBoot: 1, date: 1)
         LastingHeader(at: source.start).begin(source.shape, secret: 42, origin: 0, clocks)
         let from = try #require(UnsafeMutableRawPointer(bitPattern: source.start))
         let to = try #require(UnsafeMutableRawPointer(bitPattern: target.start))
@@ -43,7 +43,7 @@ struct SegmentRepackerTests {
         repacker.finish()
         for shard in 0..<count {
             var store = new.makeStore(shard: shard)
-            var remains = Remains()
+            var remains = InheritedSegments()
             remains.expectRepackedSegments()
             store.reopen(remains)
             let queue = arrivals[shard] + [.over]

@@ -94,7 +94,7 @@ private final class Ends {
 
     /// Runs the handshake until neither end has anything to send.
     func greet() {
-        _ = client.greet(sockets[0])
+        _ = client.handshake(sockets[0])
         for _ in 0..<3 {
             _ = receive(server, sockets[1])
             _ = receive(client, sockets[0])

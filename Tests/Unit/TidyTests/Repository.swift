@@ -21,8 +21,8 @@ struct SourceFile: Sendable {
     /// True for a Swift file.
     var isSwift: Bool { path.hasSuffix(".swift") }
 
-    /// The room it belongs to: the folder under Sources.
-    var room: String? {
+    /// The file's module: the folder under Sources.
+    var module: String? {
         let parts = path.split(separator: "/")
         return parts.count > 2 && parts[0] == "Sources" ? String(parts[1]) : nil
     }

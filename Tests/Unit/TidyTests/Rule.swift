@@ -4,11 +4,11 @@
 /// blind fails its own test.
 enum Rule: String, CaseIterable, Sendable {
     case importsLowerRanksOnly
-    case pureRoomsImportNothingImpure
-    case impureRoomsImportWhatIsListed
-    case pureRoomsReadNoClock
-    case pureRoomsUseSeededRandomness
-    case pureRoomsPrintNothing
+    case pureModulesImportNothingImpure
+    case impureModulesImportWhatIsListed
+    case pureModulesReadNoClock
+    case pureModulesUseSeededRandomness
+    case pureModulesPrintNothing
     case nothingIsLeftToDoOnMain
     case concurrencyChecksStayOn
     case packageHasNoUnsafeFlags
@@ -22,11 +22,11 @@ enum Rule: String, CaseIterable, Sendable {
         let found: [(line: Int, why: String)]
         switch self {
         case .importsLowerRanksOnly: found = Self.rankViolations(file)
-        case .pureRoomsImportNothingImpure: found = Self.pureImportViolations(file)
-        case .impureRoomsImportWhatIsListed: found = Self.outsideImportViolations(file)
-        case .pureRoomsReadNoClock: found = Self.words(Self.clockWords, inPureRoom: file)
-        case .pureRoomsPrintNothing: found = Self.words(Self.printWords, inPureRoom: file)
-        case .pureRoomsUseSeededRandomness: found = Self.randomViolations(file)
+        case .pureModulesImportNothingImpure: found = Self.pureImportViolations(file)
+        case .impureModulesImportWhatIsListed: found = Self.outsideImportViolations(file)
+        case .pureModulesReadNoClock: found = Self.words(Self.clockWords, inPureModule: file)
+        case .pureModulesPrintNothing: found = Self.words(Self.printWords, inPureModule: file)
+        case .pureModulesUseSeededRandomness: found = Self.randomViolations(file)
         case .nothingIsLeftToDoOnMain: found = Self.leftoverViolations(file)
         case .concurrencyChecksStayOn: found = Self.concurrencyViolations(file)
         case .packageHasNoUnsafeFlags: found = Self.flagViolations(file)
@@ -66,53 +66,53 @@ extension Rule {
     typealias Findings = [(line: Int, why: String)]
 
     private static func rankViolations(_ file: SourceFile) -> Findings {
-        guard let room = file.room else { return [] }
-        guard let rank = Rooms.ranks[room] else {
+        guard let module = file.module else { return [] }
+        guard let rank = Modules.ranks[module] else {
             return [
-                (1, "room \(room) is not in the table of rooms in Tests/Unit/TidyTests/Rooms.swift")
+                (1, "module \(module) is not in the table in Tests/Unit/TidyTests/Modules.swift")
             ]
         }
         guard file.isSwift else { return [] }
-        return Rooms.imports(of: file).compactMap { line, module in
-            guard let other = Rooms.ranks[module], other >= rank else { return nil }
-            return (line, "\(room) has rank \(rank) and imports \(module) of rank \(other)")
+        return Modules.imports(of: file).compactMap { line, imported in
+            guard let other = Modules.ranks[imported], other >= rank else { return nil }
+            return (line, "\(module) has rank \(rank) and imports \(imported) of rank \(other)")
         }
     }
 
     private static func pureImportViolations(_ file: SourceFile) -> Findings {
-        guard let room = file.room, file.isSwift, Rooms.isPure(room) else { return [] }
-        return Rooms.imports(of: file).compactMap { line, module in
-            let isHelper = Rooms.pureHelpers.contains(module)
-            guard !isHelper, !Rooms.isPure(module) else { return nil }
-            return (line, "\(room) is pure and imports \(module)")
+        guard let module = file.module, file.isSwift, Modules.isPure(module) else { return [] }
+        return Modules.imports(of: file).compactMap { line, imported in
+            let isHelper = Modules.pureHelpers.contains(imported)
+            guard !isHelper, !Modules.isPure(imported) else { return nil }
+            return (line, "\(module) is pure and imports \(imported)")
         }
     }
 
     private static func outsideImportViolations(_ file: SourceFile) -> Findings {
-        guard let room = file.room, file.isSwift, !Rooms.isPure(room) else { return [] }
-        return Rooms.imports(of: file).compactMap { line, module in
-            let isListed = Rooms.outsideImports[room]?.contains(module) ?? false
-            guard Rooms.ranks[module] == nil, !isListed else { return nil }
-            return (line, "\(room) imports \(module), which Rooms.swift does not list for it")
+        guard let module = file.module, file.isSwift, !Modules.isPure(module) else { return [] }
+        return Modules.imports(of: file).compactMap { line, imported in
+            let isListed = Modules.outsideImports[module]?.contains(imported) ?? false
+            guard Modules.ranks[imported] == nil, !isListed else { return nil }
+            return (line, "\(module) imports \(imported), which Modules.swift does not list for it")
         }
     }
 
-    private static func words(_ words: [String], inPureRoom file: SourceFile) -> Findings {
-        guard let room = file.room, file.isSwift, Rooms.isPure(room) else { return [] }
+    private static func words(_ words: [String], inPureModule file: SourceFile) -> Findings {
+        guard let module = file.module, file.isSwift, Modules.isPure(module) else { return [] }
         return findings(file.codeLines) { line in
-            words.first { containsWord($0, in: line) }.map { "\(room) is pure and uses \($0)" }
+            words.first { containsWord($0, in: line) }.map { "\(module) is pure and uses \($0)" }
         }
     }
 
     private static func randomViolations(_ file: SourceFile) -> Findings {
-        guard let room = file.room, file.isSwift, Rooms.isPure(room) else { return [] }
+        guard let module = file.module, file.isSwift, Modules.isPure(module) else { return [] }
         let calls = [".random(", ".shuffled(", ".shuffle(", ".randomElement("]
         return findings(file.codeLines) { line in
             if containsWord("SystemRandomNumberGenerator", in: line) {
-                return "\(room) is pure and uses the system's random numbers"
+                return "\(module) is pure and uses the system's random numbers"
             }
             let call = calls.first { line.contains($0) && !line.contains("using:") }
-            return call.map { "\(room) is pure: \($0)) needs `using:` on the same line" }
+            return call.map { "\(module) is pure: \($0)) needs `using:` on the same line" }
         }
     }
 
@@ -125,12 +125,12 @@ extension Rule {
     }
 
     private static func concurrencyViolations(_ file: SourceFile) -> Findings {
-        guard file.isSwift, let room = file.room else { return [] }
+        guard file.isSwift, let module = file.module else { return [] }
         let escapes = ["@unchecked Sendable", "nonisolated(unsafe)"]
         return findings(file.codeLines) { line, index in
             guard let escape = escapes.first(where: { line.contains($0) }) else { return nil }
-            guard Rooms.haveThreads.contains(room) else {
-                return "\(escape) in a room without threads of its own"
+            guard Modules.haveThreads.contains(module) else {
+                return "\(escape) in a module without threads of its own"
             }
             let above = index > 0 ? file.lines[index - 1].drop { $0 == " " } : ""
             return above.hasPrefix("//") ? nil : "\(escape) without a comment above that says why"

@@ -1,6 +1,6 @@
 extension Rule {
-    private static func swift(_ room: String, _ text: String) -> SourceFile {
-        SourceFile(path: "Sources/\(room)/Sample.swift", text: text)
+    private static func swift(_ module: String, _ text: String) -> SourceFile {
+        SourceFile(path: "Sources/\(module)/Sample.swift", text: text)
     }
 
     /// Files that break the rule, one way each.
@@ -13,9 +13,9 @@ extension Rule {
                 Self.swift("Storage", "public import struct DataPlane.ShardInstance"),
                 Self.swift("DataPlane", "@preconcurrency import CacheNode"),
                 Self.swift("CacheNode", "#if DEBUG\n@testable import Admin\n#endif"),
-                Self.swift("Cellar", "let room = 1"),
+                Self.swift("Cellar", "let one = 1"),
             ]
-        case .pureRoomsImportNothingImpure:
+        case .pureModulesImportNothingImpure:
             [
                 Self.swift("Primitives", "import Foundation"),
                 Self.swift("MemcacheProtocol", "import Glibc"),
@@ -25,20 +25,20 @@ extension Rule {
                 Self.swift("Storage", "import CLinux"),
                 Self.swift("Storage", "import class Foundation.NSLock"),
             ]
-        case .impureRoomsImportWhatIsListed:
+        case .impureModulesImportWhatIsListed:
             [
                 Self.swift("CacheNode", "import Foundation"),
                 Self.swift("kiln", "import Dispatch"),
                 Self.swift("NodeViews", "import FoundationEssentials"),
             ]
-        case .pureRoomsReadNoClock:
+        case .pureModulesReadNoClock:
             [
                 Self.swift("Storage", "let now = ContinuousClock().now"),
                 Self.swift("DataPlane", "let clock: SuspendingClock"),
                 Self.swift("Primitives", "let now = Date()"),
                 Self.swift("Storage", "let now = \"\"\"\n//\n\"\"\"; clock_gettime(0, &time)"),
             ]
-        case .pureRoomsUseSeededRandomness:
+        case .pureModulesUseSeededRandomness:
             [
                 Self.swift("Storage", "let step = Int.random(in: 0..<4)"),
                 Self.swift("DataPlane", "let coin = Bool.random()"),
@@ -47,7 +47,7 @@ extension Rule {
                 Self.swift("Storage", "let one = items.randomElement()"),
                 Self.swift("Primitives", "var source = SystemRandomNumberGenerator()"),
             ]
-        case .pureRoomsPrintNothing:
+        case .pureModulesPrintNothing:
             [
                 Self.swift("Storage", "print(\"evicted\")"),
                 Self.swift("DataPlane", "let logger: Logger"),
@@ -103,30 +103,30 @@ extension Rule {
                 SourceFile(path: "Tests/Unit/StorageTests/A.swift", text: "import DataPlane"),
                 SourceFile(path: "Sources/CLinux/shim.h", text: "#include <errno.h>"),
             ]
-        case .pureRoomsImportNothingImpure:
+        case .pureModulesImportNothingImpure:
             [
                 Self.swift("Primitives", "import CIntrinsics\ninternal import CXXHash"),
                 Self.swift("CacheNode", "import Glibc"),
                 Self.swift("Storage", "/* import Glibc\n/* nested */ import Foundation */"),
             ]
-        case .impureRoomsImportWhatIsListed:
+        case .impureModulesImportWhatIsListed:
             [
                 Self.swift("CacheNode", "import Glibc\nimport Logging\nimport DataPlane"),
                 SourceFile(path: "Tests/A/A.swift", text: "import Foundation"),
             ]
-        case .pureRoomsReadNoClock:
+        case .pureModulesReadNoClock:
             [
                 Self.swift("Storage", "/// Unlike ContinuousClock, `Date()` is not read here."),
                 Self.swift("Storage", "let upDate = expiryDate(now)"),
                 Self.swift("CacheNode", "let now = ContinuousClock().now"),
             ]
-        case .pureRoomsUseSeededRandomness:
+        case .pureModulesUseSeededRandomness:
             [
                 Self.swift("Storage", "let step = Int.random(in: 0..<4, using: &random)"),
                 Self.swift("Storage", "items.shuffle(using: &random)"),
                 Self.swift("CacheNode", "let step = Int.random(in: 0..<4)"),
             ]
-        case .pureRoomsPrintNothing:
+        case .pureModulesPrintNothing:
             [
                 Self.swift("Storage", "let text = #\"print(\"x\")\"#\nlet b = blueprint(1)"),
                 Self.swift("kiln", "print(1)"),

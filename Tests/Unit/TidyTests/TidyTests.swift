@@ -26,7 +26,7 @@ import Testing
         let file = SourceFile(
             path: "Sources/Storage/A.swift",
             text: "/* a\n */\nlet s = \"\"\"\n  x\n  \"\"\"\nprint(1)")
-        let violations = Rule.pureRoomsPrintNothing.violations(in: file)
+        let violations = Rule.pureModulesPrintNothing.violations(in: file)
         #expect(violations == ["Sources/Storage/A.swift:6: Storage is pure and uses print("])
     }
 
@@ -56,8 +56,8 @@ import Testing
         ] {
             #expect(paths.contains(path), "\(path) was not read from \(Repository.root)")
         }
-        let rooms = Set(Repository.files.compactMap(\.room))
-        #expect(rooms == Set(Rooms.ranks.keys), "a room has no files, or is not in the table")
+        let modules = Set(Repository.files.compactMap(\.module))
+        #expect(modules == Set(Modules.ranks.keys), "a module has no files, or is not in the table")
         #expect(paths.allSatisfy { !$0.hasPrefix(".build") && !$0.hasPrefix(".git/") })
     }
 }

@@ -1,4 +1,4 @@
-/// The sizes of types, each with all its extensions in its room.
+/// The sizes of types, each with all its extensions in its module.
 enum TypeSizes {
     /// Lines that a type may have: one that is longer is two types.
     static let lineLimit = 800
@@ -9,15 +9,15 @@ enum TypeSizes {
         "LoopClients": 1_200, "ServerAnswer": 900,
     ]
 
-    /// Returns the types of `files` that have too many lines, each as `room.type: why`.
+    /// Returns the types of `files` that have too many lines, each as `module.type: why`.
     static func violations(in files: [SourceFile]) -> [String] {
         var counts: [[String]: Int] = [:]
         for file in files where file.isSwift {
-            guard let room = file.room else { continue }
+            guard let module = file.module else { continue }
             var type: String?
             for line in file.codeLines {
                 type = type ?? declared(in: line)
-                if let type { counts[[room, type], default: 0] += 1 }
+                if let type { counts[[module, type], default: 0] += 1 }
                 if line.hasSuffix("}") && !line.hasPrefix(" ") { type = nil }
             }
         }

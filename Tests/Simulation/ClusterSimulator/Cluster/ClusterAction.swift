@@ -47,10 +47,10 @@ final class ClusterReplies {
 /// Identifies one event loop of one process.
 struct LoopAddress {
     var machine: Int
-    var life: UInt64
+    var bootID: UInt64
     var loop: Int
 
-    var summary: UInt64 { UInt64(machine) &<< 8 | UInt64(loop) | life &<< 16 }
+    var summary: UInt64 { UInt64(machine) &<< 8 | UInt64(loop) | bootID &<< 16 }
 }
 
 /// An event on one connection of a link.
@@ -61,7 +61,7 @@ struct LinkEvent {
         /// A greeting reaches the other side.
         case hello
         /// The answer to the greeting arrives, with the peer's clock reading.
-        case welcome(clock: Instant, life: UInt64, loop: Int)
+        case welcome(clock: Instant, bootID: UInt64, loop: Int)
         /// The peer has closed the connection.
         case closed
     }
@@ -75,11 +75,11 @@ struct LinkEvent {
 /// A scheduled simulation event.
 enum ClusterAction {
     /// A process's timer fires.
-    case tick(machine: Int, life: UInt64)
+    case tick(machine: Int, bootID: UInt64)
     /// A message reaches a control plane.
     case control(ControlPacket)
     /// All writes up to a number are on disk.
-    case synced(machine: Int, life: UInt64, write: Int)
+    case synced(machine: Int, bootID: UInt64, write: Int)
     /// The newest table reaches a loop.
     case table(LoopAddress)
     /// A loop runs a turn.
@@ -87,18 +87,18 @@ enum ClusterAction {
     /// A loop resumes a turn that was paused.
     case resume(LoopAddress)
     /// All loops have installed a table, so the shards adopt its epoch.
-    case adopt(machine: Int, life: UInt64)
+    case adopt(machine: Int, bootID: UInt64)
     case requests(ClusterBatch)
     case frame(ClusterFrame)
     case answer(ClusterAnswer)
     /// A control plane receives a hand-off progress report.
-    case handOff(machine: Int, life: UInt64, HandOffReport)
+    case handOff(machine: Int, bootID: UInt64, HandOffReport)
     case link(LinkEvent)
     case replies(ClusterReplies)
     /// A client acts, unless its sequence number has changed since this was scheduled.
     case client(Int, sequence: Int)
     /// A control plane learns that a connection to a member is closed.
-    case linkClosed(machine: Int, life: UInt64, NodeID)
+    case linkClosed(machine: Int, bootID: UInt64, NodeID)
     /// A lock client acts.
     case lockClient(Int, sequence: Int)
     /// A lock client's request reaches a control plane.
@@ -108,7 +108,7 @@ enum ClusterAction {
     case disturb(Disturbance, lasting: Int64)
     case relieve(Int)
     /// A fault hits a process at a specific point in a hand-off.
-    case interrupt(machine: Int, life: UInt64, HandOffMoment)
+    case interrupt(machine: Int, bootID: UInt64, HandOffMoment)
     case start(machine: Int)
     case operate
 }
@@ -160,7 +160,7 @@ extension Message {
     /// A hash that distinguishes most messages with different contents.
     fileprivate var summary: UInt64 {
         switch body {
-        case .swim(let inner): UInt64(inner.updates.count) &<< 8 ^ inner.life
+        case .swim(let inner): UInt64(inner.updates.count) &<< 8 ^ inner.bootID
         case .raft(let inner): inner.summary
         case .leaseRequest(let request):
             UInt64(bitPattern: request.clock) ^ request.installedEpoch &<< 40

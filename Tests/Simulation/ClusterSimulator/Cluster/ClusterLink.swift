@@ -22,7 +22,7 @@ final class ClusterLink {
     /// The current connection's number; messages from earlier connections are dropped.
     var connection: UInt64 = 0
     /// The process and the loop at the other end.
-    var receiverLife: UInt64 = 0
+    var receiverBootID: UInt64 = 0
     var receiverLoop = 0
     /// The true time when the member was last heard from.
     var heardAt: Int64 = 0
@@ -78,7 +78,7 @@ final class ClusterFrame {
         self.sender = sender
         self.node = node
         receiver = LoopAddress(
-            machine: link.receiver, life: link.receiverLife, loop: link.receiverLoop)
+            machine: link.receiver, bootID: link.receiverBootID, loop: link.receiverLoop)
         self.givenUpAt = givenUpAt
         self.isMistimed = isMistimed
     }
@@ -139,7 +139,7 @@ final class ClusterPeer {
 final class ClusterConnection {
     let client: Int
     let machine: Int
-    let life: UInt64
+    let bootID: UInt64
     let loop: Int
     let number: ConnectionNumber
     /// True while the connection is paused; `waiting` holds the commands received meanwhile.
@@ -163,10 +163,10 @@ final class ClusterConnection {
     /// The arrival time of the last replies sent.
     var lastArrival: Int64 = 0
 
-    init(client: Int, machine: Int, life: UInt64, loop: Int, _ number: ConnectionNumber) {
+    init(client: Int, machine: Int, bootID: UInt64, loop: Int, _ number: ConnectionNumber) {
         self.client = client
         self.machine = machine
-        self.life = life
+        self.bootID = bootID
         self.loop = loop
         self.number = number
     }

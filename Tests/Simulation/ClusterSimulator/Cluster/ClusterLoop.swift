@@ -90,7 +90,7 @@ final class ClusterLoop {
     init(_ address: LoopAddress, _ id: NodeID, _ memory: ClusterMemory) {
         self.address = address
         host = ClusterHost(memory, loop: address.loop, of: WholeCluster.loopsPerNode)
-        router = ClusterRouter(host, id: id, life: address.life)
+        router = ClusterRouter(host, id: id, bootID: address.bootID)
     }
 
     var number: Int { address.loop }

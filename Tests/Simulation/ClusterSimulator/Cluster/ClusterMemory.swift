@@ -23,11 +23,12 @@ final class ClusterMemory {
     private let cells = UnsafeMutableRawPointer.allocate(
         byteCount: owners * LeaseCells.cellBytes, alignment: 64)
 
-    init(_ shards: [ClusterShard], hashes: [KeyHash], life: UInt64, at now: Instant) {
+    init(_ shards: [ClusterShard], hashes: [KeyHash], bootID: UInt64, at now: Instant) {
         self.shards = shards
         self.hashes = hashes
         sessions = ReadSessions(
-            life: life, at: Instant(nanoseconds: now.nanoseconds - 2 * ReadSessions.longestLease))
+            bootID: bootID,
+            at: Instant(nanoseconds: now.nanoseconds - 2 * ReadSessions.longestLease))
         leases = ReadLeaseTable(
             LeaseCells(at: UInt(bitPattern: cells), count: Self.owners), limit: Self.owners)
     }

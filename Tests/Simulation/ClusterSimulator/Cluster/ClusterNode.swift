@@ -58,7 +58,7 @@ final class ClusterProcess {
         var isAwaited: Bool
     }
 
-    let life: UInt64
+    let bootID: UInt64
     var control: ControlPlaneInstance
     /// The time of the control plane's last step.
     var lastStep = Instant(nanoseconds: .min)
@@ -76,7 +76,7 @@ final class ClusterProcess {
     var nextReport = Instant(nanoseconds: .min)
     /// The production table installer, the last update sent to the loops, and the update count.
     var tables = TableInstaller()
-    var news: TableNews?
+    var news: TableUpdate?
     var newsCount = 0
     /// The table last sent to the loops.
     var table: RoutingTable?
@@ -94,12 +94,12 @@ final class ClusterProcess {
     /// True while a drill keeps syncs from completing, or new tables from reaching the loops.
     var (isDiskHeld, areTablesHeld) = (false, false)
 
-    init(_ control: ControlPlaneInstance, _ memory: ClusterMemory, machine: Int, life: UInt64) {
-        self.life = life
+    init(_ control: ControlPlaneInstance, _ memory: ClusterMemory, machine: Int, bootID: UInt64) {
+        self.bootID = bootID
         self.control = control
         self.memory = memory
         loops = (0..<WholeCluster.loopsPerNode).map {
-            ClusterLoop(LoopAddress(machine: machine, life: life, loop: $0), control.id, memory)
+            ClusterLoop(LoopAddress(machine: machine, bootID: bootID, loop: $0), control.id, memory)
         }
     }
 

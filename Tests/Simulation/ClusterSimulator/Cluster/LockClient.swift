@@ -22,7 +22,7 @@ struct LockClient {
     var askedAt: Int64 = 0
     var ticket: UInt64 = 0
     var machine = 0
-    var life: UInt64 = 0
+    var bootID: UInt64 = 0
 
     /// The lock that the client wants or holds, and the client's ID for the request.
     var lock = 0
@@ -48,7 +48,7 @@ struct LockClient {
 struct LockOrder {
     var ticket: UInt64
     var machine: Int
-    var life: UInt64
+    var bootID: UInt64
     /// The request; nil if the client has disconnected.
     var request: LockRequest?
 }

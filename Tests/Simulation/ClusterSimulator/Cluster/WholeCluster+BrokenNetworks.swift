@@ -112,10 +112,10 @@ extension WholeCluster {
         var stranger = try makeStranger()
         let own = process.control.swim.myself
         let request = SWIMInstance.Message(
-            sender: own.id, life: own.life, body: .pushPullRequest,
+            sender: own.id, bootID: own.bootID, body: .pushPullRequest,
             updates: [
                 SWIMInstance.Update(
-                    id: own.id, incarnation: own.incarnation, life: own.life, status: .alive,
+                    id: own.id, incarnation: own.incarnation, bootID: own.bootID, status: .alive,
                     metadata: own.metadata)
             ])
         var effects: [SWIMInstance.Effect] = []
@@ -136,7 +136,7 @@ extension WholeCluster {
                     inner.cluster = process.control.identity.cluster
                 }
                 let message = Message(
-                    sender: stranger.id, life: inner.life, cluster: inner.cluster,
+                    sender: stranger.id, bootID: inner.bootID, cluster: inner.cluster,
                     body: .swim(inner))
                 try step(
                     .received(message, from: SWIMInstance.Address("elsewhere:21211")), on: index)
@@ -148,7 +148,7 @@ extension WholeCluster {
     private mutating func makeStranger() throws(Finding) -> SWIMInstance {
         do throws(SWIMError) {
             return try SWIMInstance(
-                id: NodeID(1), life: 1,
+                id: NodeID(1), bootID: 1,
                 metadata: SWIMInstance.Metadata(name: "stranger", peer: "elsewhere:21211"),
                 cluster: 1, seed: seeds.next(), at: Instant(nanoseconds: world.now))
         } catch { throw Finding("a member starts", "\(error)") }

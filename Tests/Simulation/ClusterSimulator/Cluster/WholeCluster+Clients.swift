@@ -60,7 +60,7 @@ extension WholeCluster {
 
     /// Returns true if a connection's loop still uses an older table than its process has.
     private func isBehind(_ connection: ClusterConnection) -> Bool {
-        guard let process = nodes[connection.machine].process, process.life == connection.life
+        guard let process = nodes[connection.machine].process, process.bootID == connection.bootID
         else { return false }
         return process.loops[connection.loop].router.forwarder.epoch != process.table?.epoch ?? 0
     }
@@ -106,7 +106,7 @@ extension WholeCluster {
         guard let process = nodes[index].process else { return nil }
         let loop = process.loops[loop ?? choices.below(Self.loopsPerNode)]
         let connection = ClusterConnection(
-            client: number, machine: index, life: process.life, loop: loop.number,
+            client: number, machine: index, bootID: process.bootID, loop: loop.number,
             loop.router.replies.connect(1))
         loop.ends[connection.number] = .client(connection)
         loop.connections.append(connection)

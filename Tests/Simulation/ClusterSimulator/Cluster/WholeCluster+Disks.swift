@@ -64,15 +64,16 @@ extension WholeCluster {
         guard !process.isSyncing, let last = process.writes.last else { return }
         process.isSyncing = true
         world.schedule(
-            .synced(machine: node.index, life: process.life, write: last.number),
+            .synced(machine: node.index, bootID: process.bootID, write: last.number),
             after: disks.within(Machine.syncTime) * node.machine.diskFactor)
     }
 
     mutating func synced(
-        _ index: Int, _ life: UInt64, _ write: Int, _ action: ClusterAction
+        _ index: Int, _ bootID: UInt64, _ write: Int, _ action: ClusterAction
     ) throws(Finding) {
         let node = nodes[index]
-        guard let process = node.process, process.life == life, !postponeControl(action, for: index)
+        guard let process = node.process, process.bootID == bootID,
+            !postponeControl(action, for: index)
         else {
             return
         }

@@ -23,7 +23,7 @@ struct FenceLedger {
     /// One process of a node.
     struct Owner: Equatable {
         var id: NodeID
-        var life: UInt64
+        var bootID: UInt64
     }
 
     private struct Memory {
@@ -105,7 +105,7 @@ extension WholeCluster {
                 "\(operation.brief): \(String(describing: before)) -> \(String(describing: after))")
         }
         let event = try fences.judged(
-            operation, isRefused: isRefused, by: .init(id: node.id, life: process.life))
+            operation, isRefused: isRefused, by: .init(id: node.id, bootID: process.bootID))
         world.coverage.add(event)
     }
 
@@ -116,8 +116,8 @@ extension WholeCluster {
             let bytes = keys[key]
             guard arcs.contains(bytes.span.bytes, KeyHash(of: bytes.span.bytes)) else { continue }
             fences.delivered(
-                key, from: .init(id: handOff.source, life: handOff.sourceLife),
-                to: .init(id: handOff.target, life: handOff.targetLife))
+                key, from: .init(id: handOff.source, bootID: handOff.sourceBootID),
+                to: .init(id: handOff.target, bootID: handOff.targetBootID))
         }
     }
 

@@ -57,7 +57,9 @@ extension WholeCluster {
     mutating func tellSwept(on index: Int) throws(Finding) {
         guard let process = nodes[index].process else { return }
         for loop in process.loops where process.shards[loop.number].hasUnsweptFlushes {
-            wake(LoopAddress(machine: index, life: process.life, loop: loop.number), after: 1_000)
+            wake(
+                LoopAddress(machine: index, bootID: process.bootID, loop: loop.number), after: 1_000
+            )
         }
         let number = process.shards.map(\.sweptFlush).min() ?? 0
         guard number > process.sweptFlush else { return }
@@ -76,7 +78,7 @@ extension WholeCluster {
                     let copy = shard.copy(of: keys[key]),
                     other.leases.entries[Int(copy.owner)].owner == nodes[index].id,
                     // The leader waits out the leases granted by a previous process.
-                    copy.session >= ReadSessions.firstNumber(ofLife: process.life),
+                    copy.session >= ReadSessions.firstNumber(forBootID: process.bootID),
                     case let now = clock(of: holder.index),
                     other.leases.cells.covers(copy.owner, copy.session, at: now),
                     // A copy's version is at least the one its owner checks the item against.

@@ -10,7 +10,7 @@ extension WholeCluster {
     private static let reign: Int64 = 2_000_000_000
     private static let absence: Int64 = 2_500_000_000
     /// The deadline for the lock to expire; each leader change may add a second plus an election.
-    private static let forsakenLife: Int64 = 30_000_000_000
+    private static let forsakenLifetime: Int64 = 30_000_000_000
 
     mutating func forsakeLock() throws(Finding) {
         guard let first = leader, let control = nodes[first].process?.control,
@@ -24,7 +24,7 @@ extension WholeCluster {
         let began = world.now
         try run(until: world.now + 500_000_000)
         while let leader, nodes[leader].process?.control.state.locks.lock(name) != nil {
-            guard world.now < began + Self.forsakenLife else {
+            guard world.now < began + Self.forsakenLifetime else {
                 throw Finding(
                     "a lock that nobody renews ends, whoever leads",
                     "\(nodes[leader].name) leads, and it is held after"

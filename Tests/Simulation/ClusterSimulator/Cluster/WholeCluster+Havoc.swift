@@ -147,7 +147,7 @@ extension WholeCluster {
             guard let other = node.process else { continue }
             for loop in other.loops {
                 let owner = LoopAddress(
-                    machine: node.index, life: other.life, loop: loop.number)
+                    machine: node.index, bootID: other.bootID, loop: loop.number)
                 for link in loop.links where link.receiver == index && link.state == .open {
                     guard
                         case .delivered(let delay) = world.network.fate(
@@ -269,7 +269,7 @@ extension WholeCluster {
         let member = topology.members[position]
         let change: OperatorOverrides.Change =
             switch choices.below(4) {
-            case 0: .drain(.init(member.id, life: member.incarnation))
+            case 0: .drain(.init(member.id, bootID: member.bootID))
             case 1: .keep(member.id)
             case 2: .unweigh(member.id)
             default: .weigh(.init(member.id, choices.below(4)))

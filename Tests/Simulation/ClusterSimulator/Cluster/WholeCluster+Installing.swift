@@ -10,7 +10,7 @@ import Routing
 extension WholeCluster {
     /// Handles a new table or new flushes from a control plane.
     mutating func install(
-        _ news: TableNews, on node: ClusterNode, _ process: ClusterProcess
+        _ news: TableUpdate, on node: ClusterNode, _ process: ClusterProcess
     ) throws(Finding) {
         try judgeBounds(of: news.topology, on: node)
         try judge(news.topology, of: node)
@@ -19,7 +19,7 @@ extension WholeCluster {
     }
 
     private mutating func tellLoops(
-        _ news: TableNews, on node: ClusterNode, _ process: ClusterProcess
+        _ news: TableUpdate, on node: ClusterNode, _ process: ClusterProcess
     ) throws(Finding) {
         let (topology, former) = (news.topology, process.news)
         if let former, former.flushes.flushes.count > news.flushes.flushes.count,
@@ -45,7 +45,7 @@ extension WholeCluster {
                 ? delays.within(0...200_000_000) : delays.within(0...5_000_000)
             world.schedule(
                 .table(
-                    LoopAddress(machine: node.index, life: process.life, loop: loop.number)),
+                    LoopAddress(machine: node.index, bootID: process.bootID, loop: loop.number)),
                 after: wait)
         }
     }
@@ -76,13 +76,13 @@ extension WholeCluster {
             noteArrival(by: table, on: index, process)
         }
         loop.router.install(
-            ServeGate(table), OwnHandOffs(table, life: process.life),
+            ServeGate(table), OwnHandOffs(table, bootID: process.bootID),
             flushes(news.flushes, for: loop, process))
         try carryOut(loop)
         if isNew {
             // Owners announce their hot keys again a little later.
             loop.advice = -1
-            try leaveFormerLives(loop)
+            try closeLinksToPreviousProcesses(loop)
         }
         for shard in process.shards where has(.adoptTooEarly) && shard.epoch < table.epoch {
             shard.shard.adopt(epoch: table.epoch)
@@ -104,7 +104,7 @@ extension WholeCluster {
     /// Notifies the control thread that all loops have carried out its orders.
     private mutating func acknowledge(_ loop: ClusterLoop) {
         world.schedule(
-            .adopt(machine: loop.address.machine, life: loop.address.life),
+            .adopt(machine: loop.address.machine, bootID: loop.address.bootID),
             after: delays.within(0...1_000_000))
     }
 
@@ -116,17 +116,17 @@ extension WholeCluster {
 
     /// Ends all sessions, so that copies made under an older table can no longer be served.
     private mutating func recallCopies(_ process: ClusterProcess, _ index: Int) {
-        let address = LoopAddress(machine: index, life: process.life, loop: 0)
+        let address = LoopAddress(machine: index, bootID: process.bootID, loop: 0)
         for (holder, session) in process.memory.sessions.recallAll(at: clock(of: index)) {
             world.coverage.add(.recalls)
-            process.loops[0].router.forwarder.tell(.recall(session: session), to: holder)
+            process.loops[0].router.forwarder.sendMessage(.recall(session: session), to: holder)
         }
         wake(address, after: 1_000)
     }
 
     /// Switches the shards to minting versions in the new epoch, once all copies are recalled.
-    mutating func adopt(_ index: Int, _ life: UInt64, _ action: ClusterAction) throws(Finding) {
-        guard let process = nodes[index].process, process.life == life,
+    mutating func adopt(_ index: Int, _ bootID: UInt64, _ action: ClusterAction) throws(Finding) {
+        guard let process = nodes[index].process, process.bootID == bootID,
             !postponeControl(action, for: index)
         else { return }
         guard process.memory.sessions.isRecallDone(at: clock(of: index)) else {

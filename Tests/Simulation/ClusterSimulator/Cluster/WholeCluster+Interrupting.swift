@@ -26,17 +26,17 @@ extension WholeCluster {
         // The first node is never drained, so that some node always owns the keys.
         let owners = nodes.indices.dropFirst().filter { !servedKeys(of: $0).isEmpty }
         guard settings.movesItems, let index = havoc.pick(owners),
-            let life = nodes[index].process?.life
+            let bootID = nodes[index].process?.bootID
         else { return }
         let others = nodes.indices.filter { $0 != index }
         var busy = servedKeys(of: index)
         world.note("drill: \(nodes[index].name) is drained of keys \(busy)")
         drained = index
-        try ask(.steer(.drain(.init(nodes[index].id, life: life))), at: index)
+        try ask(.steer(.drain(.init(nodes[index].id, bootID: bootID))), at: index)
         let end = world.now + Self.draining
         while world.now < end, let key = choices.pick(busy), let other = choices.pick(others) {
             try read(key, through: other)
-            if nodes[index].process?.life == life, servedKeys(of: index).contains(key) {
+            if nodes[index].process?.bootID == bootID, servedKeys(of: index).contains(key) {
                 _ = try carryOut(.set, key, at: other)
             } else {
                 busy.removeAll { $0 == key }
@@ -45,15 +45,15 @@ extension WholeCluster {
         }
         drained = nil
         for key in keys.indices { try read(key, through: 0) }
-        try awaitDrain(of: index, life: life)
+        try awaitDrain(of: index, bootID: bootID)
         try settle(within: ClusterSimulation.recovery, "an interrupted drain comes to rest")
         for key in keys.indices { try read(key, through: 0) }
     }
 
     /// Runs until a draining process owns nothing or has ended.
-    private mutating func awaitDrain(of index: Int, life: UInt64) throws(Finding) {
+    private mutating func awaitDrain(of index: Int, bootID: UInt64) throws(Finding) {
         let (node, end) = (nodes[index], world.now + ClusterSimulation.recovery)
-        while let process = node.process, process.life == life {
+        while let process = node.process, process.bootID == bootID {
             guard process.control.topology?.owns(node.id) == true else {
                 return world.coverage.add(.drainsDone)
             }
@@ -135,19 +135,20 @@ extension WholeCluster {
             return
         }
         world.schedule(
-            .interrupt(machine: loop.address.machine, life: loop.address.life, moment),
+            .interrupt(machine: loop.address.machine, bootID: loop.address.bootID, moment),
             after: havoc.within(0...1_000_000))
     }
 
     /// Kills a node, or usually drains it instead if it is a target that has just received its
     /// arcs.
-    mutating func interrupt(_ index: Int, _ life: UInt64, at moment: HandOffMoment) throws(Finding)
+    mutating func interrupt(_ index: Int, _ bootID: UInt64, at moment: HandOffMoment)
+        throws(Finding)
     {
-        guard isExposed(index), nodes[index].process?.life == life else { return }
+        guard isExposed(index), nodes[index].process?.bootID == bootID else { return }
         // The first node is never drained, so that some node always owns the keys.
         if moment == .targetSwitches, index > 0, havoc.chance(permille: 750) {
             world.note("operator: drain \(nodes[index].name) at \(moment.rawValue)")
-            return try ask(.steer(.drain(.init(nodes[index].id, life: life))), at: index)
+            return try ask(.steer(.drain(.init(nodes[index].id, bootID: bootID))), at: index)
         }
         world.coverage.add(.killsInHandOffs)
         world.note("world: kill \(nodes[index].name) at \(moment.rawValue)")

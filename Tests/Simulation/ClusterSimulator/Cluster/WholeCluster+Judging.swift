@@ -133,8 +133,9 @@ extension WholeCluster {
                 return "\(node.name) is no member of \(wanted.members.map(\.name));"
                     + sight(of: node, from: leader)
             }
-            guard wanted.members[position].incarnation == process.life else {
-                return "\(node.name) is a member in another life;" + sight(of: node, from: leader)
+            guard wanted.members[position].bootID == process.bootID else {
+                return "\(node.name) is a member with another boot ID;"
+                    + sight(of: node, from: leader)
             }
             for loop in process.loops {
                 guard loop.gate?.table.epoch == wanted.epoch else {
@@ -147,8 +148,8 @@ extension WholeCluster {
             }
             for member in wanted.members where process.suspects.contains(member.id) {
                 let known = process.control.swim.member(member.id)
-                return "\(node.name) suspects \(member.name) in life \(member.incarnation): "
-                    + (known.map { "\($0.status) in life \($0.life)" } ?? "unknown")
+                return "\(node.name) suspects \(member.name) with boot ID \(member.bootID): "
+                    + (known.map { "\($0.status) with boot ID \($0.bootID)" } ?? "unknown")
                     + (process.control.swim.isFrozen ? ", frozen" : "")
             }
             guard process.lease.settled >= wanted.epoch else {
@@ -167,7 +168,7 @@ extension WholeCluster {
         guard let control = nodes[leader].process?.control else { return "" }
         var text = " \(nodes[leader].name) leads"
         if let known = control.swim.member(node.id) {
-            text += ", sees it \(known.status) in life \(known.life)"
+            text += ", sees it \(known.status) with boot ID \(known.bootID)"
             if let trial = known.trialUntil {
                 let left = trial.nanoseconds - clock(of: leader).nanoseconds
                 text += " on trial for \(left / 1_000_000) ms"

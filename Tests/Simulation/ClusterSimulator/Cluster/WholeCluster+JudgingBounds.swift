@@ -21,7 +21,7 @@ extension WholeCluster {
             let route = after.route(bytes.span.bytes, hashes[key])
             let owner = topology.members[Int(route.owner)]
             let loser = previous.members[Int(before.route(bytes.span.bytes, hashes[key]).owner)]
-            guard owner.id != loser.id || owner.incarnation != loser.incarnation,
+            guard owner.id != loser.id || owner.bootID != loser.bootID,
                 after.minVersion(route) < Version(epoch: topology.epoch, counter: 0)
             else { continue }
             let handOff = previous.handOffs.first {
@@ -32,7 +32,7 @@ extension WholeCluster {
             }
             // The target of a switched hand-off may have exited without the final changes.
             let isInherited =
-                owner.id == loser.id && owner.heirOf == loser.incarnation
+                owner.id == loser.id && owner.heirOf == loser.bootID
                 && handOff?.phase != .switched
             guard !isHandedOver, !isInherited else { continue }
             throw Finding(

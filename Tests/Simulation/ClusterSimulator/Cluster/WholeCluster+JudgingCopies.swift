@@ -90,7 +90,9 @@ extension WholeCluster {
     /// The loop that deferred the command is responsible for this. Gaps between turns count as at
     /// most 10 ms, because a running loop checks invalidations more often than that.
     mutating func judgeWaiting(_ process: ClusterProcess, _ loop: ClusterLoop) throws(Finding) {
-        let bound = ReadSessions.longestLease * 102 / 100 + InvalidationRounds.patience + 30_000_000
+        let bound =
+            ReadSessions.longestLease * 102 / 100 + InvalidationRounds.acknowledgementTimeout
+            + 30_000_000
         for ticket in process.deferred.keys.sorted() {
             guard var command = process.deferred[ticket], command.loop == loop.number else {
                 continue
@@ -125,7 +127,7 @@ extension WholeCluster {
                     let copy = other.shards[key % Self.shardsPerNode].copy(of: keys[key]),
                     other.leases.entries[Int(copy.owner)].owner == nodes[index].id,
                     // The leader waits out the leases granted by a previous process.
-                    copy.session >= ReadSessions.firstNumber(ofLife: process.life),
+                    copy.session >= ReadSessions.firstNumber(forBootID: process.bootID),
                     other.leases.cells.covers(
                         copy.owner, copy.session, at: clock(of: holder.index))
                 else { continue }

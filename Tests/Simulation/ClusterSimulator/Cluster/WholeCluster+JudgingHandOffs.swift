@@ -31,7 +31,7 @@ extension WholeCluster {
     /// Records the incoming hand-off that a loop's new table describes.
     mutating func noteArrival(by table: RoutingTable, on index: Int, _ process: ClusterProcess) {
         let coming = table.topology.handOffs.first {
-            $0.target == nodes[index].id && $0.targetLife == process.life
+            $0.target == nodes[index].id && $0.targetBootID == process.bootID
         }
         guard let coming else { return }
         if process.arrival?.handOff.id ?? 0 < coming.id {
@@ -52,9 +52,9 @@ extension WholeCluster {
         guard let arrival = process.arrival, arrival.handOff.id == report.id, !arrival.isOver
         else { return }
         process.arrival?.isOver = true
-        world.note("hand-off \(report.id) is \(report.news)")
-        process.arrival?.isAbandoned = report.news == .undelivered
-        guard report.news == .delivered else { return }
+        world.note("hand-off \(report.id) is \(report.status)")
+        process.arrival?.isAbandoned = report.status == .undelivered
+        guard report.status == .delivered else { return }
         noteTokens(of: arrival.handOff)
         try judgeKeptItems(of: arrival, process, loop)
         try judgeDelivery(process, loop)
@@ -146,7 +146,7 @@ extension WholeCluster {
                 world.coverage.add(.itemsDelivered)
                 process.arrival?.received[key] = latest
             } else if item == nil, let source, let giver = source.process,
-                giver.life == handOff.sourceLife,
+                giver.bootID == handOff.sourceBootID,
                 // Otherwise the arcs have moved again, and the source's item is newer.
                 giver.loops.allSatisfy({ $0.router.sends(handOff: handOff.id) }),
                 case let number = key % Self.shardsPerNode,

@@ -26,11 +26,11 @@ extension WholeCluster {
     }
 
     /// Drops links to a member's previous process, whose kernel has closed them.
-    mutating func leaveFormerLives(_ loop: ClusterLoop) throws(Finding) {
+    mutating func closeLinksToPreviousProcesses(_ loop: ClusterLoop) throws(Finding) {
         guard let topology = loop.gate?.table.topology else { return }
         for member in topology.members {
             guard let link = loop.links.first(where: { $0.member == member.id }),
-                link.state == .open, link.receiverLife < member.incarnation
+                link.state == .open, link.receiverBootID < member.bootID
             else { continue }
             try drop(link, loop)
         }
@@ -77,10 +77,10 @@ extension WholeCluster {
         switch event.kind {
         case .due:
             if link.state != .open { open(link, event.owner) }
-        case .welcome(let clock, let life, let receiverLoop):
+        case .welcome(let clock, let bootID, let receiverLoop):
             guard link.state == .greeting else { return }
             link.state = .open
-            link.receiverLife = life
+            link.receiverBootID = bootID
             link.receiverLoop = receiverLoop
             link.lastArrival = world.now
             link.lastReturn = world.now
@@ -108,7 +108,7 @@ extension WholeCluster {
         else { return }
         var answer = event
         answer.kind = .welcome(
-            clock: clock(of: receiver), life: process.life,
+            clock: clock(of: receiver), bootID: process.bootID,
             loop: delays.below(Self.loopsPerNode))
         world.schedule(.link(answer), after: delay)
     }
@@ -129,7 +129,7 @@ extension WholeCluster {
     /// Notifies the control plane that a link to a member has failed.
     mutating func tellClosed(_ link: ClusterLink, _ owner: LoopAddress) {
         world.schedule(
-            .linkClosed(machine: owner.machine, life: owner.life, link.member),
+            .linkClosed(machine: owner.machine, bootID: owner.bootID, link.member),
             after: delays.within(10_000...1_000_000))
     }
 

@@ -93,7 +93,7 @@ extension WholeCluster {
         lockers[number].askedAt = world.now
         lockers[number].ticket = LockClient.firstTicket + lockTickets
         lockers[number].machine = index
-        lockers[number].life = process.life
+        lockers[number].bootID = process.bootID
         world.note("lock client \(number) asks \(nodes[index].name): \(step) \(client.request)")
         let request = LockRequest(
             name: name(of: number), session: UInt64(number), action: action)
@@ -106,13 +106,13 @@ extension WholeCluster {
         world.schedule(
             .lockOrder(
                 LockOrder(
-                    ticket: client.ticket, machine: client.machine, life: client.life,
+                    ticket: client.ticket, machine: client.machine, bootID: client.bootID,
                     request: request)), after: locking.within(ClusterClient.delay))
     }
 
     /// Delivers a lock request to a control plane.
     mutating func receive(_ order: LockOrder, _ action: ClusterAction) throws(Finding) {
-        guard nodes[order.machine].process?.life == order.life,
+        guard nodes[order.machine].process?.bootID == order.bootID,
             !postpone(action, for: order.machine)
         else { return }
         guard let request = order.request else {

@@ -31,7 +31,7 @@ extension WholeCluster {
     mutating func receive(_ batch: ClusterBatch) {
         let connection = batch.connection
         let address = LoopAddress(
-            machine: connection.machine, life: connection.life, loop: connection.loop)
+            machine: connection.machine, bootID: connection.bootID, loop: connection.loop)
         guard process(address) != nil, connection.isOpen else { return closed(connection) }
         for operation in batch.operations { put(.request(connection, operation), address) }
     }
@@ -170,7 +170,7 @@ extension WholeCluster {
         case .request(let connection, let operation): try serve(operation, connection, loop)
         case .frame(let frame): try serve(frame, loop)
         case .answer(let answer): try take(answer, loop)
-        case .mail(let mail): loop.router.take(mail)
+        case .mail(let mail): loop.router.handleMail(mail)
         }
         try carryOut(loop)
     }

@@ -149,7 +149,7 @@ extension WholeCluster {
     }
 
     private mutating func take(
-        _ news: RouterNews, _ loop: ClusterLoop, _ process: ClusterProcess
+        _ news: RouterEvent, _ loop: ClusterLoop, _ process: ClusterProcess
     ) throws(Finding) {
         switch news {
         case .mail(let mail, let other):
@@ -164,14 +164,14 @@ extension WholeCluster {
             if moment == .sourceBegins { process.arrival?.received = [:] }
             interrupt(loop, at: moment)
         case .handOff(.report(var report)):
-            if report.news == .delivered || report.news == .undelivered {
+            if report.status == .delivered || report.status == .undelivered {
                 try judgeEnd(of: report, process, loop)
             } else if !isAtPeace, delays.chance(permille: 60) {
                 // Occasionally make the source give up.
-                report.news = .failed
+                report.status = .failed
             }
             world.schedule(
-                .handOff(machine: loop.address.machine, life: process.life, report),
+                .handOff(machine: loop.address.machine, bootID: process.bootID, report),
                 after: delays.within(5_000...500_000))
         case .flushedCopies: if !has(.copiesOutliveFlushes) { process.hasFlushedCopies = true }
         case .handOff, .sentHandOffBytes, .copyStored, .copyEnded, .copiesRecalled: break

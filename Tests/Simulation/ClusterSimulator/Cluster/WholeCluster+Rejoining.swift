@@ -15,7 +15,7 @@ extension WholeCluster {
     mutating func rejoin() throws(Finding) {
         guard settings.movesItems, let leader,
             let index = nodes.indices.last(where: { $0 != leader && nodes[$0].weight > 0 }),
-            let life = nodes[index].process?.life
+            let bootID = nodes[index].process?.bootID
         else { return }
         var written = [String?](repeating: nil, count: keys.count)
         let end = world.now + Self.rejoining
@@ -26,15 +26,15 @@ extension WholeCluster {
         try step(.leave, on: index)
         // The member leaves once its arcs are handed off, or after a timeout.
         var isEmptied = false
-        while !isBack(index, after: life), world.now < end {
+        while !isBack(index, after: bootID), world.now < end {
             try run(until: world.now + 1_000_000)
             guard let topology = self.leader.flatMap({ nodes[$0].process?.control.topology }),
                 topology.memberIndex(of: nodes[index].id) != nil,
-                nodes[index].process?.life == life
+                nodes[index].process?.bootID == bootID
             else { continue }
             isEmptied = !topology.owns(nodes[index].id)
         }
-        guard isBack(index, after: life) else {
+        guard isBack(index, after: bootID) else {
             throw Finding("who has left may come back", unrest ?? "it is not")
         }
         world.coverage.add(isEmptied ? .leftEmpty : .leftInHaste)
@@ -55,12 +55,12 @@ extension WholeCluster {
     }
 
     /// Returns true if a node has rejoined with a newer boot ID.
-    private func isBack(_ index: Int, after life: UInt64) -> Bool {
+    private func isBack(_ index: Int, after bootID: UInt64) -> Bool {
         guard let leader, let topology = nodes[leader].process?.control.topology,
-            let process = nodes[index].process, process.life > life,
+            let process = nodes[index].process, process.bootID > bootID,
             let position = topology.memberIndex(of: nodes[index].id)
         else { return false }
-        return topology.members[position].incarnation == process.life
+        return topology.members[position].bootID == process.bootID
     }
 
     /// Keeps writing some of the keys until the table stops changing.

@@ -15,14 +15,14 @@ extension WholeCluster {
     mutating func returnWarm() throws(Finding) {
         guard settings.movesItems, havoc.chance(permille: 500), let leader,
             let index = nodes.indices.last(where: { $0 != leader && nodes[$0].weight > 0 }),
-            let life = nodes[index].process?.life, isMember(index, life)
+            let bootID = nodes[index].process?.bootID, isMember(index, bootID)
         else { return }
         let others = nodes.indices.filter { $0 != index && nodes[$0].process != nil }
         for key in keys.indices { _ = try carryOut(.set, key, at: choices.below(nodes.count)) }
         world.note("drill: \(nodes[index].name) stands still")
         let end = world.now + Self.absence
         nodes[index].machine.pause(from: world.now, until: end)
-        while isMember(index, life), world.now < end { try run(until: world.now + 10_000_000) }
+        while isMember(index, bootID), world.now < end { try run(until: world.now + 10_000_000) }
         for key in keys.indices where key.isMultiple(of: 2) && world.now < end {
             try change(key, by: key % 4 == 0 ? .set : .delete, through: others)
         }
@@ -34,10 +34,10 @@ extension WholeCluster {
         }
     }
 
-    private func isMember(_ index: Int, _ life: UInt64) -> Bool {
+    private func isMember(_ index: Int, _ bootID: UInt64) -> Bool {
         let topology = leader.flatMap { nodes[$0].process?.control.topology }
         return topology?.members.contains {
-            $0.id == nodes[index].id && $0.incarnation == life
+            $0.id == nodes[index].id && $0.bootID == bootID
         } ?? true
     }
 

@@ -45,8 +45,8 @@ extension WholeCluster {
         let stored = node.hasDisk ? node.machine.disk.contents(of: ClusterNode.identityFile) : nil
         var identity =
             stored.flatMap { Identity(framed: $0) }
-            .flatMap { $0.name == node.name ? $0 : nil } ?? Identity(name: node.name, life: 0)
-        identity.life = node.machine.life
+            .flatMap { $0.name == node.name ? $0 : nil } ?? Identity(name: node.name, bootID: 0)
+        identity.bootID = node.machine.bootID
         let disk = try openDisk(of: node)
         var effects: [ControlPlaneInstance.Effect] = []
         let control: ControlPlaneInstance
@@ -62,13 +62,14 @@ extension WholeCluster {
             ClusterShard(index: $0, checksFences: !has(.fencesIgnored))
         }
         let memory = ClusterMemory(
-            shards, hashes: hashes, life: identity.life, at: clock(of: index))
+            shards, hashes: hashes, bootID: identity.bootID, at: clock(of: index))
         memory.ignoresBounds = has(.minVersionIgnored)
-        let process = ClusterProcess(control, memory, machine: index, life: node.machine.life)
+        let process = ClusterProcess(control, memory, machine: index, bootID: node.machine.bootID)
         node.process = process
-        world.note("\(node.name) starts, life \(process.life), \(node.id)")
+        world.note("\(node.name) starts, boot ID \(process.bootID), \(node.id)")
         world.schedule(
-            .tick(machine: index, life: process.life), after: havoc.within(0...Self.tickInterval))
+            .tick(machine: index, bootID: process.bootID),
+            after: havoc.within(0...Self.tickInterval))
         try carryOut(effects, on: node, process)
         try step(.resolved(clientIP: "192.0.2.\(index + 1)"), on: index)
     }

@@ -60,7 +60,7 @@ extension WholeCluster {
 
     private func couldVote(_ node: ClusterNode) -> Bool {
         guard let control = node.process?.control, control.hasDisk else { return false }
-        return !control.state.operatorOverrides.isDraining(node.id, life: control.identity.life)
+        return !control.state.operatorOverrides.isDraining(node.id, bootID: control.identity.bootID)
     }
 
     /// Kills the second of two voters once that configuration is committed; the leader must

@@ -143,7 +143,7 @@ struct WholeCluster {
         settings.comebackMilliseconds = 1_000
         settings.comebackLimitMilliseconds = 2_000
         settings.handOffPauseLimitMilliseconds = 4_000
-        settings.voterPatienceMilliseconds = Int(draw.within(2_000...5_000))
+        settings.voterReplacementMilliseconds = Int(draw.within(2_000...5_000))
         settings.flushMemoryMilliseconds = 1_000
         // Long enough for a node that is killed during the founding to return before its end.
         settings.foundingMilliseconds = 20_000
@@ -194,18 +194,19 @@ struct WholeCluster {
 
     private mutating func take(_ action: ClusterAction) throws(Finding) {
         switch action {
-        case .tick(let index, let life): try tick(index, life, action)
+        case .tick(let index, let bootID): try tick(index, bootID, action)
         case .control(let packet): try arrive(packet, action)
-        case .synced(let index, let life, let write): try synced(index, life, write, action)
+        case .synced(let index, let bootID, let write): try synced(index, bootID, write, action)
         case .table(let loop): hand(loop, action)
         case .turn(let loop): try turn(loop, action)
         case .resume(let loop): try resume(loop, action)
-        case .adopt(let index, let life): try adopt(index, life, action)
+        case .adopt(let index, let bootID): try adopt(index, bootID, action)
         case .requests(let batch): receive(batch)
         case .frame(let frame): receive(frame)
         case .answer(let answer): receive(answer)
-        case .handOff(let index, let life, let report):
-            guard nodes[index].process?.life == life, !postponeControl(action, for: index) else {
+        case .handOff(let index, let bootID, let report):
+            guard nodes[index].process?.bootID == bootID, !postponeControl(action, for: index)
+            else {
                 return
             }
             try step(.handOff(report), on: index)
@@ -215,30 +216,31 @@ struct WholeCluster {
         case .lockClient(let client, let sequence): lockClientActs(client, sequence)
         case .lockOrder(let order): try receive(order, action)
         case .lockAnswer(let ticket, let answer): try deliver(answer, ticket)
-        case .linkClosed(let index, let life, let member):
-            guard nodes[index].process?.life == life, !postponeControl(action, for: index) else {
+        case .linkClosed(let index, let bootID, let member):
+            guard nodes[index].process?.bootID == bootID, !postponeControl(action, for: index)
+            else {
                 return
             }
             try step(.linkClosed(member), on: index)
         case .disturb(let kind, let lasting): try disturb(kind, lasting: lasting)
         case .relieve(let number): relieve(number)
-        case .interrupt(let index, let life, let moment): try interrupt(index, life, at: moment)
+        case .interrupt(let index, let bootID, let moment): try interrupt(index, bootID, at: moment)
         case .start(let index): try start(index)
         case .operate: try operate()
         }
     }
 
     private mutating func tick(
-        _ index: Int, _ life: UInt64, _ action: ClusterAction
+        _ index: Int, _ bootID: UInt64, _ action: ClusterAction
     ) throws(Finding) {
-        guard nodes[index].process?.life == life else { return }
+        guard nodes[index].process?.bootID == bootID else { return }
         // After a pause, a process handles its queued input before it ticks.
         let until = controlRestsUntil(on: index)
         guard until <= world.now else {
             return world.schedule(action, after: until - world.now + 1)
         }
         try step(.tick, on: index)
-        if let process = nodes[index].process, process.life == life,
+        if let process = nodes[index].process, process.bootID == bootID,
             clock(of: index) >= process.nextReport
         {
             process.nextReport = clock(of: index).advanced(
@@ -275,7 +277,7 @@ struct WholeCluster {
 
     /// Returns an event loop's process, unless the machine has restarted since.
     func process(_ loop: LoopAddress) -> ClusterProcess? {
-        guard let process = nodes[loop.machine].process, process.life == loop.life else {
+        guard let process = nodes[loop.machine].process, process.bootID == loop.bootID else {
             return nil
         }
         return process

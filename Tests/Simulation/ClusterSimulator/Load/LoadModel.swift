@@ -43,7 +43,7 @@ public struct LoadModel: Sendable {
         for number in 0..<nodes {
             members.append(
                 Member(
-                    name: "ring-\(ring)-node-\(number)", incarnation: 1, weight: 1, zone: "",
+                    name: "ring-\(ring)-node-\(number)", bootID: 1, weight: 1, zone: "",
                     client: NodeAddress(host: "h\(number)", port: 1),
                     peer: NodeAddress(host: "h\(number)", port: 2)))
         }

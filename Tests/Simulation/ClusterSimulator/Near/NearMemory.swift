@@ -42,7 +42,7 @@ final class NearMemory {
         }
     }
 
-    let life: UInt64
+    let bootID: UInt64
     let pages: Pages
     var header: RegionHeader
     var part: RegionPart
@@ -53,17 +53,18 @@ final class NearMemory {
     private var random: SeededGenerator
     private var fillers = 0
 
-    init(life: UInt64, in pages: Pages, _ random: inout SeededGenerator) {
+    init(bootID: UInt64, in pages: Pages, _ random: inout SeededGenerator) {
         let shape = Self.shape
         pages.region.initializeMemory(
             as: UInt8.self, repeating: 0, count: shape.regionBytes - Self.logBytes)
         pages.counts.initializeMemory(as: UInt8.self, repeating: 0, count: shape.countsBytes)
-        self.life = life
+        self.bootID = bootID
         self.pages = pages
         self.random = SeededGenerator(seed: random.next())
         let secret = random.next()
         let (region, counts) = (UInt(bitPattern: pages.region), UInt(bitPattern: pages.counts))
-        header = RegionHeader(writing: region, shape, life: life, secret: secret, timeNamespace: 0)
+        header = RegionHeader(
+            writing: region, shape, bootID: bootID, secret: secret, timeNamespace: 0)
         part = RegionPart(0, of: region, counts: counts, shape, secret: secret)
         // Lease changes are rare, so let most programs finish their reads during one.
         header.afterStep = { [unowned self] in letProgramsGoOn(permille: 800, loads: 1...60) }
@@ -106,7 +107,7 @@ final class NearProgram {
     private let reader = near_program_make()
     private(set) var memory: NearMemory
     /// The boot ID of the process whose region is mapped.
-    private var life: UInt64
+    private var bootID: UInt64
     private(set) var key = 0
     /// The last completed write when the current read began.
     private(set) var floor = 0
@@ -118,7 +119,7 @@ final class NearProgram {
     init(_ memory: NearMemory, cachesTime: Bool) {
         self.memory = memory
         self.cachesTime = cachesTime
-        life = memory.life
+        bootID = memory.bootID
     }
 
     deinit { near_program_free(reader) }
@@ -127,7 +128,7 @@ final class NearProgram {
     func map(_ memory: NearMemory) {
         unmap()
         self.memory = memory
-        life = memory.life
+        bootID = memory.bootID
         memory.programs.append(self)
     }
 
@@ -145,9 +146,10 @@ final class NearProgram {
         else { throw Finding("a region can be read", "near.h refuses its header") }
         hasEnded = false
         let present = memory.pages.region.load(fromByteOffset: 16, as: UInt64.self)
-        guard present == life else {
+        guard present == bootID else {
             throw Finding(
-                "each life has a region of its own", "that of life \(life) is of \(present) now")
+                "each process has a region of its own",
+                "that of boot ID \(bootID) is of \(present) now")
         }
     }
 

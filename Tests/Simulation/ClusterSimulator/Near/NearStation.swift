@@ -11,7 +11,7 @@ final class NearStation {
     /// The near node's station index; the owners have the lower indices.
     static let near = 2
 
-    let life: UInt64
+    let bootID: UInt64
     let shard = ClusterShard(index: 0)
     let host: ClusterHost
     var router: ClusterRouter
@@ -33,13 +33,13 @@ final class NearStation {
         }
     }
 
-    init(_ station: Int, life: UInt64, at now: Instant) {
-        (self.life, id) = (life, Self.id(station))
-        let memory = ClusterMemory([shard], hashes: [], life: life, at: now)
+    init(_ station: Int, bootID: UInt64, at now: Instant) {
+        (self.bootID, id) = (bootID, Self.id(station))
+        let memory = ClusterMemory([shard], hashes: [], bootID: bootID, at: now)
         for owner in 0..<Self.near { _ = memory.leases.slot(of: Self.id(owner)) }
         host = ClusterHost(memory, loop: 0, of: 1)
         host.lease = ServeLease(end: Instant(nanoseconds: .max / 2), settled: .max, delivered: .max)
-        var router = ClusterRouter(host, id: id, life: life)
+        var router = ClusterRouter(host, id: id, bootID: bootID)
         peer = router.replies.connect(1, isPeer: true)
         client = router.replies.connect(2)
         self.router = router
@@ -53,7 +53,7 @@ final class NearStation {
     /// Installs a table and adopts its epoch.
     func install(_ topology: Topology, at now: ClockReading) throws(PlacementError) {
         let table = try RoutingTable(topology, for: id)
-        router.install(ServeGate(table), OwnHandOffs(table, life: life), ClusterFlushes())
+        router.install(ServeGate(table), OwnHandOffs(table, bootID: bootID), ClusterFlushes())
         beginTurn(at: now)
         router.adopt(epoch: table.epoch)
         while let effect = router.nextEffect() {

@@ -70,7 +70,7 @@ extension NearWorld {
             }
             try install(nextTable ?? table, on: owner)
             for (holder, session) in present.host.memory.sessions.recallAll(at: now) {
-                present.router.forwarder.tell(.recall(session: session), to: holder)
+                present.router.forwarder.sendMessage(.recall(session: session), to: holder)
             }
         } else if random.chance(permille: 10) {
             let key = Self.name(random.below(Self.keyCount))
@@ -130,11 +130,11 @@ extension NearWorld {
         }
         try finishTurn(of: NearStation.near)
         if random.chance(permille: 15) { memory.crowdOut() }
-        world.schedule(.nodesTurn(life: node.life), after: 3_000_000)
+        world.schedule(.nodesTurn(bootID: node.bootID), after: 3_000_000)
     }
 
     /// Mirrors changes to the node's copies and to an owner's lease into shared memory.
-    private mutating func mirror(_ news: [RouterNews], leaseOf cell: Int?, isRecall: Bool) {
+    private mutating func mirror(_ news: [RouterEvent], leaseOf cell: Int?, isRecall: Bool) {
         let (node, memory) = (stations[NearStation.near], memory)
         if let cell, case let lease = node.host.memory.leases.entries[cell].lease {
             change(isLate: isRecall && has(.nearForgottenFirst)) {
@@ -148,7 +148,7 @@ extension NearWorld {
             guard case .copyStored(let key, let hash) = item, let held = node.shard.copy(of: key)
             else { continue }
             let today = node.host.memory.leases.entries[Int(held.owner)].lease.session
-            node.shard.shard.show(
+            node.shard.shard.publishCopy(
                 key.span.bytes, hash, session: has(.nearCopyIsOfToday) ? today : held.session,
                 cell: Int(held.owner), in: &memory.part, at: nodeClock, clockDistance: 0)
         }
@@ -176,7 +176,7 @@ extension NearWorld {
             output.bytes.removeAll()
             while let header = PeerFrame(taking: &rest) {
                 let message = NearMessage(
-                    asker: index, life: station.life, asked: receiver, header: header,
+                    asker: index, bootID: station.bootID, asked: receiver, header: header,
                     payload: Array(rest.prefix(header.payloadCount)))
                 rest = rest.dropFirst(header.payloadCount)
                 say(.question(message))
@@ -191,7 +191,7 @@ extension NearWorld {
         var answer = ByteWriter(capacity: 128)
         do {
             try message.payload.withUnsafeBytes {
-                try station.router.take(
+                try station.router.handleMessage(
                     message.header, $0, of: NearStation.id(message.asker), over: station.peer,
                     answer: &answer)
             }
@@ -201,10 +201,10 @@ extension NearWorld {
         case .invalidation(let copy):
             world.coverage.add(.orders)
             mirror(station.host.news, leaseOf: nil, isRecall: false)
-            if has(.nearObeysForFormerLife) { forged = .acknowledged(copy) }
+            if has(.nearObeysForPreviousProcess) { forged = .acknowledged(copy) }
         case .recall(let session):
             mirror([], leaseOf: message.asker, isRecall: true)
-            if has(.nearForgetsForFormerLife) { forged = .forgotten(session: session) }
+            if has(.nearForgetsForPreviousProcess) { forged = .forgotten(session: session) }
         default: break
         }
         var reply = message

@@ -19,7 +19,7 @@ struct NearWrite {
 struct NearMessage {
     /// The requesting station, its boot ID, and the receiving station.
     let asker: Int
-    let life: UInt64
+    let bootID: UInt64
     let asked: Int
     let header: PeerFrame
     var payload: [UInt8]
@@ -35,7 +35,7 @@ struct NearWorld {
         /// An answer reaches the process that sent the request.
         case answer(NearMessage)
         case ownersTurn
-        case nodesTurn(life: UInt64)
+        case nodesTurn(bootID: UInt64)
         case write
         case program(Int)
         case trouble
@@ -85,11 +85,11 @@ struct NearWorld {
         var clocks: [NodeClock] = []
         for _ in 0..<3 { clocks.append(Machine.anyClock(at: 0, &random)) }
         self.clocks = clocks
-        let memory = NearMemory(life: 1, in: pool.next(), &random)
+        let memory = NearMemory(bootID: 1, in: pool.next(), &random)
         memories = [memory]
         self.memory = memory
         for index in 0...NearStation.near {
-            stations.append(NearStation(index, life: 1, at: clocks[index].local(at: 0)))
+            stations.append(NearStation(index, bootID: 1, at: clocks[index].local(at: 0)))
             try install(table, on: index)
         }
         for number in 0..<Self.programCount {
@@ -98,7 +98,7 @@ struct NearWorld {
             programs.append(program)
             world.schedule(.program(number), after: 50_000_000)
         }
-        for action in [Action.ownersTurn, .nodesTurn(life: 1), .write] {
+        for action in [Action.ownersTurn, .nodesTurn(bootID: 1), .write] {
             world.schedule(action, after: 1)
         }
         world.schedule(.trouble, after: random.within(400_000_000...1_200_000_000))
@@ -136,13 +136,13 @@ struct NearWorld {
             guard message.asked != NearStation.near || !postpone(action) else { return }
             try take(question: message)
         case .answer(let message):
-            guard message.life == stations[message.asker].life,
+            guard message.bootID == stations[message.asker].bootID,
                 message.asker != NearStation.near || !postpone(action)
             else { return }
             try take(answer: message)
         case .ownersTurn: try ownersTurn()
-        case .nodesTurn(let life):
-            guard life == memory.life, !postpone(action) else { return }
+        case .nodesTurn(let bootID):
+            guard bootID == memory.bootID, !postpone(action) else { return }
             try nodesTurn()
         case .write:
             try write()
@@ -188,13 +188,13 @@ struct NearWorld {
     /// reading the previous region.
     private mutating func restart() throws(Finding) {
         (pausedUntil, postponed) = (0, [])
-        let (former, life) = (memory, memory.life + 1)
+        let (former, bootID) = (memory, memory.bootID + 1)
         let pages = has(.nearMemoryIsReused) ? former.pages : pool.next()
-        memory = NearMemory(life: life, in: pages, &random)
+        memory = NearMemory(bootID: bootID, in: pages, &random)
         memories = [former, memory]
-        stations[NearStation.near] = NearStation(NearStation.near, life: life, at: nodeClock)
+        stations[NearStation.near] = NearStation(NearStation.near, bootID: bootID, at: nodeClock)
         try install(table, on: NearStation.near)
-        world.schedule(.nodesTurn(life: life), after: random.within(1...20_000_000))
+        world.schedule(.nodesTurn(bootID: bootID), after: random.within(1...20_000_000))
     }
 
     // MARK: Programs

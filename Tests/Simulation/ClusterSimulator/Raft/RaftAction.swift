@@ -19,11 +19,11 @@ final class RaftPacket {
 /// A scheduled simulation event.
 enum RaftAction {
     /// A process's timer fires.
-    case tick(machine: Int, life: UInt64)
+    case tick(machine: Int, bootID: UInt64)
     /// A packet arrives.
     case arrive(RaftPacket)
     /// A sync that covers all writes up to a number is done.
-    case synced(machine: Int, life: UInt64, write: Int)
+    case synced(machine: Int, bootID: UInt64, write: Int)
     /// A disturbance begins.
     case disturb(Disturbance, lasting: Int64)
     /// The disturbance of that number ends.

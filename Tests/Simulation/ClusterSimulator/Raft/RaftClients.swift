@@ -21,7 +21,7 @@ struct RaftClients {
         var floor: UInt64
         /// The machine that received the operation, and its boot ID.
         var machine: Int
-        var life: UInt64
+        var bootID: UInt64
     }
 
     /// The outstanding operations by ticket; never iterated, to keep runs deterministic.

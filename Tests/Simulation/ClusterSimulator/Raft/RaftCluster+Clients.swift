@@ -15,7 +15,7 @@ extension RaftCluster {
         let isRead = choices.chance(permille: RaftClients.readPermille)
         clients.open[ticket] = RaftClients.Operation(
             client: client, isRead: isRead, floor: reads.floor(), machine: index,
-            life: nodes[index].machine.life)
+            bootID: nodes[index].machine.bootID)
         world.schedule(.giveUp(client: client, ticket: ticket), after: RaftClients.patience)
         if isRead, has(.readFromLocalState) { return try readReady(ticket, 0, on: index) }
         if isRead {
@@ -52,7 +52,7 @@ extension RaftCluster {
     /// The operation that `ticket` names, if its client still waits for this process.
     private func operation(_ ticket: UInt64, on index: Int) -> RaftClients.Operation? {
         guard let operation = clients.open[ticket], operation.machine == index,
-            operation.life == nodes[index].machine.life
+            operation.bootID == nodes[index].machine.bootID
         else { return nil }
         return operation
     }

@@ -123,7 +123,7 @@ extension RaftCluster {
             ? Registers(foundedAt: state.snapshot.index)
             : Registers(state.snapshot.data) ?? Registers()
         world.schedule(
-            .tick(machine: index, life: nodes[index].machine.life),
+            .tick(machine: index, bootID: nodes[index].machine.bootID),
             after: havoc.within(0...Self.tickInterval))
     }
 

@@ -66,8 +66,8 @@ extension RaftCluster {
 
     /// Carries out effects until one has to wait for the disk.
     mutating func drain(_ index: Int) throws(Finding) {
-        let life = nodes[index].machine.life
-        while nodes[index].machine.life == life, let effect = nodes[index].nextEffect() {
+        let bootID = nodes[index].machine.bootID
+        while nodes[index].machine.bootID == bootID, let effect = nodes[index].nextEffect() {
             try carryOut(effect, on: index)
         }
     }
@@ -106,7 +106,8 @@ extension RaftCluster {
         let time = disks.within(Machine.syncTime) * nodes[index].machine.diskFactor
         world.note("\(nodes[index].id) writes \(persistence.brief)")
         world.schedule(
-            .synced(machine: index, life: nodes[index].machine.life, write: number), after: time)
+            .synced(machine: index, bootID: nodes[index].machine.bootID, write: number), after: time
+        )
     }
 
     private mutating func apply(

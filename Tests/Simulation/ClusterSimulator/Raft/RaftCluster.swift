@@ -118,9 +118,9 @@ struct RaftCluster {
 
     private mutating func take(_ action: RaftAction) throws(Finding) {
         switch action {
-        case .tick(let index, let life): try tick(index, life, action)
+        case .tick(let index, let bootID): try tick(index, bootID, action)
         case .arrive(let packet): try arrive(packet, action)
-        case .synced(let index, let life, let write): try synced(index, life, write, action)
+        case .synced(let index, let bootID, let write): try synced(index, bootID, write, action)
         case .disturb(let kind, let lasting): try disturb(kind, lasting: lasting)
         case .relieve(let number): relieve(number)
         case .start(let index): try start(index)
@@ -130,10 +130,11 @@ struct RaftCluster {
         }
     }
 
-    private mutating func tick(_ index: Int, _ life: UInt64, _ action: RaftAction) throws(Finding) {
-        guard nodes[index].machine.life == life, !postpone(action, for: index) else { return }
+    private mutating func tick(_ index: Int, _ bootID: UInt64, _ action: RaftAction) throws(Finding)
+    {
+        guard nodes[index].machine.bootID == bootID, !postpone(action, for: index) else { return }
         try step(.tick, on: index)
-        guard nodes[index].machine.life == life else { return }
+        guard nodes[index].machine.bootID == bootID else { return }
         world.schedule(
             action, after: nodes[index].machine.clock.trueDuration(ofLocal: Self.tickInterval))
     }
@@ -148,9 +149,9 @@ struct RaftCluster {
     }
 
     private mutating func synced(
-        _ index: Int, _ life: UInt64, _ write: Int, _ action: RaftAction
+        _ index: Int, _ bootID: UInt64, _ write: Int, _ action: RaftAction
     ) throws(Finding) {
-        guard nodes[index].machine.life == life, !postpone(action, for: index) else { return }
+        guard nodes[index].machine.bootID == bootID, !postpone(action, for: index) else { return }
         guard !nodes[index].machine.failsNextSync else {
             world.coverage.add(.syncErrors)
             world.note("\(nodes[index].id) sync fails")

@@ -65,9 +65,9 @@ extension SWIMCluster {
         if let pause { world.schedule(.start(machine: index), after: pause) }
         guard tellsLinks else { return }
         for other in nodes.indices where nodes[other].instance != nil {
-            let life = nodes[other].machine.life
+            let bootID = nodes[other].machine.bootID
             world.schedule(
-                .linkClosed(machine: other, life: life, member: nodes[index].id),
+                .linkClosed(machine: other, bootID: bootID, member: nodes[index].id),
                 after: havoc.within(100_000...5_000_000))
         }
     }

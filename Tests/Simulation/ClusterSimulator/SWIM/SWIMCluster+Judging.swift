@@ -44,7 +44,8 @@ extension SWIMCluster {
         guard has(.relaysSpeakUnasked), case .pingRequest(let sequence, _, _) = question.body
         else { return }
         let answer = SWIMInstance.Message(
-            sender: nodes[sender].id, life: nodes[sender].machine.life, cluster: question.cluster,
+            sender: nodes[sender].id, bootID: nodes[sender].machine.bootID,
+            cluster: question.cluster,
             body: .nack(sequence: sequence))
         world.schedule(
             .arrive(SWIMPacket(sender: sender, receiver: index, message: answer)),
@@ -118,7 +119,7 @@ extension SWIMCluster {
     private static func rank(
         _ precedence: SWIMInstance.Precedence
     ) -> (UInt64, UInt8, UInt64) {
-        (precedence.incarnation, precedence.status.rawValue, precedence.life)
+        (precedence.incarnation, precedence.status.rawValue, precedence.bootID)
     }
 
     private mutating func note(

@@ -106,7 +106,7 @@ struct SWIMCluster {
         let incarnation = havoc.chance(permille: 300) ? 1 : nodes[index].stored + 1
         do throws(SWIMError) {
             nodes[index].instance = try SWIMInstance(
-                id: nodes[index].id, life: nodes[index].machine.life, incarnation: incarnation,
+                id: nodes[index].id, bootID: nodes[index].machine.bootID, incarnation: incarnation,
                 metadata: SWIMInstance.Metadata(
                     name: "machine-\(index)", peer: addresses[index], zone: zone),
                 settings: settings, cluster: 7, seed: seeds.next(), at: now)
@@ -116,7 +116,7 @@ struct SWIMCluster {
         nodes[index].highestClaim = max(nodes[index].highestClaim, incarnation)
         world.coverage.add(.joins)
         world.schedule(
-            .tick(machine: index, life: nodes[index].machine.life),
+            .tick(machine: index, bootID: nodes[index].machine.bootID),
             after: havoc.within(0...Self.tickInterval))
         try step(.join(addresses), on: index)
     }
@@ -136,8 +136,8 @@ struct SWIMCluster {
 
     private mutating func take(_ action: SWIMAction) throws(Finding) {
         switch action {
-        case .tick(let index, let life):
-            guard nodes[index].machine.life == life, nodes[index].machine.isUp else { return }
+        case .tick(let index, let bootID):
+            guard nodes[index].machine.bootID == bootID, nodes[index].machine.isUp else { return }
             // A paused process reads the messages that arrived before it handles its tick.
             let until = nodes[index].machine.pausedUntil
             guard until <= world.now else {
@@ -157,8 +157,9 @@ struct SWIMCluster {
             // The source address is numeric, so answering needs no name resolution.
             let source = SWIMInstance.Address("numbers-\(packet.sender):21211")
             try step(.received(packet.message, from: source), on: packet.receiver)
-        case .linkClosed(let index, let life, let member):
-            guard nodes[index].machine.life == life, nodes[index].machine.pausedUntil <= world.now
+        case .linkClosed(let index, let bootID, let member):
+            guard nodes[index].machine.bootID == bootID,
+                nodes[index].machine.pausedUntil <= world.now
             else { return }
             try step(.linkClosed(member), on: index)
         case .disturb(let kind, let lasting): try disturb(kind, lasting: lasting)

@@ -76,7 +76,7 @@ struct SWIMMeasurement {
         for index in cluster.nodes.indices { try cluster.startProcess(on: index) }
         try cluster.run(milliseconds: 45_000)
         // With a thousand members, the joins are still being gossiped at this point.
-        while cluster.nodes.contains(where: { $0.instance?.newsCount != 0 }) {
+        while cluster.nodes.contains(where: { $0.instance?.pendingUpdateCount != 0 }) {
             try cluster.run(milliseconds: 1_000)
         }
         cluster.tally = SWIMCluster.Tally(count: size)

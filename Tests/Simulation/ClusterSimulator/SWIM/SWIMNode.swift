@@ -18,9 +18,9 @@ final class SWIMPacket {
 
 /// A scheduled simulation event.
 enum SWIMAction {
-    case tick(machine: Int, life: UInt64)
+    case tick(machine: Int, bootID: UInt64)
     case arrive(SWIMPacket)
-    case linkClosed(machine: Int, life: UInt64, member: NodeID)
+    case linkClosed(machine: Int, bootID: UInt64, member: NodeID)
     case disturb(Disturbance, lasting: Int64)
     case relieve(Int)
     case start(machine: Int)
@@ -43,7 +43,7 @@ extension SWIMAction {
 extension SWIMPacket {
     fileprivate var summary: UInt64 {
         var digest = TraceDigest(value: UInt64(sender) &<< 32 | UInt64(receiver))
-        digest.mix(message.life)
+        digest.mix(message.bootID)
         for update in message.updates {
             digest.mix(update.id.value)
             digest.mix(update.incarnation &<< 8 | UInt64(update.status.rawValue))

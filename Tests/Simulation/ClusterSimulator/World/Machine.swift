@@ -15,7 +15,7 @@ struct Machine {
     var isUp = true
     /// The boot ID, which increases when a process ends so that its events cannot reach the next
     /// one.
-    var life: UInt64 = 1
+    var bootID: UInt64 = 1
     /// The end and start of the process's pause, in true time.
     var pausedUntil: Int64 = 0
     private(set) var pausedFrom: Int64 = 0
@@ -38,7 +38,7 @@ struct Machine {
     mutating func stop(losingPower: Bool, _ random: inout SeededGenerator) -> VirtualDisk.Loss {
         precondition(isUp, "a machine that is down cannot be stopped")
         isUp = false
-        life += 1
+        bootID += 1
         pausedUntil = 0
         failsNextSync = false
         guard losingPower else {

@@ -115,9 +115,9 @@ public enum PlantedBug: String, CaseIterable, Sendable {
     /// An invalidation is acknowledged before the copy is removed from shared memory.
     case nearObeysFirst
     /// A process acknowledges invalidations for the previous process, whose memory is still in use.
-    case nearObeysForFormerLife
+    case nearObeysForPreviousProcess
     /// A process claims that the previous process's copies are gone.
-    case nearForgetsForFormerLife
+    case nearForgetsForPreviousProcess
     /// A process reuses the previous process's shared memory.
     case nearMemoryIsReused
     /// A recall is acknowledged before the session has ended in shared memory.
@@ -139,8 +139,8 @@ extension PlantedBug {
             .datagramsNeeded, .strangersBelieved,
             .renewalsNotAsked, .timeFromAnswer, .fencesIgnored:
             .cluster
-        case .nearTimeIsCached, .nearObeysFirst, .nearObeysForFormerLife,
-            .nearForgetsForFormerLife, .nearMemoryIsReused, .nearForgottenFirst,
+        case .nearTimeIsCached, .nearObeysFirst, .nearObeysForPreviousProcess,
+            .nearForgetsForPreviousProcess, .nearMemoryIsReused, .nearForgottenFirst,
             .nearCopyIsOfToday:
             .near
         default: .raft

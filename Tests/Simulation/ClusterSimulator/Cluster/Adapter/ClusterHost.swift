@@ -14,7 +14,7 @@ final class ClusterHost: RouterHost {
     var lease = ServeLease()
     /// The machine's clock, which advances by `pace` nanoseconds per read to model work.
     var clock = (time: Instant(nanoseconds: 0), pace: Int64(0))
-    var news: [RouterNews] = []
+    var news: [RouterEvent] = []
     /// For the observer: the executed commands, and the owners whose read leases were extended.
     var executions: [ClusterExecution] = []
     var lessors: [NodeID] = []
@@ -32,8 +32,8 @@ final class ClusterHost: RouterHost {
 
     func shard(of hash: KeyHash) -> Int { memory.shard(of: hash) }
     func forbidsCopies(of key: UnsafeRawBufferPointer) -> Bool { false }
-    func take(_ message: CoherenceMessage) -> CoherenceMessage.Body? { nil }
-    func tell(_ news: RouterNews) { self.news.append(news) }
+    func handle(_ message: CoherenceMessage) -> CoherenceMessage.Body? { nil }
+    func notify(_ news: RouterEvent) { self.news.append(news) }
     func use(_ body: (inout HandOffProgress) -> Void) { body(&memory.progress) }
 
     func use<Result: Sendable>(_ number: Int, _ body: (inout ShardInstance) -> Result) -> Result {

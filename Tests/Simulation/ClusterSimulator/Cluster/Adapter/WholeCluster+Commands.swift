@@ -62,7 +62,7 @@ extension WholeCluster {
         let start = loop.reply.bytes.count
         do {
             try frame.payload.withUnsafeBytes {
-                try loop.router.take(
+                try loop.router.handleMessage(
                     frame.header, $0, of: frame.node, over: peer.number, answer: &loop.reply.bytes)
             }
         } catch { throw Finding("messages survive their encoding", "\(frame.header): \(error)") }
@@ -140,7 +140,9 @@ extension WholeCluster {
         let result = loop.host.run(
             operation.queued(key), in: &shard.shard, at: moment, reply: &loop.reply
         ).result
-        if shard.shard.fills.hasNews { loop.router.collectFills(from: &shard.shard, for: number) }
+        if shard.shard.fills.hasPendingEvents {
+            loop.router.collectFills(from: &shard.shard, for: number)
+        }
         // Simulated clients never outrun a hand-off, so throttle one at random instead.
         if !isAtPeace, !operation.isPlainRead, delays.chance(permille: 20) {
             loop.router.slowDown(number)

@@ -16,7 +16,7 @@ enum OutputFormat: String, ExpressibleByArgument, CaseIterable {
 }
 
 /// The server that a command connects to.
-struct AskedServer: ParsableArguments {
+struct ServerOption: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             "The server: HOST:PORT, [IPV6]:PORT or the path of a Unix socket.",
@@ -30,8 +30,8 @@ struct AskedServer: ParsableArguments {
 }
 
 /// The options common to all commands that query a server.
-struct ReadingOptions: ParsableArguments {
-    @OptionGroup var server: AskedServer
+struct QueryOptions: ParsableArguments {
+    @OptionGroup var server: ServerOption
 
     @Option(name: [.customShort("o"), .customLong("output")], help: "Output format.")
     var output: OutputFormat = .table
@@ -55,7 +55,7 @@ func reporting<Result>(_ body: () throws(ConsoleError) -> Result) throws -> Resu
     do throws(ConsoleError) {
         return try body()
     } catch {
-        complain("kiln: \(error)")
+        printError("kiln: \(error)")
         throw ExitCode(error.exitCode)
     }
 }

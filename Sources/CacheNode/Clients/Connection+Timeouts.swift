@@ -41,7 +41,7 @@ extension Connection {
     ///   - hasBegun: True if some bytes were parsed, so the remainder is a new command.
     ///   - second: The current time.
     @inline(__always)
-    mutating func notePartial(isLeft: Bool, hasBegun: Bool, at second: UInt32) {
+    mutating func updatePartialStart(isLeft: Bool, hasBegun: Bool, at second: UInt32) {
         let isInside = isLeft || phase != .commands
         guard isInside || partialSecond != 0 else { return }
         if !isInside {
@@ -57,7 +57,7 @@ extension Connection {
     /// An alert (RFC 8446, section 6.1) is a record of the alert type or, in TLS 1.3, an encrypted
     /// record of 19 bytes: two for the alert, one for its type and a 16-byte tag. No command is
     /// that short.
-    var saysNothingMore: Bool {
+    var isAtEndOfInput: Bool {
         var bytes = [UInt8](repeating: 0, count: 64)
         let count = recv(descriptor, &bytes, bytes.count, Int32(MSG_PEEK))
         guard tls != nil, count > 5 else { return count == 0 }

@@ -8,7 +8,7 @@ import Primitives
 ///
 /// The queue holds only IDs, and each update is built when it is sent. A member therefore has at
 /// most one entry, and the member table's limit also bounds the queue.
-struct NewsQueue: Sendable {
+struct GossipQueue: Sendable {
     struct Entry: Equatable, Sendable {
         let id: NodeID
         /// The number of times the update has been sent.

@@ -37,7 +37,7 @@ package struct ControlCounters: Sendable {
 }
 
 /// Membership and consensus as one node sees them.
-package struct ClusterFigures: Sendable {
+package struct ClusterMetrics: Sendable {
     package var counters = ControlCounters()
     /// Member counts by state, including this node but excluding near nodes.
     package var members: [(state: String, count: Int)] = []
@@ -69,9 +69,9 @@ extension ControlThread {
     private static let states = SWIMInstance.Status.allCases.map { (status: $0, text: "\($0)") }
 
     /// Publishes the current cluster metrics.
-    func publishFigures() {
+    func publishMetrics() {
         let (raft, swim) = (instance.raft, instance.swim)
-        var figures = ClusterFigures()
+        var figures = ClusterMetrics()
         figures.counters = counters
         figures.members = Self.states.map { state in
             let count = (swim.members + [swim.myself]).count { member in
@@ -88,7 +88,7 @@ extension ControlThread {
         figures.voters = voterCount
         figures.epoch = instance.topology?.epoch ?? 0
         figures.healthMultiplier = swim.healthMultiplier
-        figures.rumours = swim.newsCount
+        figures.rumours = swim.pendingUpdateCount
         figures.locks = instance.state.locks.locks.count
         figures.lockWaiters = instance.state.locks.waiterCount
         let handOffs = instance.topology?.handOffs ?? []
@@ -96,6 +96,6 @@ extension ControlThread {
         figures.handOffsSwitched = handOffs.count - figures.handOffsCopying
         figures.isRebalancingPaused = instance.state.operatorOverrides.isPaused
         figures.draining = instance.state.operatorOverrides.drains.count
-        cluster.figures.withLock { $0 = figures }
+        cluster.metrics.withLock { $0 = figures }
     }
 }

@@ -6,7 +6,7 @@ internal import Primitives
 internal import Synchronization
 
 /// Rate-limits one kind of warning, which clients could trigger many times per second.
-final class RareWarning: Sendable {
+final class WarningLimiter: Sendable {
     private static let interval: Duration = .seconds(60)
 
     private struct State {
@@ -20,7 +20,7 @@ final class RareWarning: Sendable {
     ///
     /// - Returns: The number of events suppressed since the last warning, or nil if this event
     ///   should be suppressed too.
-    func note(at now: Instant) -> Int? {
+    func record(at now: Instant) -> Int? {
         state.withLock { state in
             guard now >= state.next else {
                 state.unlogged += 1
@@ -36,7 +36,7 @@ final class RareWarning: Sendable {
 extension NodeShared {
     /// Warns that a client used the binary protocol on a text-only listener.
     func warnOfBinaryClient(_ peer: PeerAddress, at now: Instant) {
-        guard let others = binaryClients.note(at: now) else { return }
+        guard let others = binaryClients.record(at: now) else { return }
         let more = others == 0 ? "" : " (\(others) more requests since the last such warning)"
         logger.warning(
             """
@@ -48,7 +48,7 @@ extension NodeShared {
     /// Warns that a connection was closed for sending HTTP or a PROXY header to the cache port.
     func warnOfStranger(_ error: ProtocolError, _ peer: PeerAddress, at now: Instant) {
         guard error.reason == .httpRequest || error.reason == .proxyHeader,
-            let others = strangers.note(at: now)
+            let others = strangers.record(at: now)
         else { return }
         let more = others == 0 ? "" : " (\(others) more since the last such warning)"
         let what =
@@ -61,7 +61,7 @@ extension NodeShared {
 
     /// Logs a refused login, at most once a minute.
     func warnOfFailedLogin(_ peer: PeerAddress, _ reason: String, at now: Instant) {
-        guard let others = failedLogins.note(at: now) else { return }
+        guard let others = failedLogins.record(at: now) else { return }
         let more = others == 0 ? "" : " (\(others) more since the last such warning)"
         logger.warning("refused a login from \(peer.placeText): \(reason)\(more)")
     }
@@ -72,13 +72,13 @@ extension NodeShared {
     /// Logs why a node was rejected, unless it was already rejected for the same reason.
     func warnOfRefusedPeer(_ peer: PeerAddress, _ reason: String) {
         let kind = "\(peer.hostText) \(reason.filter { !$0.isNumber })"
-        let isNews = refusals.withLock { known in
+        let shouldLog = refusals.withLock { known in
             if known.contains(kind) { return false }
             if known.count >= Self.refusalLimit { known.removeFirst() }
             known.append(kind)
             return true
         }
-        if isNews { logger.warning("a link from \(peer.hostText) was refused: \(reason)") }
+        if shouldLog { logger.warning("a link from \(peer.hostText) was refused: \(reason)") }
     }
 }
 

@@ -4,7 +4,7 @@ public import Placement
 public import Primitives
 
 /// A routing table for all event loops, with the prefix flushes that they must know.
-public struct TableNews: Equatable, Sendable {
+public struct TableUpdate: Equatable, Sendable {
     /// The table's topology.
     public let topology: Topology
     /// The prefix flushes so far.

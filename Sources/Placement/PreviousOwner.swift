@@ -4,7 +4,7 @@
 public import Primitives
 
 /// A member that was removed without a graceful leave, and the arcs it owned.
-public struct FormerOwner: Hashable, Sendable {
+public struct PreviousOwner: Hashable, Sendable {
     /// An arc that the member owned.
     public struct Holding: Hashable, Sendable {
         /// The arc.
@@ -29,13 +29,13 @@ public struct FormerOwner: Hashable, Sendable {
     /// The member's ID.
     public var id: NodeID
     /// The boot ID of the process that has the items; a restarted process may inherit them.
-    public var life: UInt64
+    public var bootID: UInt64
     /// The arcs that the member owned, in order.
     public var holdings: [Holding]
 
     /// Creates the record of a previous owner.
-    public init(epoch: UInt64, id: NodeID, life: UInt64, holdings: [Holding]) {
-        (self.epoch, self.id, self.life, self.holdings) = (epoch, id, life, holdings)
+    public init(epoch: UInt64, id: NodeID, bootID: UInt64, holdings: [Holding]) {
+        (self.epoch, self.id, self.bootID, self.holdings) = (epoch, id, bootID, holdings)
     }
 
     /// The lowest valid version in the arcs that restarted empty when this member was removed.
@@ -77,20 +77,22 @@ extension Topology {
         var next = try changing(members: members.filter { $0.id != id })
         guard let index = memberIndex(of: id) else { return next }
         let holdings = holdings(of: index)
-        if (1...FormerOwner.holdingLimit).contains(holdings.count) {
-            let life = members[index].incarnation
-            let others = next.formerOwners.filter { $0.id != id }.suffix(FormerOwner.limit - 1)
-            next.formerOwners =
-                others + [FormerOwner(epoch: next.epoch, id: id, life: life, holdings: holdings)]
+        if (1...PreviousOwner.holdingLimit).contains(holdings.count) {
+            let bootID = members[index].bootID
+            let others = next.previousOwners.filter { $0.id != id }.suffix(PreviousOwner.limit - 1)
+            next.previousOwners =
+                others + [
+                    PreviousOwner(epoch: next.epoch, id: id, bootID: bootID, holdings: holdings)
+                ]
         }
         return next
     }
 
-    private func holdings(of owner: Int) -> [FormerOwner.Holding] {
+    private func holdings(of owner: Int) -> [PreviousOwner.Holding] {
         // Skip arcs that are being handed off to this member, since it may lack their latest
         // changes.
         let coming = handOffs.filter { $0.target == members[owner].id }.flatMap(\.arcs)
-        var holdings: [FormerOwner.Holding] = []
+        var holdings: [PreviousOwner.Holding] = []
         for index in layout.marks.indices where layout.owners[index] == owner {
             let arc = layout.arc(index)
             guard !coming.contains(where: { $0.overlaps(arc) }) else { continue }
@@ -100,7 +102,7 @@ extension Topology {
             {
                 holdings[holdings.count - 1].arc = joined
             } else {
-                holdings.append(FormerOwner.Holding(arc, minVersion: minVersion))
+                holdings.append(PreviousOwner.Holding(arc, minVersion: minVersion))
             }
         }
         return holdings
@@ -109,15 +111,15 @@ extension Topology {
     /// Returns true if `owner` is a restart of `former` that inherited its items, so that their
     /// arcs keep their contents.
     func isInherited(from former: Member, by owner: Member) -> Bool {
-        former.id == owner.id && owner.heirOf != 0 && owner.heirOf == former.incarnation
+        former.id == owner.id && owner.heirOf != 0 && owner.heirOf == former.bootID
     }
 
     /// Forgets a previous owner once its process has exited, or once all its arcs have changed
     /// owner again or been flushed.
-    mutating func forgetFormerOwners() {
-        formerOwners.removeAll { former in
+    mutating func forgetPreviousOwners() {
+        previousOwners.removeAll { former in
             members.contains {
-                $0.id == former.id && $0.incarnation > former.life && $0.heirOf != former.life
+                $0.id == former.id && $0.bootID > former.bootID && $0.heirOf != former.bootID
             }
                 || !records.contains { former.isFollowed(in: $0) }
         }
@@ -129,8 +131,8 @@ extension Topology {
     /// From that epoch on, the member must record which keys change, in case the removed owner
     /// comes back.
     public func inheritance(of id: NodeID) -> UInt64? {
-        guard !formerOwners.isEmpty, let index = memberIndex(of: id) else { return nil }
-        return formerOwners.last { former in
+        guard !previousOwners.isEmpty, let index = memberIndex(of: id) else { return nil }
+        return previousOwners.last { former in
             layout.marks.indices.contains { arc in
                 layout.owners[arc] == index
                     && former.isFollowed(in: records[records.index(covering: layout.marks[arc])])
@@ -144,8 +146,9 @@ extension Topology {
     public func returningArcs(of handOff: HandOff) -> [ReturningArcs] {
         guard handOff.phase == .copying,
             let target = memberIndex(of: handOff.target).map({ members[$0] }),
-            let former = formerOwners.first(where: {
-                $0.id == target.id && ($0.life == handOff.targetLife || $0.life == target.heirOf)
+            let former = previousOwners.first(where: {
+                $0.id == target.id
+                    && ($0.bootID == handOff.targetBootID || $0.bootID == target.heirOf)
             })
         else { return [] }
         let marks = ArcLayout.union(
@@ -170,19 +173,19 @@ extension Topology {
     }
 }
 
-// Protobuf encoding; the schema is FormerOwner in proto/topology.proto.
-extension FormerOwner: ProtobufMessage {
-    package static var blank: Self { Self(epoch: 0, id: NodeID(0), life: 0, holdings: []) }
+// Protobuf encoding; the schema is PreviousOwner in proto/topology.proto.
+extension PreviousOwner: ProtobufMessage {
+    package static var blank: Self { Self(epoch: 0, id: NodeID(0), bootID: 0, holdings: []) }
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         try fields.varint(1, &epoch)
         try fields.id(2, &id)
-        try fields.varint(3, &life)
+        try fields.varint(3, &bootID)
         try fields.parts(4, &holdings, limit: Self.holdingLimit)
     }
 }
 
-extension FormerOwner.Holding: ProtobufMessage {
+extension PreviousOwner.Holding: ProtobufMessage {
     package static var blank: Self { Self(.keys(from: [], to: nil), minVersion: .lowest) }
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {

@@ -1,7 +1,7 @@
 // Tracks each member's load against its bounds while a plan is being balanced.
 
 /// The members' loads and their bounds.
-struct Accounts {
+struct LoadLedger {
     private let weights: [UInt64]
     private var loads: [UInt64]
     /// The floor, the fair share and the cap of each member.

@@ -6,7 +6,7 @@ internal import COpenSSL
 /// With random 96-bit nonces, one key can seal 2^32 messages before the probability of a repeated
 /// nonce reaches 2^-32 (NIST SP 800-38D, section 8.3). Fifty nodes together send that many in fifty
 /// days. A single node takes years, and then picks a new salt.
-struct LifeSalt {
+struct ProcessSalt {
     /// The size of a salt, large enough that two processes never pick the same one.
     static let byteCount = 16
     /// The maximum number of messages sealed with one salt.
@@ -22,17 +22,17 @@ struct LifeSalt {
 
     /// Returns the next sequence number, starting at 1, and switches to a new salt at the limit.
     mutating func nextNumber() -> UInt64 {
-        if sealed == Self.messageLimit { self = LifeSalt() }
+        if sealed == Self.messageLimit { self = ProcessSalt() }
         sealed += 1
         return sealed
     }
 }
 
 /// A message sealed with its sender's per-process key.
-struct LifeMessage {
+struct SaltedMessage {
     /// The format byte, which distinguishes these messages from those of ``ClusterKey/seal(_:)``.
     static let mark: UInt8 = 3
-    private static let headBytes = 1 + LifeSalt.byteCount
+    private static let headBytes = 1 + ProcessSalt.byteCount
     private static let numberBytes = 8
 
     let salt: ArraySlice<UInt8>
@@ -42,21 +42,21 @@ struct LifeMessage {
 
     /// Seals a message for the given transport.
     static func seal(
-        _ text: [UInt8], salt: [UInt8], number: UInt64, _ way: ClusterKeyring.Way,
+        _ text: [UInt8], salt: [UInt8], number: UInt64, _ way: ClusterKeyring.Transport,
         under key: ClusterKey
     ) -> [UInt8] {
         let numbered = (0..<numberBytes).map { UInt8(truncatingIfNeeded: number >> ($0 * 8)) }
-        return [mark] + salt + key.ofLife(salt, way).seal(numbered + text)
+        return [mark] + salt + key.processKey(salt, way).seal(numbered + text)
     }
 
     /// Decrypts a message, or returns nil if it was sealed with another key or for another
     /// transport.
-    init?(_ bytes: ArraySlice<UInt8>, _ way: ClusterKeyring.Way, under key: ClusterKey) {
+    init?(_ bytes: ArraySlice<UInt8>, _ way: ClusterKeyring.Transport, under key: ClusterKey) {
         guard !key.isNone, bytes.first == Self.mark, bytes.count > Self.headBytes else {
             return nil
         }
-        salt = bytes.dropFirst().prefix(LifeSalt.byteCount)
-        guard let text = key.ofLife(Array(salt), way).open(bytes.dropFirst(Self.headBytes)),
+        salt = bytes.dropFirst().prefix(ProcessSalt.byteCount)
+        guard let text = key.processKey(Array(salt), way).open(bytes.dropFirst(Self.headBytes)),
             text.count >= Self.numberBytes
         else { return nil }
         number = text.prefix(Self.numberBytes).reversed().reduce(0) { $0 << 8 | UInt64($1) }
@@ -66,7 +66,7 @@ struct LifeMessage {
 
 extension ClusterKey {
     /// Derives the per-process key for one transport.
-    fileprivate func ofLife(_ salt: [UInt8], _ way: ClusterKeyring.Way) -> ClusterKey {
+    fileprivate func processKey(_ salt: [UInt8], _ way: ClusterKeyring.Transport) -> ClusterKey {
         derived(salt: salt, purpose: Array("kiln life \(way.rawValue)".utf8))
     }
 }

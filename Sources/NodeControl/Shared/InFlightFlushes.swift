@@ -4,7 +4,7 @@ internal import NodeTransport
 internal import Synchronization
 
 /// The flushes of one node that are not done yet.
-package final class FlushesUnderWay: Sendable {
+package final class InFlightFlushes: Sendable {
     private struct Flush {
         let number: UInt64
         /// Empty for `flush_all`.

@@ -41,7 +41,7 @@ private func at(milliseconds: Int64) -> Instant {
         Case(later: (50_100, 12_990, 13_000), asked: 13_000, least: 50_100),
     ])
     func theOthersClockShowsAtLeast(_ test: Case) {
-        var distance = ClockDistance(at(milliseconds: test.said), at: at(milliseconds: 10_000))
+        var distance = ClockOffset(at(milliseconds: test.said), at: at(milliseconds: 10_000))
         if let later = test.later {
             distance.compare(
                 at(milliseconds: later.said), askedAt: at(milliseconds: later.question),
@@ -65,7 +65,7 @@ private func at(milliseconds: Int64) -> Instant {
                 Instant(nanoseconds: (time * other + offset) * 1_000)
             }
             var time: Int64 = 1_000
-            var distance = ClockDistance(yours(990), at: mine(time))
+            var distance = ClockOffset(yours(990), at: mine(time))
             var best = Int64.max
             for _ in 0..<200 {
                 time += Int64.random(in: 0...2_000, using: &random)
@@ -83,18 +83,18 @@ private func at(milliseconds: Int64) -> Instant {
     }
 
     @Test func theOtherIsAskedAfterFiveSilentSeconds() {
-        var distance = ClockDistance(at(milliseconds: 7), at: at(milliseconds: 1_000))
-        #expect(!distance.isOld(at: at(milliseconds: 5_999)))
-        #expect(distance.isOld(at: at(milliseconds: 6_000)))
+        var distance = ClockOffset(at(milliseconds: 7), at: at(milliseconds: 1_000))
+        #expect(!distance.needsRefresh(at: at(milliseconds: 5_999)))
+        #expect(distance.needsRefresh(at: at(milliseconds: 6_000)))
         distance.compare(
             at(milliseconds: 5_007), askedAt: at(milliseconds: 6_000), at: at(milliseconds: 6_000))
-        #expect(!distance.isOld(at: at(milliseconds: 6_000)))
+        #expect(!distance.needsRefresh(at: at(milliseconds: 6_000)))
     }
 
     /// The reading of another node may be any number.
     @Test(arguments: [Int64.min, -1, 0, .max])
     func nonsenseStopsNobody(_ said: Int64) {
-        var distance = ClockDistance(Instant(nanoseconds: said), at: at(milliseconds: 1_000))
+        var distance = ClockOffset(Instant(nanoseconds: said), at: at(milliseconds: 1_000))
         distance.compare(
             Instant(nanoseconds: ~said), askedAt: at(milliseconds: 1_000),
             at: at(milliseconds: 1_001))

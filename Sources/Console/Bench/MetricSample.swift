@@ -3,38 +3,38 @@ import Algorithms
 import LoadGenerator
 
 /// A metric by which two reports are compared.
-struct FigureKind {
+struct MetricKind {
     var name: String
     var isBetterHigh: Bool
     /// True if a single run is enough for resampling.
     var drawsWithinRuns: Bool
     /// Extracts the metric from a run.
-    var sample: (RunResult) -> FigureSample
+    var sample: (RunResult) -> MetricSample
 
     /// All metrics, in table order.
-    static var all: [FigureKind] {
+    static var all: [MetricKind] {
         var kinds = [
-            FigureKind(name: "rate", isBetterHigh: true, drawsWithinRuns: true) {
-                FigureSample(rateOf: $0)
+            MetricKind(name: "rate", isBetterHigh: true, drawsWithinRuns: true) {
+                MetricSample(rateOf: $0)
             }
         ]
         for percentile in [50, 90, 99, 99.9] {
             let digits = percentile == percentile.rounded() ? "\(Int(percentile))" : "\(percentile)"
             kinds.append(
-                FigureKind(name: "p\(digits)", isBetterHigh: false, drawsWithinRuns: true) {
-                    FigureSample(percentile: percentile, of: $0.total.latency)
+                MetricKind(name: "p\(digits)", isBetterHigh: false, drawsWithinRuns: true) {
+                    MetricSample(percentile: percentile, of: $0.total.latency)
                 })
         }
         kinds.append(
-            FigureKind(name: "server CPU/request", isBetterHigh: false, drawsWithinRuns: false) {
-                FigureSample(constant: $0.serverSecondsPerRequest.map { $0 * 1e9 })
+            MetricKind(name: "server CPU/request", isBetterHigh: false, drawsWithinRuns: false) {
+                MetricSample(constant: $0.serverSecondsPerRequest.map { $0 * 1e9 })
             })
         return kinds
     }
 }
 
 /// One run's value of a metric, with the data for resampling it.
-struct FigureSample {
+struct MetricSample {
     private enum Source {
         case nothing
         case constant

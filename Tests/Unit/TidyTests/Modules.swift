@@ -1,6 +1,6 @@
-/// The rooms of the house and their ranks: ARCHITECTURE.md is the map, this table is the law.
-enum Rooms {
-    /// A room may import rooms of lower rank only, never one of its own rank.
+/// The modules, their ranks and their allowed imports, as ARCHITECTURE.md describes them.
+enum Modules {
+    /// A module may import modules of lower rank only, never one of its own rank.
     static let ranks: [String: Int] = [
         "CIntrinsics": 0, "CXXHash": 0, "CLinux": 0, "CNear": 0,
         "CNearClient": 0, "COpenSSL": 0,
@@ -16,19 +16,19 @@ enum Rooms {
         "kiln": 9,
     ]
 
-    /// Ranks whose rooms are pure: inputs, time and seed come in, effects go out.
+    /// Ranks whose modules are pure: inputs, time and seed come in, effects go out.
     static let pureRanks = 1...4
 
-    /// Rooms of these ranks that are not: OpenSSL draws its own random numbers, files are read.
-    static let impureRooms = ["TLS", "TextFiles"]
+    /// Impure modules of these ranks: TLS uses OpenSSL's random numbers, TextFiles reads files.
+    static let impureModules = ["TLS", "TextFiles"]
 
-    /// Rooms whose threads meet: only there the compiler may be told that something is safe.
+    /// Modules that share state between threads; only these may bypass concurrency checks.
     static let haveThreads = ["NodeTransport", "NodeControl", "NodeMemory", "CacheNode"]
 
-    /// Shims and libraries without a system call or state, which pure rooms may import.
+    /// Shims and libraries without a system call or state, which pure modules may import.
     static let pureHelpers = ["Algorithms", "CIntrinsics", "CNear", "CXXHash", "DequeModule"]
 
-    /// The outside modules that each impure room may import, besides the standard library.
+    /// The outside modules that each impure module may import, besides the standard library.
     static let outsideImports: [String: [String]] = [
         "NodeTransport": ["Glibc", "Logging", "Synchronization"],
         "NodeControl": ["Glibc", "Logging", "Synchronization"],
@@ -46,9 +46,9 @@ enum Rooms {
         "kiln": ["ArgumentParser", "Glibc", "Logging", "Synchronization"],
     ]
 
-    /// Returns true if `room` is pure.
-    static func isPure(_ room: String) -> Bool {
-        !impureRooms.contains(room) && (ranks[room].map(pureRanks.contains) ?? false)
+    /// Returns true if `module` is pure.
+    static func isPure(_ module: String) -> Bool {
+        !impureModules.contains(module) && (ranks[module].map(pureRanks.contains) ?? false)
     }
 
     /// The modules that `file` imports, with their line numbers, counted from 1.

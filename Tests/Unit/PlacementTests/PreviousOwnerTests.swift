@@ -14,9 +14,9 @@ import Testing
 
     /// Returns the topology in which a member has rejoined with some boot ID and owns nothing.
     private static func back(
-        _ name: String, life: UInt64 = 1, in topology: Topology
+        _ name: String, bootID: UInt64 = 1, in topology: Topology
     ) throws -> Topology {
-        let list = topology.members + [member(name, incarnation: life)]
+        let list = topology.members + [member(name, bootID: bootID)]
         return try topology.changing(
             members: list, overrides: OverridePlan(topology, members: list).overrides)
     }
@@ -38,7 +38,7 @@ import Testing
     @Test func whoComesBackIsToldWhatWasItsOwn() throws {
         let whole = try Self.whole()
         let lost = try whole.losing(Self.b)
-        #expect(lost.formerOwners.map(\.epoch) == [2] && lost.formerOwners[0].id == Self.b)
+        #expect(lost.previousOwners.map(\.epoch) == [2] && lost.previousOwners[0].id == Self.b)
         // Other members now own its arcs and record the changes.
         #expect(lost.inheritance(of: Self.a) == 2 && lost.inheritance(of: Self.c) == 2)
         #expect(lost.inheritance(of: Self.b) == nil && whole.inheritance(of: Self.a) == nil)
@@ -56,29 +56,29 @@ import Testing
 
     @Test func nothingReturnsToAnotherProcessOrAfterAFlush() throws {
         let lost = try Self.whole().losing(Self.b)
-        let restarted = try Self.back("b", life: 2, in: lost)
-        #expect(restarted.formerOwners.isEmpty)
+        let restarted = try Self.back("b", bootID: 2, in: lost)
+        #expect(restarted.previousOwners.isEmpty)
         #expect(try returning(restarted).isEmpty)
         let flushed = try lost.flushed()
-        #expect(flushed.formerOwners.isEmpty && flushed.inheritance(of: Self.a) == nil)
+        #expect(flushed.previousOwners.isEmpty && flushed.inheritance(of: Self.a) == nil)
         // A member that has left in good order has no items either.
         let left = try Self.whole().changing(members: members(["a", "c"]))
-        #expect(left.formerOwners.isEmpty)
+        #expect(left.previousOwners.isEmpty)
     }
 
     @Test func whatFormerReleasesDoNotKnowMakesNoOtherMember() {
-        let known = member("b", incarnation: 2)
+        let known = member("b", bootID: 2)
         var told = known
         (told.heirOf, told.protocolVersion, told.isNear) = (1, 10, true)
         #expect(known.isSame(as: told) && told.isSame(as: known))
-        told.incarnation = 3
+        told.bootID = 3
         #expect(!known.isSame(as: told))
     }
 
     @Test func aProcessInheritsTheItemsOfTheOneBefore() throws {
-        func heir(_ life: UInt64) -> Member {
-            var heir = member("b", incarnation: 2)
-            heir.heirOf = life
+        func heir(_ bootID: UInt64) -> Member {
+            var heir = member("b", bootID: 2)
+            heir.heirOf = bootID
             return heir
         }
         let whole = try Self.whole()
@@ -125,15 +125,15 @@ import Testing
         let begun = try HandOffTests.begun()
         let switched = try #require(try begun.switchingHandOff(begun.epoch))
         // b owns one arc, and may lack its last changes.
-        #expect(try switched.losing(Self.b).formerOwners.isEmpty)
+        #expect(try switched.losing(Self.b).previousOwners.isEmpty)
         let ended = try #require(try switched.endingHandOff(begun.epoch))
-        #expect(try ended.losing(Self.b).formerOwners.map(\.holdings.count) == [1])
+        #expect(try ended.losing(Self.b).previousOwners.map(\.holdings.count) == [1])
     }
 
     @Test func onlyTheLastOnesAreRemembered() throws {
         var topology = try Topology(founding: members(9))
         for number in 0..<8 { topology = try topology.losing(id("node-\(number)")) }
-        #expect(topology.formerOwners.count <= FormerOwner.limit)
-        #expect(topology.formerOwners.last?.id == id("node-7"))
+        #expect(topology.previousOwners.count <= PreviousOwner.limit)
+        #expect(topology.previousOwners.last?.id == id("node-7"))
     }
 }

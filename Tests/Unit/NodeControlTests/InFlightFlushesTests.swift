@@ -5,7 +5,7 @@ import Testing
 @Suite struct FlushesUnderWayTests {
     @Test("all flushes up to one are done when the last of them is")
     func countsInOrder() {
-        let flushes = FlushesUnderWay()
+        let flushes = InFlightFlushes()
         #expect(flushes.progress == (asked: 0, done: 0))
         let (first, second) = (flushes.begin([]), flushes.begin([1, 2]))
         #expect((first, second) == (1, 2) && flushes.prefixes == [[], [1, 2]])
@@ -20,7 +20,7 @@ import Testing
 
     @Test("more of them than can wait are not remembered")
     func isLimited() {
-        let flushes = FlushesUnderWay()
+        let flushes = InFlightFlushes()
         for _ in 0..<1_000 { _ = flushes.begin([1]) }
         #expect(flushes.prefixes.count == 512)
         flushes.end(1_000)

@@ -14,13 +14,13 @@
 public import Primitives
 
 /// A lower bound on how far a peer's clock is ahead of this node's clock.
-public struct ClockDistance: Equatable, Sendable {
+public struct ClockOffset: Equatable, Sendable {
     /// The assumed drift between two clocks, in thousandths: 1 % each, as for serve leases.
     public static let driftPerMille: Int64 = 20
     /// The maximum age of the last reading before the peer is asked for a new one.
     ///
     /// By then the clocks may have drifted by 0.1 s, which is a tenth of the request timeout.
-    public static let patienceNanoseconds: Int64 = 5_000_000_000
+    public static let refreshIntervalNanoseconds: Int64 = 5_000_000_000
 
     /// The peer's clock minus this node's clock at the last comparison.
     public private(set) var nanoseconds: Int64
@@ -39,7 +39,7 @@ public struct ClockDistance: Equatable, Sendable {
     public mutating func compare(_ reading: Instant, askedAt question: Instant, at now: Instant) {
         let hasLeapt = self.reading(at: question) > reading
         guard hasLeapt || reading >= self.reading(at: now) else { return }
-        self = ClockDistance(reading, at: now)
+        self = ClockOffset(reading, at: now)
     }
 
     /// Returns the earliest time that the peer's clock can show when this node's clock shows
@@ -51,7 +51,7 @@ public struct ClockDistance: Equatable, Sendable {
     }
 
     /// Returns true if the clocks should be compared again.
-    public func isOld(at now: Instant) -> Bool {
-        now.nanoseconds - comparedAt.nanoseconds >= Self.patienceNanoseconds
+    public func needsRefresh(at now: Instant) -> Bool {
+        now.nanoseconds - comparedAt.nanoseconds >= Self.refreshIntervalNanoseconds
     }
 }

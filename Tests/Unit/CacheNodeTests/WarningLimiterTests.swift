@@ -6,9 +6,9 @@ import Testing
 @Suite struct RareWarningTests {
     @Test("a minute has one warning, which counts what came since the last one")
     func oneWarningAMinute() {
-        let warning = RareWarning()
+        let warning = WarningLimiter()
         func note(atSecond second: Int64) -> Int? {
-            warning.note(at: Instant(nanoseconds: second * 1_000_000_000))
+            warning.record(at: Instant(nanoseconds: second * 1_000_000_000))
         }
         #expect(note(atSecond: 5) == 0)
         for second in Int64(6)..<65 { #expect(note(atSecond: second) == nil) }

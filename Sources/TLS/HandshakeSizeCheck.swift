@@ -3,9 +3,9 @@
 /// OpenSSL allocates memory for a whole message, up to 128 KiB, as soon as it has read the length.
 /// Without this check, many connections that declare a large message and then send nothing could
 /// use memory that no limit accounts for.
-struct TLSOpening {
+struct HandshakeSizeCheck {
     /// The maximum size of a ClientHello; real ones are a few kilobytes.
-    static let greetingLimitBytes = 16 << 10
+    static let clientHelloLimitBytes = 16 << 10
     /// The maximum size of any other message; those that carry certificates are the largest.
     static let limitBytes = 64 << 10
 
@@ -25,7 +25,7 @@ struct TLSOpening {
     ///
     /// `isNewest` is true once TLS 1.3 has been negotiated. That version ignores change-cipher-spec
     /// records, so plaintext handshake messages may still follow one.
-    mutating func take(_ bytes: UnsafeRawBufferPointer, isNewest: Bool) -> Bool {
+    mutating func inspect(_ bytes: UnsafeRawBufferPointer, isNewest: Bool) -> Bool {
         var position = 0
         while position < bytes.count && !isOver {
             if recordLeft == 0 {
@@ -48,7 +48,7 @@ struct TLSOpening {
                 guard messageHead.count == 4 else { continue }
                 messageLeft = messageHead[1...].reduce(0) { $0 << 8 | Int($1) }
                 let isGreeting = messageHead[0] == 1
-                if messageLeft > (isGreeting ? Self.greetingLimitBytes : Self.limitBytes) {
+                if messageLeft > (isGreeting ? Self.clientHelloLimitBytes : Self.limitBytes) {
                     return false
                 }
                 messageHead = []
