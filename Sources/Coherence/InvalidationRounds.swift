@@ -32,11 +32,11 @@ public struct QueuedCommand: Equatable, Sendable {
 /// Keys are identified only by their 64-bit hash. Two keys with the same hash are tracked and
 /// invalidated together.
 public struct InvalidationRounds: Sendable {
-    /// How long holders have to acknowledge before the round is suspended, in nanoseconds.
+    /// Nanoseconds that holders have to acknowledge before the round is suspended.
     public static let acknowledgementTimeout: Int64 = 20_000_000
     /// The maximum number of copied keys in one shard; further keys are not copied.
     public static let keyLimit = 4_096
-    /// How long a round waits before it lends copies and bans unresponsive holders, in nanoseconds.
+    /// Nanoseconds that a round waits before it lends copies and bans unresponsive holders.
     ///
     /// A holder that is merely slow acknowledges sooner, and a loan would then only prolong the
     /// round.

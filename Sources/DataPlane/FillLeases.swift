@@ -24,7 +24,7 @@ public struct FillLeases: Sendable {
     public static let lengthRange: ClosedRange<UInt32> = 10...3_600_000
     /// The longest time a fetch counts as load on the origin, even after its lease has expired.
     static let fetchNanoseconds: Int64 = 10_000_000_000
-    /// How long fills are limited in a newly acquired arc, where all keys miss at once.
+    /// The period of limited fills in a newly acquired arc, where all keys miss at once.
     static let shieldNanoseconds: Int64 = 30_000_000_000
     /// The maximum number of entries in `epochs`.
     private static let epochLimit = 64
@@ -64,7 +64,7 @@ public struct FillLeases: Sendable {
         var end: Instant
         var holder = Holder(connection: 0)
         var loops: UInt64 = 0
-        /// How many of this key's winners have timed out so far.
+        /// The number of this key's winners that have timed out so far.
         var timeouts = 0
     }
 

@@ -36,7 +36,7 @@ struct HandOffElement {
     /// The part of a fill lease that the key's next owner needs.
     struct Lease: Equatable {
         var millisecondsLeft: UInt32
-        /// How many of the key's winners have timed out so far.
+        /// The number of the key's winners that have timed out so far.
         var timeouts: Int
     }
 

@@ -40,7 +40,7 @@ public struct HandOffHeader: Equatable, Sendable {
     public var stream: Int
     /// The number of shards on the source.
     public var streamCount: Int
-    /// How many times the stream has been started; messages from earlier attempts are ignored.
+    /// Counts the starts of the stream; messages from earlier attempts are ignored.
     public var attempt: UInt32
     /// The message's sequence number within the attempt.
     public var number: UInt64

@@ -84,7 +84,7 @@ public struct ShardInstance: ~Copyable {
     /// Pending purges of arcs that this node does not own.
     var cleanings: [Purge] = []
 
-    /// Whether writes with an outdated fencing token are rejected; only tests turn this off.
+    /// True if writes with an outdated fencing token are rejected; only tests turn this off.
     public var checksFences = true
 
     /// The ownership epoch of minted versions.

@@ -2,7 +2,7 @@
 public import Placement
 public import Primitives
 
-/// Where a key is served, from one event loop's point of view.
+/// The place where a key is served, from one event loop's point of view.
 public enum KeyPlace: Equatable, Sendable {
     /// This node serves the key; items below `notBefore` are misses.
     case here(notBefore: Version)

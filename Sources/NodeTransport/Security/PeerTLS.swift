@@ -8,7 +8,7 @@ package import TLS
 
 /// The TLS settings for links between nodes.
 public struct PeerTLSSettings: Equatable, Sendable {
-    /// Whether links between nodes must use TLS.
+    /// The TLS requirement for links between nodes.
     public enum Mode: String, CaseIterable, Sendable {
         /// Use TLS on every link, and reject peers that do not support it.
         case require
@@ -18,7 +18,7 @@ public struct PeerTLSSettings: Equatable, Sendable {
         case off
     }
 
-    /// How nodes authenticate when they open an encrypted link.
+    /// The authentication that nodes use when they open an encrypted link.
     public enum Proof: Sendable {
         /// The cluster key, which proves membership in the cluster.
         case clusterKey
@@ -45,7 +45,7 @@ public struct PeerTLSSettings: Equatable, Sendable {
 
     /// The certificate files, or nil to encrypt links with the cluster key, if there is one.
     public var certificates: Certificates?
-    /// Whether TLS is required (`--peer-tls-mode`).
+    /// The TLS requirement (`--peer-tls-mode`).
     public var mode = Mode.require
 
     /// Creates settings that encrypt links with the cluster key.

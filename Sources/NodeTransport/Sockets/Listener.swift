@@ -3,7 +3,7 @@ internal import CLinux
 internal import Glibc
 package import TLS
 
-/// Whether to listen on an address or only validate it.
+/// Selects between listening on an address and only validating it.
 package enum Opening {
     /// Listen on the address, with the given accept backlog.
     case listen(backlog: Int)

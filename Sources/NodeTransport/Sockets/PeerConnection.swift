@@ -44,9 +44,9 @@ open class PeerConnection {
     /// The receive buffer size during the greeting, more than a TLS session returns in one call.
     private static let greetingRoom = 64 << 10
     private static let (shortestRetry, longestRetry): (Int64, Int64) = (10_000_000, 1_000_000_000)
-    /// How long an unresolved name is not logged, because its first lookup takes a moment.
+    /// The delay before an unresolved name is logged, because its first lookup takes a moment.
     private static let resolvingTime: Duration = .seconds(3)
-    /// How long sent data may stay unacknowledged before a control connection is closed.
+    /// The time that sent data may stay unacknowledged before a control connection is closed.
     private static let silenceMilliseconds: Int32 = 1_500
     /// The output buffer is compacted once this many bytes, and at least half of it, have been
     /// sent.

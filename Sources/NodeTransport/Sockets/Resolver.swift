@@ -20,7 +20,7 @@ package final class Resolver: Sendable {
 
     /// The maximum number of names cached; a cluster has at most 1,024 members.
     private static let limit = 2_048
-    /// How many seconds to cache a resolved name, and a name that failed to resolve or connect.
+    /// Seconds to cache a resolved name, and a name that failed to resolve or connect.
     private static let (knownSeconds, unknownSeconds): (Int64, Int64) = (5, 1)
 
     private let state = Mutex(State())

@@ -4,7 +4,7 @@ package import NodeTransport
 
 /// A rule that controls whether keys with a prefix are copied (`--hot-keys-policy PREFIX=POLICY`).
 public struct HotKeyRule: Equatable, Sendable {
-    /// When to copy the keys that match a rule.
+    /// The condition for copying the keys that match a rule.
     public enum Policy: String, CaseIterable, Sendable {
         /// Never copy the keys, however hot they are.
         case never

@@ -1,4 +1,4 @@
-/// How a node handles hot keys.
+/// A node's policy for hot keys.
 public enum HotKeysMode: String, CaseIterable, Sendable {
     /// Hot keys are not detected.
     case off

@@ -1,7 +1,7 @@
 // Load balancing of hot key reads across the owner and the holders.
 internal import Primitives
 
-/// How a node without a copy of a hot key chooses the node to read from.
+/// The policy for choosing a node to read a hot key from if there is no local copy.
 public enum ReadBalance: String, CaseIterable, Sendable {
     /// Picks two nodes at random and uses the one with fewer requests in flight from this event
     /// loop.

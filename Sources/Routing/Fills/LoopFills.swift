@@ -42,7 +42,7 @@ struct LoopFills {
         endings = FillEndings(loop: host.loop, of: host.loops)
     }
 
-    /// How long the event loop may block, or nil if no timer is needed.
+    /// The longest time the event loop may block, or nil if no timer is needed.
     var waitMilliseconds: Int64? {
         if endings.hasUndispatched || endings.hasEnded { return 0 }
         if reads.hasReady { return 1 }

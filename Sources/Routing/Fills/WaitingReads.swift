@@ -14,7 +14,7 @@ internal import Primitives
 struct WaitingReads: Sendable {
     /// The maximum number of waiting reads; further reads are answered immediately.
     private static let limit = 1 << 14
-    /// How long to wait for a notification before retrying, in case the key has a new owner.
+    /// The time to wait for a notification before retrying, in case the key has a new owner.
     private static let retryNanoseconds: Int64 = 500_000_000
 
     private var reads: [ConnectionNumber: WaitingRead] = [:]

@@ -2,7 +2,7 @@
 public import MemcacheProtocol
 public import Primitives
 
-/// How the failure of a forwarded command is reported to its client.
+/// The way a forwarded command's failure is reported to its client.
 ///
 /// A read becomes a miss, and a write gets an error. A command that expects no reply closes the
 /// connection, because there is no other way to notify its client.

@@ -123,7 +123,7 @@ public enum RouterEffect: Equatable, Sendable {
 
 /// A forwarded request that has finished.
 public struct FinishedRequest: Equatable, Sendable {
-    /// How a request ended.
+    /// The outcome of a request.
     public enum Result: UInt8, Sendable {
         /// The other node replied.
         case answered
@@ -139,7 +139,7 @@ public struct FinishedRequest: Equatable, Sendable {
     public let readCount: Int32
     /// The request's command.
     public let verb: Verb
-    /// How the request ended.
+    /// The outcome of the request.
     public let result: Result
     /// True if the request went to a holder instead of the owner.
     public let isToHolder: Bool

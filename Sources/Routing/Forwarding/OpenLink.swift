@@ -38,7 +38,7 @@ struct OpenLink: ~Copyable {
 
     /// The negotiated protocol version.
     let version: UInt16
-    /// How far the peer's clock is ahead of this node's.
+    /// The peer's clock minus this node's.
     private(set) var clockDistance: ClockOffset
     /// True after a request timed out; no new requests are sent while the link is stalled.
     var isStalled = false

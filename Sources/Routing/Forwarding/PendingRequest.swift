@@ -4,9 +4,9 @@ public import Primitives
 
 /// A request that has been or is about to be sent to another node.
 struct PendingRequest: Sendable {
-    /// How long to wait for a reply.
+    /// The time to wait for a reply.
     static let timeoutNanoseconds: Int64 = 1_000_000_000
-    /// How long before the timeout the other node must start executing the request.
+    /// The other node must start executing the request at least this long before the timeout.
     ///
     /// That node reads its clock once per turn, and the rest of its turn must finish before this
     /// node gives up.
@@ -137,7 +137,7 @@ public struct PeerCommand: Sendable {
     public let verb: Verb
     /// The hash of the key, or of the last key if there are several.
     public let hash: KeyHash
-    /// How a failure is reported to the client.
+    /// The way a failure is reported to the client.
     public let failure: ForwardFailure
     /// True if the command goes to a holder instead of the owner.
     public var isToHolder = false

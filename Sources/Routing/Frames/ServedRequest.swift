@@ -106,7 +106,7 @@ public struct ServedRequest: Sendable {
 }
 
 extension PeerFrame {
-    /// How an incoming frame is to be handled.
+    /// The action to take for an incoming frame.
     public enum Purpose: Sendable {
         /// A client's command.
         case request

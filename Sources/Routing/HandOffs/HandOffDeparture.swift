@@ -3,12 +3,12 @@ internal import Primitives
 
 /// One event loop's state for an outgoing hand-off.
 struct HandOffDeparture: Sendable {
-    /// How long a hand-off may stall if its target is unreachable, and if it is connected but
+    /// The time a hand-off may stall if its target is unreachable, and if it is connected but
     /// silent.
     private static let (lostNanoseconds, silentNanoseconds): (Int64, Int64) = (
         5_000_000_000, 30_000_000_000
     )
-    /// How long the target may report that it is not ready, while it scans its items to purge them.
+    /// The time the target may report that it is not ready while it scans its items to purge them.
     private static let forgettingNanoseconds: Int64 = 300_000_000_000
     /// After this many reconnects in a row, sending no longer counts as progress.
     ///

@@ -7,7 +7,7 @@ internal import Primitives
 public struct HandOffProgress: Sendable {
     /// The interval at which a report to the control plane is repeated.
     private static let reportNanoseconds: Int64 = 200_000_000
-    /// How long the source may be silent after the switch before its last changes are considered
+    /// The time the source may be silent after the switch before its last changes are considered
     /// lost.
     private static let silenceNanoseconds: Int64 = 500_000_000
     /// The maximum wait for the last changes even if the source is responding, since no node serves

@@ -81,7 +81,7 @@ public struct LoopHandOffs {
     /// True if there is any hand-off or purge in progress.
     var isActive: Bool { !departures.isEmpty || incoming != nil || isPurging }
 
-    /// How long the event loop may block.
+    /// The longest time the event loop may block.
     var waitMilliseconds: Int64 {
         // After the switch, no node serves the arcs until the rest is sent, so do not wait.
         if isBusy && departures.contains(where: \.isFinishing) { return 0 }

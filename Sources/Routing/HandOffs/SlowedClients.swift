@@ -2,7 +2,7 @@ internal import Primitives
 
 /// Throttles one event loop's clients that change keys faster than a hand-off can send them.
 struct SlowedClients {
-    /// How long a throttled client is paused.
+    /// The length of a throttled client's pause.
     private static let pauseNanoseconds: Int64 = 5_000_000
     /// The spacing of delayed replies to other nodes, and the maximum delay, which must stay below
     /// the sender's timeout.

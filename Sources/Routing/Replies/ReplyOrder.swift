@@ -32,7 +32,7 @@ public struct ReplyOrder: ~Copyable {
     @inlinable
     public static var firstReads: Int { 32 }
 
-    /// How long a peer's request waits for this node to get a newer routing table, in nanoseconds.
+    /// Nanoseconds that a peer's request waits for this node to get a newer routing table.
     ///
     /// The table arrives within a heartbeat or two, unless this node is cut off from the leader.
     static let tableTimeout: Int64 = 300_000_000

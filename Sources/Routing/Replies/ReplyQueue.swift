@@ -24,7 +24,7 @@ struct ReplyQueue: ~Copyable {
         var keyCount = 1
     }
 
-    /// Whether the connection's commands are being read, and if not, why.
+    /// Says whether the connection's commands are being read, and if not, why.
     private enum Reads: Equatable {
         case going
         /// Paused until half of the awaited replies have arrived.
