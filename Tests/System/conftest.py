@@ -9,11 +9,17 @@ import pytest
 
 from blackbox import forwarded
 from blackbox.certificates import Authority, tls_options
+from blackbox.network import isolate_this_process
 from blackbox.servers import LOGIN, Server, kiln_binary, kind_under_test
 from blackbox.timing import IDLE, LOADED, Timing
 
 #: What `make test` gives a server: small, one loop.
 DEFAULT_FLAGS = ("-m", "64", "-t", "1")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if hasattr(config, "workerinput"):
+        isolate_this_process()
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:

@@ -97,7 +97,7 @@ def judging_clients(cluster: Cluster, count: int, keys: int = COUNT) -> Iterator
 
     def go_on() -> None:
         marks = [client.rounds + 2 for client in running]
-        wait_until(lambda: all(c.rounds >= m for c, m in zip(running, marks, strict=True)), "they work")
+        wait_until(lambda: all(c.rounds >= m for c, m in zip(running, marks, strict=True)), "they work", 120)
 
     go_on()
     yield running

@@ -43,6 +43,20 @@ def with_own_ports() -> list[str]:
     return [] if reason_to_skip() else ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
 
 
+def isolate_this_process() -> None:
+    """Moves the calling thread, and all that it starts, to a new network namespace, if this user may create one.
+
+    Parallel test processes then cannot take each other's ports, or those of a server that is running on the machine.
+    """
+    if reason_to_skip():
+        return
+    if _LIBC.unshare(_CLONE_NEWNET) != 0:
+        raise OSError(ctypes.get_errno(), "no network namespace")
+    # Some tests need an address that is not a loopback address, and find it by the route to a documentation address.
+    for words in ("link set lo up", "address add 10.78.0.1/32 dev lo", "route add 192.0.2.1 dev lo src 10.78.0.1"):
+        subprocess.run(["ip", *words.split()], check=True)
+
+
 class Network:
     """A bridge in a namespace of its own, where clients are, and a namespace for each node."""
 

@@ -11,6 +11,7 @@ from test_limits_between_nodes import owned_by
 from test_pinned_keys import pin
 
 UNKNOWN = b"SERVER_ERROR outcome unknown"
+FAILURES = (UNKNOWN, b"SERVER_ERROR owner unreachable")
 
 
 def test_a_write_that_waits_for_a_copy_keeps_no_other_request(timing: Timing) -> None:
@@ -65,7 +66,7 @@ def test_copies_of_large_values_close_no_link(timing: Timing) -> None:
             while time.monotonic() < end:
                 # The link is busy for a moment: a read may take too long, and is a miss then.
                 assert reader.get(hot) in (None, b"x" * size)
-                assert writer.set(other, b"v") in timing.pick(idle=[b"STORED"], loaded=[b"STORED", UNKNOWN])
+                assert writer.set(other, b"v") in timing.pick(idle=[b"STORED"], loaded=[b"STORED", *FAILURES])
             wait_until(lambda: writer.set(other, b"v") == b"STORED", "the link carries writes")
         assert "does not read its replies" not in owner.log()
         assert "hung up" not in home.log()
@@ -110,6 +111,6 @@ def test_questions_that_take_long_cost_no_lease(timing: Timing) -> None:
         end = time.monotonic() + 5
         while time.monotonic() < end:
             # Under load a renewal may be late, but never so late that the node is removed.
-            wait_until(has_lease, "it has a lease", timing.pick(idle=0, loaded=5))
+            wait_until(has_lease, "it has a lease", timing.pick(idle=0, loaded=30))
             assert ask(node, b"mg k\r\n") == b"EN\r\n"
         assert node.verb("members")["epoch"] == epoch

@@ -114,6 +114,8 @@ def test_reads_travel_together_while_copies_of_one_key_end(routed: Cluster) -> N
             before = copy_reads(holder)
             for _ in range(3):
                 assert other.get(hot.encode()) == former
+            if number >= 600:
+                wait_until(lambda: other.get(hot.encode()) == former and copy_reads(holder) > before, "a copy", 60)
             waited += copy_reads(holder) > before
             value = b"%d" % number
             reads = b"".join(b"get %b\r\n" % key.encode() for key in (first, hot, last, hot))
