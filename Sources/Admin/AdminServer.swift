@@ -10,8 +10,8 @@ internal import Synchronization
 public enum AdminServer {
     /// The maximum number of connections, which come out of the node's reserved file descriptors.
     ///
-    /// Beyond the limit, the server closes the oldest connection of the address that has the most
-    /// connections, so that no client can lock out the others.
+    /// Beyond the limit, the server finds the address with the most connections and closes its
+    /// oldest one, so that no client can lock out the others.
     static let connectionLimit = 32
     /// The idle time after which a client that sends no request or reads no response is
     /// disconnected.

@@ -23,7 +23,7 @@ struct HTTPConnection: Sendable {
             withPipeliningAssistance: false, withErrorHandling: false,
             withEncoderConfiguration: HTTPResponseEncoder.Configuration(),
             withDecoderLimitConfiguration: limits)
-        // These come after the decoder, so an incomplete header does not count as activity.
+        // Add the idle handlers after the decoder, so that a partial header is not activity.
         try pipeline.addHandlers(
             IdleStateHandler(allTimeout: AdminServer.idleTimeout), IdleCloser())
         self.channel = try NIOAsyncChannel(

@@ -1,7 +1,6 @@
 internal import NIOCore
 
-/// Runs tasks on an event loop's thread, so that Swift's global pool of one thread per core is
-/// never started.
+/// Runs tasks on an event loop's thread, to avoid starting Swift's global thread pool.
 final class LoopExecutor: TaskExecutor {
     private let loop: any EventLoop
 

@@ -41,7 +41,7 @@ public enum ConsoleError: Error, Equatable, Sendable {
 
     /// The reason why a drain stopped.
     public enum DrainHalt: Equatable, Sendable {
-        /// The node is no longer a member, so the fate of its items is unknown.
+        /// The node is no longer a member, so its items may not have been handed off.
         case gone
         /// The drain was cancelled, or the node restarted.
         case cancelled

@@ -18,8 +18,8 @@ public enum HealthCheck {
 
     /// Checks whether a node without admin pages answers its clients.
     ///
-    /// Any answer counts, including a request for a password, and a closed connection, which is the
-    /// response of TLS to plain text.
+    /// Any response counts, even a demand to log in. So does closing the connection, which is how a
+    /// TLS port responds to plain text.
     ///
     /// - Throws: ``ConsoleError`` if there is no answer in time.
     public static func answers(_ clients: ServerAddress) throws(ConsoleError) -> Bool {

@@ -56,7 +56,7 @@ func checkVersion(of json: [UInt8]) throws(JSONProblem) {
     }
 }
 
-/// Splits the first list or object of valid JSON at its commas; each part stays as it is written.
+/// Splits the outermost array or object of valid JSON into its elements, without reformatting them.
 func jsonParts(of json: ArraySlice<UInt8>) -> [ArraySlice<UInt8>] {
     var (parts, start, depth) = ([ArraySlice<UInt8>](), json.startIndex, 0)
     var (isText, isEscaped) = (false, false)

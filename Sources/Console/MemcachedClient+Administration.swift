@@ -23,7 +23,7 @@ extension MemcachedClient {
         return answer
     }
 
-    /// Checks a word of a request; other characters could inject a second request.
+    /// Rejects spaces and control characters in an argument, which could inject a second request.
     private static func checkWord(_ word: String) throws(ConsoleError) {
         let isClean = word.utf8.allSatisfy { $0 > 0x20 && $0 != 0x7F }
         guard isClean, (1...wordLimitBytes).contains(word.utf8.count) else {

@@ -2,9 +2,9 @@ public import LoadGenerator
 
 /// One line of a `stats` reply.
 public struct Statistic: Equatable, Sendable {
-    /// Its name, as the server spells it.
+    /// The statistic's name, as sent by the server.
     public var name: String
-    /// Its value, as the server spells it.
+    /// The statistic's value, as sent by the server.
     public var value: String
 }
 
@@ -26,8 +26,7 @@ public struct MemcachedClient: ~Copyable {
         connection = try BlockingConnection(to: address.target, within: milliseconds)
     }
 
-    /// The first words of lines with statistics: of any group, of `detail dump`, and of
-    /// `cachedump`.
+    /// The words that start a line in a `stats` reply, including `detail dump` and `cachedump`.
     private static let statisticWords = ["STAT", "PREFIX", "ITEM"]
 
     /// Returns the statistics of `group`, in the server's order; the general ones if it is empty.
@@ -81,7 +80,7 @@ public struct MemcachedClient: ~Copyable {
         }
     }
 
-    /// Checks a key; other characters could inject a second request.
+    /// Validates a key; spaces or control characters in it could inject a second request.
     public static func check(_ key: String) throws(ConsoleError) {
         let isClean = key.utf8.allSatisfy { $0 > 0x20 && $0 != 0x7F }
         guard isClean, (1...keyLimitBytes).contains(key.utf8.count) else {

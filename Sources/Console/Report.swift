@@ -1,21 +1,21 @@
 public import LoadGenerator
 
-/// The version of all JSON reports here; it rises if a member changes its name or meaning.
+/// The schema version of all JSON reports; increment it if a member changes its name or meaning.
 let reportSchemaVersion = 1
 
 /// A command's result, for people and for programs.
 public protocol Report {
     /// Returns the text for a terminal, with headings in bold if `styled`.
     func table(styled: Bool) -> String
-    /// The same facts as one JSON object.
+    /// The result as one JSON object.
     var json: JSONText { get }
 }
 
 /// The result of a benchmark.
 public protocol BenchResult: Report {
-    /// The error that ended it early; nil if there was none.
+    /// The error that ended the benchmark early; nil if there was none.
     var error: LoadError? { get }
-    /// True if its check has failed, whatever ``error`` is.
+    /// True if the benchmark's own check failed; errors are reported separately in ``error``.
     var hasFailed: Bool { get }
 }
 

@@ -34,7 +34,7 @@ public enum ServerAddress: Equatable, Sendable {
         if case .protected(_, let security) = self { security } else { .none }
     }
 
-    /// The server for a connection, named as in `--server`.
+    /// The address as a connection target, named as in `--server`.
     public var target: ServerTarget {
         switch self {
         case .network(let host, let port):

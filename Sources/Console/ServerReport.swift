@@ -10,7 +10,7 @@ public struct ServerReport: Report {
     /// Returns a row per answer.
     public func table(styled: Bool) -> String { rows.text(styled: styled) }
 
-    /// `{"schema_version", "server"}` and the members of the kind of answer.
+    /// The report as JSON: `schema_version`, `server`, and the command's own members.
     public var json: JSONText {
         .report([("server", .string(server.description))] + members)
     }
@@ -28,7 +28,7 @@ extension ServerReport {
             ])
     }
 
-    /// Returns a number if memcached printed one: an integer, or seconds with six decimals.
+    /// Converts a statistic to a JSON number if it is an integer or has six decimals (seconds).
     static func value(_ text: String) -> JSONText {
         let digits = text.hasPrefix("-") ? text.dropFirst() : text[...]
         let parts = digits.split(separator: ".", omittingEmptySubsequences: false)

@@ -7,7 +7,7 @@ internal import CNearClient
 /// writes, and for keys that are not in that memory, use any memcached client on the same socket.
 /// Tasks and threads may share one instance.
 public final class Near: Sendable {
-    /// The library's thread-safe handle or 0, as an integer because pointers are not `Sendable`.
+    /// The C library's thread-safe handle, or 0; an integer because pointers are not `Sendable`.
     private let handle: UInt
 
     /// Attaches to a node now, or as soon as one is running.
@@ -23,7 +23,7 @@ public final class Near: Sendable {
 
     deinit { kiln_near_close(OpaquePointer(bitPattern: handle)) }
 
-    /// True if shared memory is in use; false if there is no node or it refuses.
+    /// True if attached to a node's shared memory; false if no node is running or it denies access.
     public var isAttached: Bool {
         guard let near = OpaquePointer(bitPattern: handle) else { return false }
         return Int(kiln_near_state(near)) == KILN_NEAR_ATTACHED
@@ -49,7 +49,7 @@ public final class Near: Sendable {
 
     /// Values up to this size are read into a temporary buffer.
     private static let usualBytes = 4_096
-    /// The number of attempts to read a value that keeps growing.
+    /// The maximum number of read attempts if the value keeps outgrowing the buffer.
     private static let attempts = 4
 
     private static func longValue(

@@ -53,12 +53,12 @@ public final class EmbeddedNode: Sendable {
     ) throws(StartError) -> EmbeddedNode {
         var configuration = NodeConfiguration(cores: 1)
         configuration.port = settings.port
-        // Clamp so that the shift cannot overflow into a valid size; startup rejects the result.
+        // Clamp to prevent overflow in the shift; a clamped size is still rejected at startup.
         configuration.memoryLimitBytes = min(settings.memoryMebibytes, 1 << 40) << 20
         configuration.itemSizeLimitBytes = settings.valueLimitBytes
         configuration.connectionLimit = settings.connectionLimit
         configuration.threads = settings.threads
-        // Hot keys are counted only for clusters.
+        // Hot-key tracking is only useful in a cluster.
         configuration.hotKeys = .off
         do throws(NodeError) {
             return EmbeddedNode(try HostedNode.start(configuration, logger: Logger(label: "kiln")))

@@ -18,7 +18,7 @@ public enum LoadError: Error, Equatable, Sendable {
     case connectionLost(server: String, reason: String)
     /// A server's answer violates the memcached protocol.
     case unexpectedReply(server: String, reply: String)
-    /// A server refused to store while the keys were loaded.
+    /// A server refused a write while the keys were being preloaded.
     case cannotStore(server: String, reply: String)
     /// No answer within the timeout.
     case timedOut(server: String, seconds: Int)

@@ -7,7 +7,7 @@ import Synchronization
 public struct LoadRun: Sendable {
     private let plan: LoadPlan
 
-    /// The longest interval at which the main thread checks the others, in nanoseconds.
+    /// The longest interval between the main thread's checks of the workers, in nanoseconds.
     private static let lookNanoseconds: Int64 = 100_000_000
     /// The delay between the last thread becoming ready and the start, so that all threads start
     /// together.
@@ -108,8 +108,7 @@ public struct LoadRun: Sendable {
         return outcome
     }
 
-    /// Returns the real cause of an error, since a server that requires a login closes the
-    /// connection of a client that has none.
+    /// Turns a lost connection into a "login required" error if a missing login was the real cause.
     private func explained(_ error: LoadError) -> LoadError {
         switch error {
         case .connectionLost(let name, _), .cannotStore(let name, _), .unexpectedReply(let name, _):

@@ -53,10 +53,10 @@ extension TextFile {
         }
     }
 
-    /// Returns true if only the file's owner has access, or if root owns it and only its group can
-    /// also read it.
+    /// Returns true if a file's permissions are strict enough for a secret.
     ///
-    /// systemd and Kubernetes provide secrets in the second form.
+    /// Either only the owner has access, or root owns the file and its group can also read it,
+    /// which is how systemd and Kubernetes provide secrets.
     private static func isPrivate(_ status: stat) -> Bool {
         let isHandedOver = status.st_uid == 0 && geteuid() != 0
         return status.st_mode & 0o077 == 0 || isHandedOver && status.st_mode & 0o037 == 0

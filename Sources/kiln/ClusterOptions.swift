@@ -46,7 +46,7 @@ struct NodeAddressList: ExplainedArgument {
     private static func address(_ text: String) -> NodeAddress? {
         let colons = text.count { $0 == ":" }
         let hasBrackets = text.first == "[" && text.last == "]"
-        // `::1` has no port, because the text before its last colon is not an address.
+        // In `::1` the 1 is not a port, because the text before the last colon is not an address.
         let start = text[..<(text.lastIndex(of: ":") ?? text.endIndex)]
         let isBare = colons > 1 && text.first != "[" && !isIPv6(start)
         guard colons == 0 || hasBrackets || isBare else { return NodeAddress(text: text) }
@@ -62,7 +62,7 @@ struct NodeAddressList: ExplainedArgument {
     }
 }
 
-/// One address whose port may be 0: `HOST:PORT` or `:PORT`.
+/// The address to listen on for other nodes: `HOST:PORT` or `:PORT`; the port may be 0.
 struct PeerListenAddress: ExplainedArgument {
     var address: ListenAddress
 
@@ -76,7 +76,7 @@ struct PeerListenAddress: ExplainedArgument {
     }
 }
 
-/// The address of the admin pages, whose port may be 0, or `off`.
+/// The value of `--http-listen`: `off`, or the address of the admin pages (the port may be 0).
 struct HTTPAddress: ExplainedArgument {
     var listening: HTTPListening
 
@@ -214,7 +214,7 @@ struct ClusterOptions: ParsableArguments {
             "--cluster-key-file takes the path of a file that holds the key, not the key itself")
     }
 
-    /// The configuration from these options; nil if none is given.
+    /// The cluster configuration from these options; nil if no cluster option is given.
     var configuration: ClusterConfiguration? {
         get throws {
             let isGiven =
@@ -254,7 +254,8 @@ struct ClusterOptions: ParsableArguments {
             var settings = PeerTLSSettings()
             settings.mode = peerMode ?? .require
             guard hasPeerCertificates else {
-                // Without a key or certificates, the mode would silently leave links unencrypted.
+                // Without a cluster key or certificates, `--peer-tls-mode` would silently have no
+                // effect.
                 guard peerMode == nil || clusterKeyFile != nil else {
                     throw ValidationError(
                         "--peer-tls-mode requires --cluster-key-file, or --peer-tls-cert"

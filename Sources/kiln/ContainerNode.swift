@@ -41,7 +41,7 @@ struct ContainerNode {
         configuration = node
     }
 
-    /// The address of its admin pages; nil if it has none, or the port is unknown.
+    /// The address of the node's admin pages; nil if they are off or their port is unknown.
     var pages: ServerAddress? {
         switch configuration.http {
         case .off: return nil
@@ -74,7 +74,7 @@ struct ContainerNode {
     /// Returns true if the admin pages report a healthy node or, if there are none, the client port
     /// answers.
     func isHealthy() throws(ConsoleError) -> Bool {
-        // The default admin pages are optional, so a node may run without them.
+        // A node may run without admin pages unless their address was set explicitly.
         let needsPages = configuration.http != .automatic
         if let pages {
             do throws(ConsoleError) {

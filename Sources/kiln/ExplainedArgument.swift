@@ -26,7 +26,8 @@ extension ExplainedArgument {
     }
 }
 
-/// An option value whose type comes from another module and has a single error message, `rule`.
+/// An option value whose type comes from another module, and which uses `rule` as the error message
+/// for all invalid input.
 protocol RuledArgument: ExplainedArgument {
     static var rule: String { get }
 }

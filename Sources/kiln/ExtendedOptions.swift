@@ -21,7 +21,7 @@ struct ExtendedOptions: ExplainedArgument, Equatable {
                 }
                 idleTimeoutSeconds = seconds
             case "track_sizes": tracksSizes = true
-            // This is an error because a misspelled option could silently turn off certificate
+            // Reject unknown ssl_* options: a typo could silently turn off certificate
             // verification.
             case _ where name.hasPrefix("ssl_") && !Self.known.contains(name):
                 throw InvalidValue(Self.describeIgnored(name, option))
@@ -64,7 +64,7 @@ struct ExtendedOptions: ExplainedArgument, Equatable {
 struct ExtendedTLSOptions: Equatable {
     private var values: [String: String] = [:]
 
-    /// The options that have an equivalent here.
+    /// The `ssl_*` options that Kiln supports.
     static let names = [
         "ssl_chain_cert", "ssl_key", "ssl_verify_mode", "ssl_ca_cert", "ssl_min_version",
         "ssl_ciphers", "ssl_keyformat",

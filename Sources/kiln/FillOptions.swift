@@ -1,7 +1,7 @@
 import ArgumentParser
 import CacheNode
 
-/// The options for keys that many clients miss at once.
+/// The options that limit the load on the origin when many clients miss keys at once.
 struct FillOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(

@@ -5,8 +5,7 @@ import HotKeys
 /// Reads the keys, prefixes and lock names on a command line, in the same way for every command.
 ///
 /// An argument is taken literally, as a memcached client would send it. With `--encoded` it is
-/// percent-encoded, which is how a node lists keys and how the `kiln` verbs on the client port take
-/// them.
+/// percent-encoded, the form that a node uses in its listings and in its `kiln` protocol verbs.
 struct KeyOptions: ParsableArguments {
     @Flag(
         help: ArgumentHelp(
@@ -70,12 +69,12 @@ struct KeyOptions: ParsableArguments {
                 "\(printable(argument)): Kiln matches only prefixes, so * is allowed only at the"
                     + " end; for a literal *, use --encoded and write %2A")
         }
-        // To a node, a star is a wildcard and a comma separates patterns.
+        // Escape stars and commas, which a node would read as wildcards and pattern separators.
         let escapes: [Character: String] = ["*": "%2A", ",": "%2C"]
         return try word(prefix).map { escapes[$0] ?? String($0) }.joined() + (hasStar ? "*" : "")
     }
 
-    /// Returns true if `argument` has escapes and is exactly how a node would list some key.
+    /// Returns true if `argument` looks like a percent-encoded key copied from a node's output.
     private static func looksListed(_ argument: String) -> Bool {
         argument.utf8.contains(UInt8(ascii: "%"))
             && percentDecoded(argument).map(percentEncoded) == argument

@@ -6,7 +6,7 @@ import TLS
 /// A list of addresses: `-l 127.0.0.1,[::1]:11212,mtls:cache1:0`.
 struct ListenList: ExplainedArgument, Equatable {
     let addresses: [ListenAddress]
-    /// The tags of listeners, as written; they have no effect here.
+    /// The listener tags from memcached's `tag[..]:` prefix, which Kiln accepts but ignores.
     let tags: [String]
 
     init(reading text: String) throws(InvalidValue) {
@@ -24,10 +24,10 @@ struct ListenList: ExplainedArgument, Equatable {
         self.tags = tags
     }
 
-    /// Returns the addresses of all lists without repetitions, which memcached also skips.
+    /// Returns the addresses of all lists without duplicates, as memcached does.
     ///
-    /// `port` is the port of addresses that name none. Each explicit port 0 gets its own free port,
-    /// so it is never a repetition.
+    /// `port` is used for addresses without a port. Addresses with an explicit port 0 are never
+    /// duplicates, because each gets its own free port.
     static func distinct(_ lists: [ListenList], port: Int) -> [ListenAddress] {
         var seen: [ListenAddress] = []
         return lists.flatMap(\.addresses).filter { address in

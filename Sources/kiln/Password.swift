@@ -9,7 +9,7 @@ enum Password {
     private static let limitBytes = 1_024
     /// The timeout for the next key press.
     private static let timeoutMilliseconds: Int32 = 300_000
-    /// Passwords read so far, because some commands read their settings twice.
+    /// Caches the passwords read so far, because some commands read their settings twice.
     private static let known = Mutex<[String?: [UInt8]]>([:])
     /// The maximum size of a password file, which may have more text after the first line.
     private static let fileLimitBytes = 64 << 10
@@ -117,7 +117,7 @@ enum Password {
             case interrupt: return nil
             case clear: line = []
             case backspace, delete:
-                // A character may have several bytes.
+                // Erase a whole UTF-8 character, which may have several bytes.
                 while let last = line.popLast(), last & 0xC0 == 0x80 {}
             default: line.append(key)
             }

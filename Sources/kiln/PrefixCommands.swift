@@ -38,8 +38,10 @@ struct FlushCommand: ParsableCommand {
         }
     }
 
-    /// Returns true if a prefix has a character class with a range or a negation, or a `?` that
-    /// does not start a URL's query.
+    /// Returns true if a prefix looks like a shell glob.
+    ///
+    /// That is, it has a class such as `[a-z]` or `[^a]`, or a `?` that does not start a URL's
+    /// query.
     private static func looksLikeGlob(_ prefix: Substring) -> Bool {
         let hasClass = prefix.split(separator: "[", omittingEmptySubsequences: false).dropFirst()
             .contains { rest in
@@ -54,7 +56,7 @@ struct FlushCommand: ParsableCommand {
 
     func run() throws {
         let pattern = try keyOptions.pattern(prefix)
-        // Keys made from URLs contain these characters, so their other uses are accepted.
+        // Keys made from URLs may contain ? and [, so only print a note.
         if !keyOptions.encoded, prefix.contains(where: "?[".contains) {
             printError("kiln: note: ? and [ are taken literally; the only wildcard is the final *")
         }

@@ -86,8 +86,8 @@ private struct ControlGroups {
     /// The text of /proc/self/mountinfo; see proc(5).
     let mounts: String
 
-    /// Returns the folders of the process's group and its visible ancestors, whose limits all
-    /// apply.
+    /// Returns the folders of the process's control group and its visible ancestors; the limits in
+    /// all of them apply.
     func folders(of controller: Substring) -> [String] {
         membership.split(separator: "\n").flatMap { line -> [String] in
             let fields = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)

@@ -27,7 +27,7 @@ enum ServeArguments {
         "redact-keys", "wildcard-delete",
     ]
 
-    /// Other names of these options in memcached's help and manual.
+    /// Alternative option names that appear in memcached's help and manual.
     private static let otherNames = ["disable-watch": "disable-watching", "napi_ids": "napi-ids"]
 
     /// Options that take a path.
@@ -35,8 +35,7 @@ enum ServeArguments {
 
     /// The command line of this process, rewritten.
     static var ofThisProcess: [String] {
-        // Swift looks for the arguments next to the environment, which a preloaded library may have
-        // moved.
+        // Swift may find no arguments if a preloaded library has moved the environment.
         let words = CommandLine.arguments.isEmpty ? kernelArguments : CommandLine.arguments
         return rewriting(Array(words.dropFirst()), program: words.first)
     }
@@ -103,14 +102,15 @@ enum ServeArguments {
         if value?.first == "=" {
             value = value?.dropFirst()
         } else {
-            // A template with an empty value leaves a trailing space.
+            // A template that expands to an empty value can leave trailing whitespace.
             value = value.map(trimmed).flatMap { $0.isEmpty ? nil : $0 }
-            // A following `--option` is never the value: this option may be an unknown flag.
+            // Never take a following `--option` as the value, since this option may be an unknown
+            // flag.
             if value == nil, takesValue, rest.first?.hasPrefix("--") == false {
                 value = rest.popFirst().map { $0[...] }
             }
         }
-        // A list of options in YAML gives flags the value `true`.
+        // Options generated from YAML often give flags the value `true`; drop it.
         if value == "true", !takesValue { value = nil }
         return value.map { "--\(name)=\($0)" } ?? "--\(name)"
     }

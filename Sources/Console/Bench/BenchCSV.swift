@@ -1,11 +1,11 @@
 // A benchmark as comma-separated values (RFC 4180), for spreadsheets and notebooks.
 import LoadGenerator
 
-/// Two tables of a report.
+/// Formats a report as two CSV tables: latency percentiles and per-second results.
 struct BenchCSV: Sendable {
     let report: BenchReport
 
-    /// Percentiles with a row each; `100` is the longest latency.
+    /// The percentiles that get a row; `100` is the maximum latency.
     static let percentiles = [0, 25, 50, 75, 90, 95, 99, 99.9, 99.99, 99.999, 100]
 
     /// `run,operation,requests,percentile,latency_us,latency_from_send_us`, one row per

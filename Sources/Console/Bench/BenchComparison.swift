@@ -18,7 +18,7 @@ public struct BenchComparison: Report {
         var new: Double
         /// ``new`` divided by ``old``.
         var ratio: Double
-        /// The interval with 95 % of the resampled ratios; nil if there is nothing to resample.
+        /// The 95 % confidence interval of the ratio; nil if there is nothing to resample.
         var interval: ClosedRange<Double>?
         /// True if a higher value is better.
         var isBetterHigh: Bool
@@ -30,9 +30,9 @@ public struct BenchComparison: Report {
     /// The compared metrics.
     let figures: [Figure]
 
-    /// The number of resamples; each end of a 95 % interval then rests on 50 of them.
+    /// The number of resamples, enough to leave 50 beyond each end of a 95 % interval.
     private static let draws = 2_000
-    /// Fixed, so that the same reports give the same interval.
+    /// A fixed random seed, so that the same reports always give the same interval.
     private static let seed: UInt64 = 0x6B69_6C6E
 
     /// Compares `new` with `old`, which was read from the file `oldName`.
@@ -61,7 +61,8 @@ public struct BenchComparison: Report {
         self.figures = figures
     }
 
-    /// Returns the runs to compare: all repeated runs, or else the one shown in detail.
+    /// Returns the runs to compare: all runs if the load was repeated, otherwise the run that the
+    /// report shows in detail.
     private static func compared(_ report: BenchReport) -> [RunResult] {
         report.scenario == "load" ? report.runs : report.detailedRun.map { [$0.run] } ?? []
     }
@@ -155,7 +156,8 @@ public struct BenchComparison: Report {
         figure.isBetterHigh ? rateText(value) : duration(nanoseconds: value)
     }
 
-    /// Returns a verdict; better or worse only if the whole interval is on one side of 1.
+    /// Returns the verdict, which is "better" or "worse" only if the confidence interval excludes
+    /// 1.
     static func judgement(_ figure: Figure) -> String {
         guard let interval = figure.interval else { return "" }
         if interval.contains(1) { return "no clear difference" }

@@ -1,12 +1,13 @@
-// HdrHistogram's percentile distribution, which its plotters and many other tools read.
+// Writes HdrHistogram's percentile distribution format, which many plotting tools read.
 import LoadGenerator
 
-/// The distributions of the run that a report shows in detail, one text per kind of operation.
+/// The latency distributions of a report's detailed run, one per kind of operation.
 struct BenchHGRM: Sendable {
     let report: BenchReport
 
-    /// The name and the text of each kind, with latencies in milliseconds; in an open loop also the
-    /// latency from the time of sending, as `get-from-send`.
+    /// The name and the formatted distribution of each kind of operation, in milliseconds.
+    ///
+    /// An open loop adds entries such as `get-from-send`, with latencies measured from the send.
     var texts: [(name: String, text: String)] {
         guard let run = report.detailedRun?.run else { return [] }
         var texts: [(name: String, text: String)] = []

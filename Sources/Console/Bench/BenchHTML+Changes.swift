@@ -1,13 +1,11 @@
-// Plots of a cluster that changes under load: hits, the origin's load, latency and errors by
-// second.
+// Per-second plots of misses, origin load, latency and errors while the cluster changes.
 import LoadGenerator
 
 extension BenchHTML {
     /// The sections of `bench resize` and `bench kill-node`; empty for other scenarios.
     var changePlots: String {
         guard report.isOfChange else { return "" }
-        // Misses instead of hits: half a percentage point would be invisible on a scale from 0 to
-        // 100.
+        // Plot misses, not hits: a small drop in hits is invisible on a scale from 0 to 100 %.
         return wholeSeconds(
             "Miss ratio over time", "percent",
             "The percentage of lookups that missed in each second."

@@ -1,4 +1,4 @@
-// A benchmark as one HTML page, with plots and their numbers, and without external resources.
+// Renders a benchmark report as a self-contained HTML page with plots and tables.
 import LoadGenerator
 
 /// A page with a report's plots, in light or dark colours as the reader's system prefers.
@@ -85,8 +85,8 @@ struct BenchHTML: Sendable {
         "<section>\n<h2>\(title)</h2>\n<p>\(explanation)</p>\n\(content)</section>\n"
     }
 
-    /// Returns a plot with a line per phase, or, in scenarios without phases, per kind of
-    /// operation.
+    /// Returns a latency plot with one line per phase, or one per kind of operation if the scenario
+    /// has no phases.
     private func latencyPlot(_ shown: RunResult) -> LinePlot {
         var lines: [LinePlot.Series] = []
         if report.scenario == "load" {
@@ -130,7 +130,7 @@ struct BenchHTML: Sendable {
 
     private var ratePlot: LinePlot {
         overTime("Rate over time", "operations a second") { sample, length in
-            // A fraction of a second says nothing about a rate.
+            // Skip samples that are too short to give a meaningful rate.
             length > 0.2 ? Double(sample.requests) / length : nil
         }
     }
@@ -138,7 +138,7 @@ struct BenchHTML: Sendable {
     /// Returns a plot with a line for each run; phases follow each other, and repeated runs
     /// overlap.
     ///
-    /// `value` gets the sample of a second with its length, and returns nil to leave it out.
+    /// `value` receives each second's sample and its duration, and returns nil to omit that point.
     func overTime(
         _ title: String, _ unit: String, _ value: (SecondSample, Double) -> Double?
     ) -> LinePlot {
@@ -185,7 +185,7 @@ struct BenchHTML: Sendable {
             mark: bars.count > 1 ? 1 / Double(bars.count) : nil)
     }
 
-    /// Colours from Okabe and Ito's palette, which also colour-blind readers can distinguish.
+    /// The style sheet, which uses Okabe and Ito's palette for colour-blind readers.
     private static let style = """
 
         :root { color-scheme: light dark; --ground: #ffffff; --ink: #1c1c1c; --faint: #d8d8d8;

@@ -1,5 +1,4 @@
-// Reads the report of an earlier benchmark. The file's name comes from the user, so it may contain
-// anything.
+// Reads an earlier benchmark's report. The user chooses the file, so its content may be invalid.
 import LoadGenerator
 
 extension BenchJSON {
@@ -32,7 +31,7 @@ extension BenchJSON {
         }
     }
 
-    /// Returns the settings in their order, which a decoder does not keep.
+    /// Returns the settings in file order, which the JSON decoder does not preserve.
     private static func settings(in json: [UInt8]) -> [(name: String, value: String)] {
         let member = jsonParts(of: json[...]).first { part in
             part.drop { $0 <= 0x20 }.starts(with: "\"settings\"".utf8)

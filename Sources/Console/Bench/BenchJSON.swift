@@ -12,7 +12,7 @@ struct BenchJSON: Sendable {
 
     /// The value of the member `kind`.
     static let kind = "kiln bench"
-    /// The percentiles with members of their own, besides the histogram.
+    /// The percentiles that are written as separate JSON members, in addition to the histogram.
     static let percentiles: [(name: String, percentile: Double)] = [
         ("p50", 50), ("p90", 90), ("p99", 99), ("p99_9", 99.9), ("p99_99", 99.99),
     ]

@@ -2,7 +2,7 @@ public import LoadGenerator
 
 /// The forms in which `kiln bench` shows and writes a report.
 extension BenchReport: BenchResult {
-    /// True if the numbers are invalid.
+    /// True if the benchmark ended without an error but its results are invalid.
     public var hasFailed: Bool { error == nil && !isValid }
 
     /// Returns all tables, with headings in bold if `styled`.
@@ -11,7 +11,7 @@ extension BenchReport: BenchResult {
     /// All measurements, including the histograms.
     public var json: JSONText { BenchJSON(report: self).json }
 
-    /// Percentiles and seconds as comma-separated values.
+    /// The latency percentiles and per-second results as CSV.
     public var csv: String {
         let tables = BenchCSV(report: self)
         return "\(tables.percentiles)\n\(tables.seconds)"
@@ -20,7 +20,7 @@ extension BenchReport: BenchResult {
     /// The name and the percentile distribution of each kind of operation.
     public var distributions: [(name: String, text: String)] { BenchHGRM(report: self).texts }
 
-    /// One page with plots.
+    /// The report as an HTML page with plots.
     public var html: String { BenchHTML(report: self).text }
 
     /// Reads the JSON of an earlier report from a file.

@@ -1,8 +1,8 @@
-// The cost of a node's leaving or joining: lost hits, and the load on the origin.
+// Reports the cost of a node leaving or joining: lost hits and extra load on the origin.
 import LoadGenerator
 
 extension BenchReport {
-    /// True if the scenario changes the servers under load.
+    /// True if the scenario adds, removes or kills a node under load.
     var isOfChange: Bool { scenario == "resize" || scenario == "kill-node" }
 }
 
@@ -40,7 +40,7 @@ extension BenchTable {
 }
 
 extension RunResult {
-    /// The samples of whole seconds, without a final fraction.
+    /// The per-second samples, except for an incomplete last second.
     var wholeSeconds: [SecondSample] {
         samples.filter { seconds - Double($0.second) > 0.9 }
     }

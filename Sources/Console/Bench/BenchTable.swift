@@ -86,8 +86,9 @@ struct BenchTable: Sendable {
 
     // MARK: One run
 
-    /// Returns a table with a row per kind of operation; in an open loop, a second row has the
-    /// latency from the time of sending.
+    /// Returns a latency table with one row per kind of operation.
+    ///
+    /// An open loop adds a second row, with the latency measured from the send.
     private func operations(_ run: RunResult, _ styled: Bool) -> String {
         let isOpenLoop = run.intendedRate != nil
         var columns = ["OPERATION", ">COUNT", ">RATE", ">HITS", ">ERRORS"]
@@ -170,10 +171,10 @@ struct BenchTable: Sendable {
 }
 
 extension BenchReport {
-    /// The run shown in detail; nil without runs.
+    /// The run that the report shows in detail; nil if there are no runs.
     ///
-    /// It is the median run, the hot-spot phase, the first cluster change, or the highest rate that
-    /// a search found.
+    /// Depending on the scenario, this is the median run, the hot-spot phase, the first cluster
+    /// change, or the run at the highest rate that met the objective.
     var detailedRun: (index: Int, run: RunResult)? {
         guard let last = runs.indices.last else { return nil }
         var index = last
@@ -194,8 +195,7 @@ extension BenchReport {
     }
 }
 
-/// Returns the median of `values`, which is the mean of the middle two for an even number; 0 for
-/// none.
+/// Returns the median of `values` (the mean of the middle two for an even count), or 0 if empty.
 func median(_ values: [Double]) -> Double {
     let ordered = values.sorted()
     guard !ordered.isEmpty else { return 0 }

@@ -19,7 +19,7 @@ struct BootstrapResampler {
         Int(UInt64(bound).multipliedFullWidth(by: random.next()).high)
     }
 
-    /// Returns the median of a resample: as many draws, with replacement, as there are samples.
+    /// Draws `samples.count` samples with replacement, and returns their median.
     mutating func median(of samples: [MetricSample]) -> Double {
         var values: [Double] = []
         for _ in samples { values.append(samples[index(below: samples.count)].drawn(&self)) }

@@ -2,13 +2,13 @@
 struct LinePlot {
     /// One line.
     struct Series {
-        /// Its name in the legend.
+        /// The line's name in the legend.
         var name: String
-        /// Its points, by ascending x.
+        /// The line's points, by ascending x.
         var points: [(x: Double, y: Double)]
-        /// True for a dashed line, which belongs to the solid one of the same colour.
+        /// True for a dashed line, which is a variant of the solid line of the same colour.
         var isDashed = false
-        /// The number of its colour, from 0.
+        /// The index of the line's colour in the style sheet.
         var colour: Int
     }
 
@@ -29,7 +29,7 @@ struct LinePlot {
     /// The number of colours in the style sheet; further lines reuse them.
     static let colourCount = 6
 
-    /// The element.
+    /// The plot as an SVG element.
     var svg: String {
         var text = "<svg viewBox=\"0 0 \(Int(Self.width)) \(Int(Self.height))\" role=\"img\""
         text += " aria-label=\"\(htmlEscaped(title))\"><title>\(htmlEscaped(title))</title>\n"
@@ -99,7 +99,7 @@ struct BarPlot {
     /// One bar.
     struct Bar {
         var name: String
-        /// Its length, 0 through 1.
+        /// The bar's relative length, 0 through 1.
         var share: Double
         /// The text after the bar.
         var text: String
@@ -108,8 +108,7 @@ struct BarPlot {
     /// The element's title, which screen readers announce.
     var title: String
     var bars: [Bar]
-    /// The position of a line across all bars, at the length that equal bars would have; nil for a
-    /// single bar.
+    /// The position of the marker line that shows an even share; nil if there is only one bar.
     var mark: Double?
 
     private static let rowHeight = 28.0
@@ -117,7 +116,7 @@ struct BarPlot {
     private static let barWidth = 290.0
     private static let width = 760.0
 
-    /// The element.
+    /// The chart as an SVG element.
     var svg: String {
         let longest = max(bars.map(\.share).max() ?? 0, mark ?? 0, 1e-9)
         let height = Double(bars.count) * Self.rowHeight + 8

@@ -6,7 +6,7 @@ import LoadGenerator
 struct MetricKind {
     var name: String
     var isBetterHigh: Bool
-    /// True if a single run is enough for resampling.
+    /// True if the metric can be resampled from the data within a single run.
     var drawsWithinRuns: Bool
     /// Extracts the metric from a run.
     var sample: (RunResult) -> MetricSample
@@ -40,7 +40,7 @@ struct MetricSample {
         case constant
         /// The number of answers in each whole second.
         case seconds([Double])
-        /// The share of latencies up to each distinct value; the last share is 1.
+        /// The cumulative distribution: each distinct latency, with the fraction at or below it.
         case latencies([(nanoseconds: Double, share: Double)], count: UInt64, quantile: Double)
     }
 
@@ -98,8 +98,8 @@ struct MetricSample {
             let mean = counts.reduce(0, +)
             return mean == 0 ? value : value * sum / mean
         case .latencies(let steps, let count, let quantile):
-            // Of n draws with replacement, the k-th smallest lies at the k-th smallest of n uniform
-            // numbers, which is a Beta(k, n - k + 1) variate. So a single draw is enough.
+            // The k-th smallest of n uniform random numbers follows Beta(k, n - k + 1). One Beta
+            // draw therefore gives the percentile's position, without resampling all n latencies.
             let rank = max(1, (Double(count) * quantile).rounded(.up))
             let share = random.beta(rank, Double(count) - rank + 1)
             return steps[steps.dropLast().partitioningIndex { $0.share >= share }].nanoseconds

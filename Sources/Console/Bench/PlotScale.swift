@@ -42,7 +42,7 @@ struct PlotScale {
             law: .logarithmic, lowest: pow(10, low), highest: pow(10, high), ticks: ticks)
     }
 
-    /// Creates a scale for percentiles, on which 0, 90, 99, 99.9 and so on have equal distances.
+    /// Creates a scale for percentiles, on which 0, 90, 99, 99.9 and so on are evenly spaced.
     ///
     /// Values are 1 / (1 - percentile / 100).
     static func percentile(upToCount count: UInt64) -> PlotScale {

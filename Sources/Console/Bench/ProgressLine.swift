@@ -3,8 +3,7 @@ public import LoadGenerator
 
 /// The progress line of a running benchmark.
 public enum ProgressLine {
-    /// The control characters that erase the line: back to its start, clear to its end (ECMA-48, CR
-    /// and EL).
+    /// The control sequence that erases the current line (ECMA-48, CR and EL).
     public static let erased = "\r\u{1B}[K"
 
     /// The maximum width; a longer line could wrap on a terminal, and could not be rewritten.

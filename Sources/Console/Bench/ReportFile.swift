@@ -4,7 +4,7 @@ import TextFiles
 
 /// Reads and writes the files of a benchmark.
 public enum ReportFile {
-    /// The maximum size of a report that is read, in bytes; one with a hundred runs has a few MiB.
+    /// The maximum size of a report file to read, in bytes; a report of 100 runs takes a few MiB.
     static let limitBytes = 256 << 20
 
     /// Writes `text` to `path`, and replaces an existing file.

@@ -5,7 +5,7 @@ extension Array: Report, BenchResult where Element == StampedeScenario.Result {
     /// The first error that stopped a client.
     public var error: LoadError? { lazy.compactMap(\.error).first }
 
-    /// False, as nothing is checked.
+    /// Always false, because this benchmark has no check that could fail.
     public var hasFailed: Bool { false }
 
     /// A row per mode.

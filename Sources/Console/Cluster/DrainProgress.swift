@@ -2,7 +2,7 @@
 
 /// The progress of a drain, from repeated queries of the node's share of the ring.
 public struct DrainProgress: Report, Equatable {
-    /// The node.
+    /// The name of the node being drained.
     public let name: String
     private var first: Double?
     private var arcs = 0
@@ -10,7 +10,7 @@ public struct DrainProgress: Report, Equatable {
     public private(set) var share: Double?
     private var seconds = 0.0
 
-    /// Creates the progress of a drain without an answer yet.
+    /// Creates the initial state, before the cluster has been queried.
     public init(of name: String) { self.name = name }
 
     /// Records an answer to `kiln rebalance`, `seconds` after the start.
@@ -22,7 +22,7 @@ public struct DrainProgress: Report, Equatable {
         let answer = try RebalancingAnswer(json: answer, from: server)
         let member = answer.members.first { $0.name == name }
         share = member?.share
-        // The last changes are in flight until the last hand-off has ended.
+        // Count running hand-offs too: they may still be sending the node's last writes.
         arcs = (member?.arcs ?? 0) + answer.handOffs.count { $0.from == name }
         let halt: ConsoleError.DrainHalt? =
             if let member { !member.draining ? .cancelled : answer.paused ? .paused : nil } else {

@@ -4,7 +4,7 @@ struct ClusterEvent: Decodable, Equatable, Sendable {
 
     let timeUnixS: Int64
     let text: String
-    /// Its kind; nodes of earlier releases mark only events about hot keys.
+    /// The event's kind; nodes of earlier releases set it only for hot-key events.
     let kind: String?
     let hotKey: HotKey?
 }
@@ -36,7 +36,7 @@ public struct EventFilter: Equatable, Sendable {
         return event.hotKey == nil || kinds.contains("hot-key")
     }
 
-    /// Returns a valid answer to `kiln events` with only the events to show.
+    /// Removes the events that the filter rejects from a valid JSON answer to `kiln events`.
     func filtered(_ json: [UInt8], _ events: [ClusterEvent]) -> [UInt8] {
         let members = jsonParts(of: json[...]).map { member in
             guard member.starts(with: "\"events\"".utf8) else { return Array(member) }

@@ -3,7 +3,7 @@ public import LoadGenerator
 
 /// A cluster on this machine that a demo or a benchmark starts, queries, kills and stops.
 ///
-/// It knows its processes by their IDs, and touches no others.
+/// It signals only the processes that it started, by process ID.
 public final class LocalCluster {
     private let megabytes: Int
     private let directory: String
@@ -13,7 +13,7 @@ public final class LocalCluster {
     private var pagePorts: [Int: Int] = [:]
     private var nodes: [Int: pid_t] = [:]
     private var stopping: [pid_t] = []
-    /// Loads and commands that were started and not yet waited for.
+    /// The load generators and commands that were started and have not been waited for yet.
     private var loads: [pid_t] = []
 
     /// Creates the directory for the nodes' data.
@@ -22,7 +22,7 @@ public final class LocalCluster {
     /// - Throws: ``ConsoleError`` if the directory can't be created.
     public init(megabytes: Int = 64) throws(ConsoleError) {
         self.megabytes = megabytes
-        // Settings for this machine's node must not affect the nodes that are started here.
+        // Keep the user's KILN_ environment variables from configuring the nodes started here.
         for name in Terminal.variables.keys where name.hasPrefix("KILN_") {
             unsetenv(name)
         }
@@ -44,7 +44,7 @@ public final class LocalCluster {
 
     static var now: Int64 { monotonicNanoseconds() }
 
-    /// Returns a node as a server to load.
+    /// Returns a node as a target for the load generator.
     public func target(_ number: Int) -> ServerTarget {
         let place = ServerTarget.Location.network(host: "127.0.0.1", port: ports[number] ?? 0)
         return ServerTarget(name: "n\(number)", location: place)
@@ -64,7 +64,7 @@ public final class LocalCluster {
         try awaitPorts(of: number)
     }
 
-    /// Starts a node; one that ran before keeps its ports.
+    /// Starts a node; a restarted node reuses its previous ports.
     public func launch(_ number: Int) throws(ConsoleError) {
         let portsFile = "\(directory)/ports-\(number)"
         unlink(portsFile)
@@ -143,7 +143,7 @@ public final class LocalCluster {
 
     // MARK: Queries
 
-    /// Returns the number of the leader.
+    /// Returns the node number of the Raft leader.
     func leader() throws(ConsoleError) -> Int {
         try ask(1, ["members"], for: ClusterHead.self).leader.flatMap { Int($0.dropFirst()) } ?? 1
     }
@@ -157,8 +157,9 @@ public final class LocalCluster {
         }
     }
 
-    /// Waits until a hundred keys, and so all parts of the ring, accept writes through a node;
-    /// returns the time since `start`.
+    /// Waits until all parts of the ring accept writes, and returns the time since `start`.
+    ///
+    /// It checks by writing 100 keys through node `number`.
     func awaitWrites(asking number: Int, since start: Int64) throws(ConsoleError) -> Int64 {
         let address = try ServerAddress(address(number))
         return try wait(for: "the cluster", since: start) { () throws(ConsoleError) in
@@ -196,8 +197,7 @@ public final class LocalCluster {
 
     // MARK: Commands
 
-    /// Returns this program's command line with `words`, as it can be typed in the current
-    /// directory.
+    /// Returns the shell command that runs this program with `words` from the current directory.
     static func typed(_ words: [String]) -> String {
         ([CommandLine.arguments.first ?? "kiln"] + words).map { word in
             let isPlain = word.utf8.allSatisfy { byte in
@@ -219,7 +219,7 @@ public final class LocalCluster {
         finish(try begin(whole, isShown: true))
     }
 
-    /// Starts this program with other arguments.
+    /// Starts another instance of this program with the arguments `words`.
     func begin(_ words: [String], isShown: Bool = false) throws(ConsoleError) -> pid_t {
         let load = try ProcessSupervisor.start { () throws(ConsoleError) in
             try spawn(words, output: isShown ? nil : "/dev/null")
@@ -228,7 +228,7 @@ public final class LocalCluster {
         return load
     }
 
-    /// Stops a load early.
+    /// Stops a load generator early.
     func interrupt(_ process: pid_t) {
         Glibc.kill(process, SIGINT)
         finish(process)

@@ -1,4 +1,4 @@
-/// The answer to `kiln members`, with a note on members that own less than configured.
+/// The answer to `kiln members`, with notes on dead, drained and reweighted members.
 struct MembersAnswer: ClusterAnswer {
     struct Member: Decodable {
         let name, state, client, peer, zone: String

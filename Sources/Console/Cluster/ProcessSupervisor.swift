@@ -17,7 +17,7 @@ enum ProcessSupervisor {
 
     /// Handles SIGHUP, SIGINT and SIGTERM from now on, in a separate thread.
     ///
-    /// Other code that waits for one of them, such as a benchmark under load, takes precedence.
+    /// Other code that waits for these signals, such as a running benchmark, takes precedence.
     static func watch(_ directory: String) throws(ConsoleError) {
         charge.withLock { $0 = Charge(directory: directory) }
         block(signals)
@@ -67,7 +67,7 @@ enum ProcessSupervisor {
         for process in processes {
             var status: Int32 = 0
             var turns = exitTimeout
-            // Another thread may already have waited for it.
+            // Another thread may already have reaped the process.
             while waitpid(process, &status, WNOHANG) == 0, turns > 0 {
                 usleep(100_000)
                 turns -= 1

@@ -1,4 +1,4 @@
-/// A part of the ring that goes from one member to another.
+/// A part of the ring that moves from one member to another.
 private protocol ArcsOnTheWay: Decodable {
     var from: String { get }
     var to: String { get }
@@ -69,7 +69,7 @@ struct RebalancingAnswer: ClusterAnswer {
         ]
     }
 
-    /// The share still to move, with its size, time and cost.
+    /// The share of the ring still to move, with the estimated data size, time and hit ratio loss.
     private var remaining: String {
         let share = percentage(remainingShare)
         guard !transfers.isEmpty else { return share }

@@ -5,7 +5,7 @@ public struct Demo {
     private let cluster: LocalCluster
     private let seconds: Int
 
-    /// Runs the demo, with loads of `seconds` each; stops everything at the end.
+    /// Runs the demo, in which each load phase lasts `seconds`, and then stops all its processes.
     public static func run(seconds: Int) throws(ConsoleError) {
         let cluster = try LocalCluster()
         defer { cluster.end() }
@@ -55,10 +55,11 @@ public struct Demo {
         cluster.finish(try cluster.begin(crowdWords("--time", "\(seconds)"), isShown: true))
     }
 
-    /// Rates cover the last second, so after this delay they exclude reads from before replication.
+    /// The delay in seconds before showing rates, so that they exclude reads from before
+    /// replication.
     private static let settlingSeconds = 2
 
-    /// Returns a table of the reads of a key that each node answers.
+    /// Returns a table that shows how many reads of `key` each node serves per second.
     private func readers(of key: HotKeyRow) -> Table {
         var table = Table(["NODE", ">READS/S OF \(printable(key.key))", "HAS"])
         for number in 1...3 {
@@ -74,7 +75,7 @@ public struct Demo {
 
     // MARK: Failure and recovery
 
-    /// Returns the number of a node that survived.
+    /// Kills and restarts the leader under load; returns the number of a node that was not killed.
     private func tellOfDeath() throws(ConsoleError) -> Int {
         let victim = try cluster.leader()
         try say("kill -9 of node \(victim), which leads the cluster, under the same load:")
@@ -98,10 +99,9 @@ public struct Demo {
         return other
     }
 
-    /// Returns the arguments of a load through some of the nodes, with six in ten requests for one
-    /// key.
+    /// Returns the `kiln bench` arguments for a load that sends 60 % of its requests to one key.
     ///
-    /// Only one request in a hundred is a write, because keys that are written often get no copies.
+    /// Only 1 % of the requests are writes, because keys that are written often get no copies.
     private func crowdWords(asking numbers: [Int] = [1, 2, 3], _ more: String...) -> [String] {
         let servers = numbers.map { cluster.address($0) }.joined(separator: ",")
         return [
@@ -112,11 +112,10 @@ public struct Demo {
 
     // MARK: The end
 
-    /// The limit on the final pause and on the background load, so that neither runs forever if
-    /// unattended.
+    /// The time limit of the final pause and its background load, so that an unattended demo ends.
     private static let staySeconds: Int32 = 90
 
-    /// True if the user can type here; in the background, the keyboard belongs to another program.
+    /// True if the demo can read the keyboard, which it cannot while it runs in the background.
     private static var hasKeyboard: Bool {
         isatty(STDIN_FILENO) == 1 && isatty(STDOUT_FILENO) == 1
             && tcgetpgrp(STDIN_FILENO) == getpgrp()
@@ -126,7 +125,7 @@ public struct Demo {
     private func stay(asking number: Int) throws(ConsoleError) {
         guard Self.hasKeyboard else { return }
         let crowd = try cluster.begin(crowdWords("--time", "\(Self.staySeconds)"))
-        // Drops keys that were typed during the tour, as they were not meant for this.
+        // Discard earlier key presses, so that they do not end the pause.
         tcflush(STDIN_FILENO, TCIFLUSH)
         try say(
             "The load is running again. The nodes stay up for \(Self.staySeconds) seconds, or"
@@ -134,7 +133,7 @@ public struct Demo {
         try sayWhereToLook(asking: number)
         var keyboard = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
         poll(&keyboard, 1, Self.staySeconds * 1_000)
-        // The key must not reach the shell either. The shell may meanwhile have put the demo in the
+        // Discard the input so that the shell does not get it, unless the demo is in the
         // background.
         if Self.hasKeyboard { tcflush(STDIN_FILENO, TCIFLUSH) }
         cluster.interrupt(crowd)

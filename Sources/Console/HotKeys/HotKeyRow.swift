@@ -1,34 +1,34 @@
 /// A hot key as reported by a node.
 struct HotKeyRow: Decodable, Equatable, Sendable {
-    /// A node with a copy, and the reads a second that it answers from it.
+    /// A node that holds a copy, and the reads per second that it serves from the copy.
     struct Holder: Decodable, Equatable, Sendable {
         let node: String
         let readsPerS: Double
     }
 
-    /// Its position in the node's list, from 1.
+    /// The key's position in the list of hot keys, starting at 1.
     let rank: Int
     /// The key, percent-encoded by the node if it is not printable.
     let key: String
-    /// The node that owns it.
+    /// The node that owns the key.
     let owner: String
-    /// Its state in the promotion policy: `hot`, `write-hot`, `warm` and so on.
+    /// The key's state in the promotion policy: `hot`, `write-hot`, `warm` and so on.
     let state: String
-    /// Its rates in the window; ``error`` is how much ``opsPerS`` may be too high.
+    /// The key's rates per second; ``opsPerS`` may be overestimated by up to ``error``.
     let opsPerS, error, readsPerS, writesPerS, bytesPerS: Double
-    /// Its share of all operations, 0 through 1.
+    /// The key's share of all operations, 0 through 1.
     let share: Double
     /// The value's size; nil if unknown.
     let valueBytes: Int?
     /// Seconds until the item expires; nil if it never does, or if unknown.
     let ttlS: Int?
-    /// Nodes with a copy.
+    /// The names of the nodes that hold a copy.
     let copies: [String]
-    /// The same nodes with the reads that each answers.
+    /// The nodes that hold a copy, each with its read rate.
     let holders: [Holder]?
     /// The share of all reads that copies answer instead of the owner, 0 through 1.
     let benefit: Double?
-    /// True if it is pinned, so that it has copies whatever its traffic.
+    /// True if the key is pinned, so that it has copies regardless of its traffic.
     let pinned: Bool?
 
     /// The state, with a mark for a pinned key.
@@ -38,7 +38,7 @@ struct HotKeyRow: Decodable, Equatable, Sendable {
     var sizeText: String { valueBytes.map { byteText(Double($0)) } ?? "-" }
 }
 
-/// Returns the nodes with copies of a key, and the reads that each answers: `n2 1200/s, n3 900/s`.
+/// Formats the nodes that hold copies, with their read rates: `n2 1200/s, n3 900/s`.
 func holderText(_ holders: [HotKeyRow.Holder]) -> String {
     holders.isEmpty
         ? "none"

@@ -63,7 +63,7 @@ struct WhyAnswer: ClusterAnswer {
         return lines + [("mode", mode)]
     }
 
-    /// Returns the facts, then the decisions, the newest first.
+    /// Returns the key's details, followed by the policy's decisions about it, newest first.
     func text(after head: [(name: String, value: String)], styled: Bool) -> String {
         var text = aligned(heading, to: 12)
         text += "decisions" + (decisions.isEmpty ? "   none\n" : "\n")

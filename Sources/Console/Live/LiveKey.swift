@@ -12,8 +12,8 @@ enum LiveKey: Equatable, Sendable {
 
     /// Parses the keys in the input from a terminal.
     ///
-    /// Unknown escape sequences are skipped; a single ESC is the key itself. Sequences are those of
-    /// ECMA-48 section 5.4 as xterm uses them.
+    /// Unknown escape sequences are skipped, and a lone ESC byte is the Escape key. Sequences
+    /// follow ECMA-48 section 5.4, as used by xterm.
     static func keys(in bytes: [UInt8]) -> [LiveKey] {
         var keys: [LiveKey] = []
         var rest = bytes[...]

@@ -44,7 +44,7 @@ struct LiveScreen {
         return style(padded(text), .reversed)
     }
 
-    /// Returns a bar per node for its busiest loop; together they take at most a third of the
+    /// Returns one load bar per node, for its busiest event loop, using at most a third of the
     /// screen.
     private func nodes(_ snapshot: LiveSnapshot) -> [String] {
         let shown = snapshot.nodes.prefix(max(1, lines / 3))

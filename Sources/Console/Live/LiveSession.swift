@@ -37,8 +37,7 @@ public struct LiveSession: Sendable {
     private func runScreen() throws(ConsoleError) {
         var client: MemcachedClient?
         var state = LiveState(server: address.description)
-        // Polled before the screen changes, so that the error of a server without `kiln top` stays
-        // readable.
+        // Poll before switching screens, so that an error (such as from memcached) stays visible.
         state.update(try snapshot(&client))
         let terminal = try LiveTerminal(styled: Terminal.isStyled)
         var due = now + seconds

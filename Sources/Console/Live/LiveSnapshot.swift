@@ -2,16 +2,16 @@
 struct LiveSnapshot: Decodable, Equatable, Sendable {
     /// Load of one node.
     struct Node: Decodable, Equatable, Sendable {
-        /// The part of the window in which an event loop was busy, 0 through 1.
+        /// The fraction of the measuring window in which an event loop was busy, 0 through 1.
         struct Loop: Decodable, Equatable, Sendable {
             let busy: Double
         }
 
-        /// Its name, and `alive` or `silent`.
+        /// The node's name, and its state: `alive` or `silent`.
         let name, state: String
-        /// Operations a second in the window.
+        /// The operations per second during the measuring window.
         let opsPerS: Double
-        /// Hits among its reads, 0 through 1; nil without reads.
+        /// The node's hit ratio, 0 through 1; nil if there were no reads.
         let hitRatio: Double?
         /// The number of client connections.
         let connections: Int

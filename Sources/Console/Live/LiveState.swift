@@ -1,6 +1,6 @@
 /// The state of the live screen: the user's choices and the latest data.
 ///
-/// Keys and snapshots change it, and ``LiveScreen`` draws it.
+/// Key presses and new snapshots update the state, and ``LiveScreen`` draws it.
 struct LiveState: Sendable {
     /// The order of the hot keys.
     enum Order: String, CaseIterable, Sendable {
@@ -8,7 +8,7 @@ struct LiveState: Sendable {
         case bytes
         case writes
 
-        /// The next order; the first one follows the last.
+        /// The next sort order, wrapping around after the last one.
         var next: Order {
             let all = Order.allCases
             return all[((all.firstIndex(of: self) ?? 0) + 1) % all.count]
@@ -37,12 +37,12 @@ struct LiveState: Sendable {
     /// The error of the last poll; nil if it succeeded.
     var problem: String?
     private(set) var snapshot: LiveSnapshot?
-    /// The recent operations a second of each listed key, the newest last.
+    /// The recent operations per second of each listed key, oldest first.
     private(set) var trends: [String: [Double]] = [:]
 
     /// The number of points in a trend.
     static let trendLength = 8
-    /// The maximum length of the filter: a percent-encoded key.
+    /// The maximum length of the filter, which is that of the longest percent-encoded key.
     static let filterLimit = 750
 
     /// Creates a screen without data.
@@ -83,7 +83,7 @@ struct LiveState: Sendable {
         selection = min(selection, max(0, rows.count - 1))
     }
 
-    /// Executes the command of `key`.
+    /// Handles a key press.
     mutating func press(_ key: LiveKey) {
         if key == .interrupt {
             hasEnded = true

@@ -1,11 +1,11 @@
-/// The columns of the live screen's table that fit a width.
+/// The hot-key table of the live screen, with as many columns as fit the terminal.
 struct LiveTable {
     /// A column: its heading, its width, its alignment, and its content.
     private struct Column: Sendable {
         var title: String
         var width: Int
         var isRight = true
-        /// The order of removal: columns with the highest rank are left out first.
+        /// On a narrow terminal, the columns with the highest rank are dropped first.
         var rank: Int
         var text: @Sendable (HotKeyRow, [Double]) -> String
     }
@@ -26,7 +26,7 @@ struct LiveTable {
         Column(title: "SIZE", width: 9, rank: 7) { row, _ in row.sizeText },
         Column(title: "TTL", width: 7, rank: 8) { row, _ in row.ttlS.map { "\($0)s" } ?? "-" },
         Column(title: "STATE", width: 9, isRight: false, rank: 2) { row, _ in
-            // The longest state leaves no room for the mark.
+            // Long state names leave no room for "+pin".
             row.pinned == true && row.state.count < 6 ? "\(row.state)+pin" : row.state
         },
         Column(title: "TREND", width: LiveState.trendLength, rank: 3) { _, trend in
@@ -64,7 +64,7 @@ struct LiveTable {
         line(key: printable(row.key)) { $0.text(row, trend) }
     }
 
-    /// Returns a line with the key after the first column, and then the other columns.
+    /// Builds a table line, inserting `key` as the second column.
     private func line(key: String, _ cell: (Column) -> String) -> String {
         var text = ""
         for (index, column) in chosen.enumerated() {

@@ -11,17 +11,16 @@ struct ChildProcess {
     private let id: pid_t
     /// True if the command has its own process group, so that its children end with it.
     private let leadsGroup: Bool
-    /// Pre-existing descendants, inherited from a shell that replaced itself with this process.
+    /// Descendants that predate the command, left by a shell that ran this program with `exec`.
     private let strangers: [pid_t]
 
     /// Starts a command, with the lock's name and fencing token in its environment.
     init(_ words: [String], token: UInt64, lock: String) throws(ConsoleError) {
         setenv("KILN_LOCK", lock, 1)
         setenv("KILN_FENCING_TOKEN", "\(token)", 1)
-        // If the command ends before its own children, these become children of this process.
+        // Adopt the command's children if the command exits before they do.
         kiln_adopt_orphans()
-        // On a terminal the command stays in this process's group, because only that group may read
-        // there.
+        // On a terminal, keep the command in our process group so that it can read the keyboard.
         leadsGroup = !Self.hasTerminal
         strangers = ProcessTree.descendants(of: getpid())
         id = try spawn(words, leadsGroup: leadsGroup)
@@ -39,7 +38,7 @@ struct ChildProcess {
     /// Blocks signals for ``wait(holding:)``, in this thread and those that it starts later.
     static func holdSignals() {
         block(signals)
-        // If the parent process ignores SIGCHLD, this one could not wait for the command.
+        // An inherited SIG_IGN for SIGCHLD would prevent waiting for the command.
         signal(SIGCHLD, SIG_DFL)
     }
 
@@ -50,12 +49,9 @@ struct ChildProcess {
 
     private func send(_ signal: Int32) { for process in family { kill(process, signal) } }
 
-    /// Waits for the command's end.
+    /// Waits for the command to exit, and stops it if the lock is lost or about to expire.
     ///
-    /// Stops the command if the lock is lost, or would soon expire.
-    ///
-    /// If the command was stopped, its descendants have to end as well before another client gets
-    /// the lock.
+    /// The descendants of a stopped command must also exit before another client gets the lock.
     func wait(holding keeper: LockKeeper) -> LockedCommand.Outcome {
         var (stopped, told): (Int64?, Int64?)
         var code: Int32?
@@ -76,7 +72,7 @@ struct ChildProcess {
             if let code, told == nil || family.isEmpty {
                 return stopped == nil ? .ended(code: code) : .lost
             }
-            // A sixth of the lock's time remains for the command to end by itself.
+            // Send SIGTERM when a sixth of the lock's TTL is left, so the command can exit cleanly.
             let reserve = Int64(keeper.seconds) * 1_000_000_000 / 6
             if stopped == nil, standing.isLost || now > standing.end - reserve {
                 (stopped, told) = (now, now)
@@ -101,7 +97,7 @@ struct ChildProcess {
         }
     }
 
-    /// Collects the statuses of all ended processes; returns that of `process` if it is among them.
+    /// Reaps all exited children, and returns the status of `process` if it has exited.
     private static func reap(_ process: pid_t) -> Int32? {
         var (status, found): (Int32, Int32?) = (0, nil)
         while case let ended = waitpid(-1, &status, WNOHANG), ended > 0 {
@@ -112,9 +108,8 @@ struct ChildProcess {
 
     /// Suspends this process together with the command until both are resumed.
     ///
-    /// The lock is not renewed meanwhile.
-    ///
-    /// If no shell could resume it, the system ignores the signal that suspends this process.
+    /// The lock is not renewed meanwhile. If there is no shell to resume this process, the kernel
+    /// ignores the request to suspend it.
     ///
     /// - Returns: True if the lock was lost meanwhile and the command was killed.
     private func rest(holding keeper: LockKeeper) -> Bool {

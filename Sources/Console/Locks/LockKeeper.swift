@@ -2,24 +2,24 @@ import Glibc
 import LoadGenerator
 import Synchronization
 
-/// Holds one lock of a cluster: renews it in a separate thread, through any node that answers.
+/// Keeps a cluster lock held by renewing it from a separate thread, through any node that answers.
 final class LockKeeper: Sendable {
     /// The state of a lock.
     struct LockState: Sendable {
-        /// The time until which it is certainly held, in nanoseconds of this machine's clock.
+        /// The time until which the lock is certainly held, in nanoseconds on the local clock.
         ///
-        /// It counts from the moment at which the last renewal was sent.
+        /// It is computed from the moment at which the last renewal was sent.
         var end: Int64
-        /// True if the cluster has said that another client may hold it.
+        /// True if the cluster has reported that this client no longer holds the lock.
         var isLost = false
-        /// True once it is no longer needed.
+        /// True once the lock is no longer needed.
         var isOver = false
     }
 
     let name: String
     let token: UInt64
     let seconds: Int
-    /// The nodes that can renew it.
+    /// The nodes through which the lock can be renewed.
     private let servers: [ServerAddress]
     private let state: Mutex<LockState>
 
@@ -50,12 +50,11 @@ final class LockKeeper: Sendable {
     /// The longest time between two renewals, in microseconds.
     private static let longestPause = 60_000_000
 
-    /// Renews the lock three times within its time to live.
+    /// Keeps renewing the lock, at intervals of at most a third of its time to live.
     private func keep() {
         let pause = useconds_t(min(seconds * 1_000_000 / 3, Self.longestPause))
         var next = 0
-        // The connection is kept, because looking up a name may take longer than the remaining
-        // time.
+        // Reuse the connection, because a DNS lookup could take longer than the lock has left.
         var client: MemcachedClient?
         while true {
             let standing = standing

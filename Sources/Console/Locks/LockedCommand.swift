@@ -10,7 +10,7 @@ public struct LockedCommand: Sendable {
     public var waitSeconds: Int
     /// The program and its arguments.
     public var words: [String]
-    /// The first node to ask; the addresses of the others come from its answer.
+    /// The first node to ask, which also supplies the addresses of the other nodes.
     public var server: ServerAddress
 
     /// The exit code if the lock was not available or was lost.
@@ -18,7 +18,7 @@ public struct LockedCommand: Sendable {
 
     /// The result of a run.
     public enum Outcome: Equatable, Sendable {
-        /// The command has ended with this exit code; 128 and above for a signal.
+        /// The command exited with this code; 128 plus the signal number if a signal killed it.
         case ended(code: Int32)
         /// Another client held the lock during the whole wait.
         case taken
@@ -48,8 +48,7 @@ public struct LockedCommand: Sendable {
         return process.wait(holding: keeper)
     }
 
-    /// Returns the other members' client addresses, because a lock survives the node that granted
-    /// it.
+    /// Returns the other members' client addresses, for use if the first node fails.
     private func otherNodes() -> [ServerAddress] {
         do throws(ConsoleError) {
             var client = try MemcachedClient(to: server)
@@ -66,7 +65,7 @@ public struct LockedCommand: Sendable {
             String(UInt64.random(in: 1 << 60...UInt64.max) >> 24, radix: 16)
         }.joined()
         let start = LockKeeper.now
-        // If a node dies meanwhile, the next one recognises the request.
+        // Retries reuse the request ID, so another node recognizes them if the first one dies.
         var attempt = 0
         while true {
             let asked = LockKeeper.now
@@ -92,12 +91,12 @@ public struct LockedCommand: Sendable {
         }
     }
 
-    /// The pause after all nodes have been asked, in microseconds.
+    /// The pause between retries once every node has been tried, in microseconds.
     private static let pauseMicroseconds: useconds_t = 100_000
 
-    /// Returns true if a refusal is temporary, because of an election or a change of the table.
+    /// Returns true if a refusal is temporary, as during an election or a routing table change.
     ///
-    /// The retry counts as the same request.
+    /// The caller can then safely retry with the same request ID.
     private static func isPassing(_ reply: String) -> Bool {
         ["no leader", "outcome unknown", "too many requests under way"]
             .contains { reply.hasSuffix($0) }
@@ -105,7 +104,8 @@ public struct LockedCommand: Sendable {
 
     /// Returns a keeper for the acquired lock.
     ///
-    /// Its time counts from the request, so after a long wait the lock is renewed first.
+    /// The lock's lifetime is counted from when the request was sent, so after a long wait the lock
+    /// is renewed first.
     private func keeper(
         _ token: UInt64, _ servers: [ServerAddress], _ client: inout MemcachedClient, asked: Int64
     ) throws(ConsoleError) -> LockKeeper? {

@@ -2,11 +2,11 @@
 public enum LockReply: Equatable, Sendable {
     /// The client holds the lock, with this fencing token.
     case held(token: UInt64)
-    /// Another client holds it.
+    /// Another client holds the lock.
     case taken
-    /// It was released.
+    /// The lock was released.
     case released
-    /// This client does not hold it any more.
+    /// This client no longer holds the lock.
     case lost
 }
 

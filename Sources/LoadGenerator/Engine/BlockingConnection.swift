@@ -1,5 +1,4 @@
-// The blocking connection used by the `kiln` subcommands and by the scenarios that verify the
-// values they read.
+// A blocking connection, used by `kiln` subcommands and by scenarios that verify values.
 import Glibc
 import MemcacheProtocol
 

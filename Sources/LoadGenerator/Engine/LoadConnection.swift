@@ -23,7 +23,7 @@ struct LoadConnection: ~Copyable {
     var isConnecting = false
     /// The commands in flight, in reply order; preallocated for the maximum number.
     var pending: Deque<PendingCommand>
-    /// The parser for the replies, with its position.
+    /// The parser for this connection's replies.
     var replies = ReplyReader()
     /// The time at which a broken connection may be reopened, in nanoseconds.
     var reopensAt: Int64 = 0

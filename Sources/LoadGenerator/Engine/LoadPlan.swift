@@ -51,11 +51,9 @@ struct LoadPlan: Sendable {
         self.phases = all
     }
 
-    /// Returns the processes named in the settings, or else those that listen on the servers'
-    /// ports.
+    /// Returns each server's process IDs, from the settings or else looked up by its port.
     ///
-    /// The first process belongs to the first server, and so on; surplus ones belong to the last
-    /// server.
+    /// IDs from the settings are assigned to the servers in order; extra IDs go to the last server.
     private static func processes(
         _ settings: LoadSettings, _ servers: [ServerEndpoint]
     ) -> [[Int32]] {

@@ -97,7 +97,7 @@ extension LoadWorker {
         }
     }
 
-    /// Records the end of a part of a split read, and of the whole read if it was the last part.
+    /// Records that one part of a split read has finished; the last part completes the whole read.
     private mutating func finishPart(
         _ command: PendingCommand, hits: Int, failure: String?, at now: Int64
     ) {

@@ -103,9 +103,9 @@ extension LoadWorker {
         }
     }
 
-    /// Reopens a connection with TLS or a login.
+    /// Reopens a connection that needs TLS or a login.
     ///
-    /// The thread waits for both, which is simpler than further connection states.
+    /// The thread blocks during the handshake and the login, which avoids extra connection states.
     private mutating func reopenProtected(_ index: Int) throws(LoadError) {
         let channel = try plan.servers[connections[index].server].connect(
             workspace, for: wire)

@@ -18,8 +18,8 @@ extension LoadWorker {
         if clients[client].outstanding == 0 { park(client) }
     }
 
-    /// In an open loop, sends all due operations for which a client is free, and returns the
-    /// current time.
+    /// In an open loop, sends the due operations as long as a client is free; returns the current
+    /// time.
     mutating func sendDue(until now: Int64, phaseEnd: Int64) throws(LoadError) -> Int64 {
         guard var schedule else { return now }
         defer { self.schedule = schedule }
@@ -84,8 +84,8 @@ extension LoadWorker {
                 operation: operation(draw, keysPerGet), key: draw.key), on: index)
     }
 
-    /// Returns the next operation, giving priority to storing values that the simulated origin has
-    /// returned.
+    /// Returns the next operation; writes that fill missed keys from the simulated origin come
+    /// first.
     @inline(__always)
     private mutating func nextDraw(at now: Int64) -> RequestSource.Draw {
         if missed.count > 0, let key = missed.popFirst(at: now) { return source.write(of: key) }

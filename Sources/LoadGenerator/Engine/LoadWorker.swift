@@ -53,7 +53,7 @@ struct LoadWorker: ~Copyable {
     /// The broken connections, and the clients that are paused because of them.
     var broken: [Int] = []
     var parked: [Int] = []
-    /// In an open loop, the clients whose connections have output; kept to reuse its memory.
+    /// In an open loop, the clients with output to send; stored here to avoid reallocation.
     var touched: [Int] = []
     /// The values published in ``LiveCounters``.
     var shown = LiveSums()
@@ -62,7 +62,7 @@ struct LoadWorker: ~Copyable {
     static let receiveBytes = 256 << 10
     /// The maximum number of connections handled per wait.
     static let eventLimit = 512
-    /// The longest wait in nanoseconds, so that a stop is noticed.
+    /// The longest wait in nanoseconds, so that the thread soon notices a request to stop.
     static let longestWait: Int64 = 50_000_000
     /// In an open loop, how many operations are built before they are sent and the clock is read
     /// again.

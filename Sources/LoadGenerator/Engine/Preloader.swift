@@ -10,8 +10,7 @@ struct Preloader {
     let thread: Int
     let live: LiveCounters
 
-    /// The maximum number of commands and bytes sent before reading replies, which must fit in the
-    /// socket buffer until then.
+    /// The maximum commands and bytes per batch; a batch's replies must fit in the socket buffer.
     private static let commandLimit = 512
     private static let byteLimit = 256 << 10
 

@@ -6,11 +6,11 @@ struct Recording: Sendable {
     var samples: [SecondSample] = [SecondSample(second: 0)]
     /// The number of commands sent to each server.
     var serverRequests: [UInt64]
-    /// The delays of operations that were sent late although a client was free (open loop).
+    /// In an open loop, the send delays caused by the generator itself rather than by busy clients.
     var lag = LatencyHistogram()
     /// The number of operations that were sent and not answered by the end.
     var unanswered: UInt64 = 0
-    /// The number of operations that were due and found no free client by the end.
+    /// The number of due operations that were never sent because all clients were busy.
     var unsent: UInt64 = 0
     /// The thread's CPU time, and the time it spent runnable but waiting for a CPU, in nanoseconds.
     var processorNanoseconds: Int64 = 0
@@ -25,7 +25,7 @@ struct Recording: Sendable {
     var end: Int64
 
     private var secondEnd: Int64
-    /// The latencies in the last sample.
+    /// The latencies recorded in the current second.
     private var secondLatency = LatencyHistogram()
 
     /// The maximum number of samples: one per second for a day, which is the longest run.
@@ -38,8 +38,7 @@ struct Recording: Sendable {
         serverRequests = Array(repeating: 0, count: servers)
     }
 
-    /// Records `count` operations of one kind that were answered at `now`, with `hits` of their
-    /// `keys` found.
+    /// Records `count` operations answered at `now`, which covered `keys` keys and had `hits` hits.
     @inline(__always)
     mutating func answered(
         _ command: PendingCommand, count: UInt64, keys: UInt64, hits: UInt64, at now: Int64,
@@ -74,7 +73,7 @@ struct Recording: Sendable {
         samples[samples.count - 1].errors += 1
     }
 
-    /// Stores the percentile of the last sample.
+    /// Stores the current second's p99 latency in its sample.
     mutating func endSecond() {
         guard secondLatency.count > 0 else { return }
         samples[samples.count - 1].p99Nanoseconds = secondLatency.nanoseconds(atPercentile: 99)

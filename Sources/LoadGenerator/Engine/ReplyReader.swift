@@ -34,13 +34,13 @@ struct ReplyReader {
     static let lineLimit = 2_048
 
     private var hits = 0
-    /// The number of bytes still to skip, of a value and its line end.
+    /// The number of bytes left to skip in the current value, including its line ending.
     private var skipped = 0
     /// True if the reply ends after the value.
     private var endsAfterValue = false
     /// The start of an incomplete line.
     private var fragment: [UInt8] = []
-    /// The status of a binary response with an error, whose text is skipped like a value.
+    /// The status code of a binary error response, kept while its message is skipped.
     private var status: UInt16 = 0
 
     /// Reads up to the end of one reply.

@@ -10,7 +10,7 @@ final class RunState: Sendable {
         var error: LoadError?
     }
 
-    /// The number of threads that are connected and have loaded their keys, or have failed.
+    /// The number of threads that have finished connecting and preloading, successfully or not.
     let ready = Atomic<Int>(0)
     /// The number of threads that have ended.
     let ended = Atomic<Int>(0)

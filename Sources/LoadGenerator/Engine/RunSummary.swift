@@ -24,7 +24,7 @@ struct RunSummary {
         for kind in OperationKind.allCases {
             var sum = OperationResult(kind: kind)
             for recording in recordings { sum.add(recording.operations[kind.rawValue]) }
-            // In a closed loop operations never wait to be sent, so both latencies are equal.
+            // In a closed loop operations never wait to be sent, so service time equals latency.
             if !plan.isOpenLoop { sum.serviceTime = sum.latency }
             if sum.requests + sum.errors > 0 { result.operations.append(sum) }
         }

@@ -6,7 +6,7 @@ struct RunWatch {
     /// The CPU time of each server by phase, in seconds; nil if unknown.
     private(set) var processor: [[ServerUse?]]
 
-    /// The CPU time in seconds of all threads, and of the busiest one.
+    /// A server's CPU time in seconds: the total, and that of its busiest thread.
     typealias ServerUse = (all: Double, busiest: Double)
 
     private let plan: LoadPlan

@@ -1,8 +1,8 @@
 import CLinux
 import Glibc
 
-/// Blocks SIGINT and SIGTERM while it exists, and waits for them instead, so that an interrupted
-/// run can still print its results.
+/// Intercepts SIGINT and SIGTERM during its lifetime, so that an interrupted run can still print
+/// its results.
 struct StopSignals: ~Copyable {
     private var signals = sigset_t()
     private var before = sigset_t()

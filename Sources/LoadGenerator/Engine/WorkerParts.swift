@@ -2,7 +2,7 @@
 import Placement
 import Primitives
 
-/// The bytes of written values: printable, and varied enough that nothing compresses them away.
+/// The data for written values: printable bytes, varied enough to resist compression.
 struct ValueBlock {
     private let base: UnsafeMutableRawPointer
     private let byteCount: Int
@@ -32,8 +32,7 @@ struct ValueBlock {
     }
 }
 
-/// Caches the owner of each key, because the MD5 for a ketama position costs more than sending the
-/// key.
+/// Caches the owner of each key, because ketama's MD5 hash costs more than sending the request.
 final class KeyServers {
     private let owners: KeyOwners
     private var known: [UInt16]

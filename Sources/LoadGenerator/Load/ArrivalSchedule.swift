@@ -1,10 +1,10 @@
 import Glibc
 import Primitives
 
-/// The due times of an open loop's operations, for one thread's part of the rate.
+/// The times at which one thread's operations are due in an open loop.
 ///
-/// The schedule never waits for answers, so queueing becomes visible in the latencies (coordinated
-/// omission: Tene, "How NOT to Measure Latency").
+/// The schedule never waits for answers, so queueing shows up in the latencies. This avoids
+/// coordinated omission (Tene, "How NOT to Measure Latency").
 struct ArrivalSchedule: Sendable {
     private let meanGap: Double
     private let arrivals: Arrivals

@@ -4,9 +4,9 @@
 public enum KeyDistribution: Equatable, Sendable {
     /// All keys are equally likely.
     case uniform
-    /// Rank r with a frequency proportional to r^-exponent.
+    /// The key of rank r is drawn with a probability proportional to r^-exponent.
     case zipf(exponent: Double)
-    /// `count` keys together receive `share` (0 through 1) of the requests, the others the rest.
+    /// `count` hot keys together receive the fraction `share` of all requests.
     case hotspot(count: UInt64, share: Double)
     /// Zipf 0.99, with a different set of hot keys every `seconds`.
     case shift(seconds: Double)

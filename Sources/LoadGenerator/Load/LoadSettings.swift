@@ -54,9 +54,9 @@ public enum WireProtocol: String, CaseIterable, Sendable {
 
 /// The length of a run.
 public enum RunLength: Equatable, Sendable {
-    /// After this number of seconds.
+    /// The run ends after this many seconds.
     case seconds(Double)
-    /// After this number of answered operations.
+    /// The run ends after this many operations have been answered.
     case requests(UInt64)
 }
 
@@ -104,7 +104,7 @@ public struct LoadSettings: Sendable {
     /// The fraction of requests, 0 through 1, that go to a single hot key instead of following
     /// ``keys``.
     public var crowdShare = 0.0
-    /// The duration of the warm-up with the same load, in seconds.
+    /// The duration of the warm-up in seconds; it uses the same load as the measured run.
     public var warmupSeconds = 0.5
     /// True to store every key once before the run.
     public var preloads = false

@@ -103,12 +103,12 @@ struct RequestSource {
         return Draw(isWrite: false, key: nextKey(), valueBytes: 0)
     }
 
-    /// Returns a write of a key that a read has missed.
+    /// Returns a write that fills `key` after a miss.
     mutating func write(of key: UInt64) -> Draw {
         Draw(isWrite: true, key: key, valueBytes: sizes.next(using: &random))
     }
 
-    /// Returns the next key of the distribution, also for reads of several keys.
+    /// Draws the next key from the distribution; multi-key reads call this for each key.
     @inline(__always)
     mutating func nextKey() -> UInt64 {
         // The hot key is the last key, which has no special role in any distribution.

@@ -18,13 +18,13 @@ public enum SizeDistribution: Equatable, Sendable {
     public struct Choice: Equatable, Sendable {
         /// The size in bytes.
         public var bytes: Int
-        /// The share of this and all earlier sizes; 1 for the last one.
+        /// The probability of drawing this size or an earlier one in the list; 1 for the last size.
         public var cumulativeShare: Double
     }
 
     /// The maximum number of sizes in a list.
     static let listLimit = 1_000
-    /// The largest value of ``etc``, which a server accepts with memcached's default `-I`.
+    /// The largest value size of ``etc``, chosen to fit memcached's default `-I` limit.
     static let etcLimitBytes = (1 << 20) - 1_024
 
     /// Parses `--value-size`: `100`, `64-4096`, `100,200,4k`, `100:9,4096:1` (with weights) or

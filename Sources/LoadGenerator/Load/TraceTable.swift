@@ -3,7 +3,7 @@ import TextFiles
 
 /// The columns and the separator of a trace, detected from its first line.
 struct TraceTable {
-    /// The fields of an operation; empty if the line ends before them.
+    /// The fields of one operation; fields missing from the line are empty.
     struct Row {
         var operation: ArraySlice<UInt8> = []
         var key: ArraySlice<UInt8> = []
@@ -24,7 +24,7 @@ struct TraceTable {
         }
         let (verbs, keys) = (names.firstIndex(of: "op"), names.firstIndex(of: "key"))
         if names[0] == "op" && (keys == nil || names.count <= 3) {
-            // Columns with other names are identified by their positions.
+            // The header's names are not recognized, so identify the columns by position.
             hasHeader = true
             operation = 0
             key = keys ?? 1

@@ -8,8 +8,8 @@ public enum WorkloadPreset: String, CaseIterable, Sendable {
     case ycsbC = "ycsb-c"
     /// YCSB D: 5 % inserts, the newest keys are read most.
     case ycsbD = "ycsb-d"
-    /// Facebook's general pool: 30 reads a write, sizes by a Pareto law, keys of about 30 bytes
-    /// (Atikoglu et al., SIGMETRICS 2012, sections 3 and 5).
+    /// Facebook's general-purpose pool: 30 reads per write, Pareto-distributed value sizes, keys of
+    /// about 30 bytes (Atikoglu et al., SIGMETRICS 2012, sections 3 and 5).
     case etc
 
     /// Applies the settings that this workload defines, and keeps the others.

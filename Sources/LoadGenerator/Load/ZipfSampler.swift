@@ -54,7 +54,7 @@ struct ZipfSampler: Sendable {
         exp(ratio(log1p, max(y * (1 - exponent), -1)) * y)
     }
 
-    /// f(x) / x, continued to 1 at 0, for functions with f(0) = 0 and f'(0) = 1.
+    /// Returns f(x) / x, or its limit 1 at x = 0; requires f(0) = 0 and f'(0) = 1.
     @inline(__always)
     private static func ratio(_ function: (Double) -> Double, _ x: Double) -> Double {
         abs(x) > 1e-8 ? function(x) / x : 1
@@ -62,7 +62,7 @@ struct ZipfSampler: Sendable {
 }
 
 extension SeededGenerator {
-    /// Returns a number from 0 up to, but not including, 1, on a grid of 2^53.
+    /// Returns a uniform random number in [0, 1), with 53 bits of precision.
     @inline(__always)
     mutating func unit() -> Double {
         Double(next() &>> 11) * 0x1p-53

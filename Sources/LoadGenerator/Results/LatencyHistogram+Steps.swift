@@ -6,9 +6,9 @@ extension LatencyHistogram {
     public struct Step: Equatable, Sendable {
         /// The percentile, 0 through 100.
         public var percentile: Double
-        /// The latency in nanoseconds that this percentage of the records does not exceed.
+        /// The latency at this percentile, in nanoseconds.
         public var nanoseconds: UInt64
-        /// The number of records that do not exceed it.
+        /// The number of recorded latencies at or below ``nanoseconds``.
         public var countSoFar: UInt64
     }
 

@@ -8,7 +8,7 @@ public import Histogram
 /// Each thread records into its own without locks (about 5 ns per record); they are merged
 /// afterwards.
 public struct LatencyHistogram: Sendable {
-    /// The highest latency that is distinguished, in nanoseconds: one hour.
+    /// The highest latency that the histogram can represent, in nanoseconds: one hour.
     @usableFromInline
     static let highestNanoseconds: UInt64 = 3_600_000_000_000
 
@@ -38,8 +38,7 @@ public struct LatencyHistogram: Sendable {
         counts.add(other.counts)
     }
 
-    /// Returns the latency in nanoseconds that `percentile` percent of the records do not exceed; 0
-    /// without records.
+    /// Returns the latency at `percentile` in nanoseconds, or 0 if the histogram is empty.
     public func nanoseconds(atPercentile percentile: Double) -> UInt64 {
         count == 0 ? 0 : counts.valueAtPercentile(percentile)
     }
@@ -52,7 +51,7 @@ public struct LatencyHistogram: Sendable {
 }
 
 extension LatencyHistogram: Decodable {
-    /// The maximum count of a report: 100 million operations per second for a year.
+    /// The largest count accepted from a report: over a year at 100 million operations per second.
     private static let countLimit = 0x1p52
 
     /// Reads the member `histogram` of a report: latencies with their counts.

@@ -56,7 +56,7 @@ public struct OperationResult: Decodable, Sendable {
         case serviceTime = "latencyFromSendNs"
     }
 
-    /// The share of read keys that were found, 0 through 1; nil without reads.
+    /// The hit ratio, 0 through 1; nil if there were no reads.
     public var hitRatio: Double? {
         kind == .set || keys == 0 ? nil : Double(hits) / Double(keys)
     }

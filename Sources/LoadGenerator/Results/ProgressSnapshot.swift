@@ -3,22 +3,23 @@
 /// The engine creates one about every second. That must not slow the load, so it contains only sums
 /// that the threads keep anyway.
 public struct ProgressSnapshot: Equatable, Sendable {
-    /// The current part, such as `warm-up`, `run 2/3` or a scenario's phase; empty if there is only
-    /// one.
+    /// The current phase, such as `warm-up` or `run 2/3`; empty if the benchmark has only one.
     public var phase = ""
-    /// The time since this part began, in seconds.
+    /// The time since this phase began, in seconds.
     public var elapsedSeconds = 0.0
-    /// The planned duration of this part, in seconds; nil if it ends after a number of operations.
+    /// The planned duration of this phase in seconds; nil if it ends after a number of operations.
     public var plannedSeconds: Double?
-    /// The number of operations answered in this part.
+    /// The number of operations answered in this phase.
     public var requests: UInt64 = 0
-    /// The number of operations after which this part ends; nil if it ends after a time.
+    /// The number of operations after which this phase ends; nil if it has a fixed duration.
     public var plannedRequests: UInt64?
     /// The number of operations answered in the last second.
     public var lastSecondRate = 0.0
-    /// The share of read keys that were found so far, 0 through 1; nil without reads.
+    /// The hit ratio so far, 0 through 1; nil if there were no reads.
     public var hitRatio: Double?
-    /// The mean latency from the due time in the last second, in nanoseconds; nil without answers.
+    /// The mean latency over the last second, in nanoseconds; nil if nothing was answered.
+    ///
+    /// Latency is measured from when each operation was due.
     public var meanNanoseconds: UInt64?
     /// The number of errors so far.
     public var errors: UInt64 = 0

@@ -2,7 +2,7 @@
 
 /// The measurements of one second of a run.
 public struct SecondSample: Equatable, Sendable {
-    /// The start of the second, in seconds after the start of the measured part.
+    /// The sample's start time, in seconds since measuring began.
     public var second: Int
     /// The number of operations answered in this second.
     public var requests: UInt64 = 0
@@ -10,15 +10,14 @@ public struct SecondSample: Equatable, Sendable {
     public var errors: UInt64 = 0
     /// The longest latency in this second, measured from the due time, in nanoseconds.
     public var longestNanoseconds: UInt64 = 0
-    /// The p99 latency in this second, in nanoseconds, taken from the generator thread for which it
-    /// was highest.
+    /// The highest p99 latency of any generator thread in this second, in nanoseconds.
     public var p99Nanoseconds: UInt64 = 0
     /// The number of keys read in this second.
     public var keysRead: UInt64 = 0
-    /// The number of keys that were read and found in this second.
+    /// The number of cache hits in this second.
     public var hits: UInt64 = 0
 
-    /// The share of read keys that were found, 0 through 1; nil without reads.
+    /// The hit ratio, 0 through 1; nil if there were no reads.
     public var hitRatio: Double? { keysRead == 0 ? nil : Double(hits) / Double(keysRead) }
 
     /// The number of keys that were not found, and so have to come from the origin.
@@ -73,8 +72,7 @@ public struct GeneratorUse: Decodable, Equatable, Sendable {
     public var busiestThreadShare = 0.0
     /// The time that threads spent runnable but waiting for a CPU, in seconds.
     public var waitedSeconds = 0.0
-    /// In an open loop, the delay of operations that were sent late although a client was free, in
-    /// nanoseconds at the 99th percentile.
+    /// In an open loop, the p99 send delay caused by the generator itself, in nanoseconds.
     public var lagP99Nanoseconds: UInt64 = 0
 
     private enum CodingKeys: String, CodingKey {
@@ -112,8 +110,7 @@ public struct RunResult: Decodable, Sendable {
     public var servers: [ServerShare] = []
     /// The number of operations that were sent and not answered by the end.
     public var unanswered: UInt64 = 0
-    /// In an open loop, the number of operations that were due before the end and found no free
-    /// client.
+    /// In an open loop, the number of due operations never sent because all clients were busy.
     public var unsent: UInt64 = 0
     /// The resources used by the generator.
     public var generator = GeneratorUse()
@@ -135,14 +132,13 @@ public struct RunResult: Decodable, Sendable {
     /// Answered operations per second.
     public var rate: Double { seconds > 0 ? Double(requests) / seconds : 0 }
 
-    /// The number of keys per second that were read and not found, which is the load on an origin.
+    /// The cache misses per second, which is the load that an origin would see.
     public var missRate: Double {
         let total = total
         return seconds > 0 ? Double(total.keys - min(total.hits, total.keys)) / seconds : 0
     }
 
-    /// The combined results of all operations; only keys that were read are counted, so the hit
-    /// ratio is that of the reads.
+    /// The combined results of all operations; the key count and hit ratio cover only reads.
     public var total: OperationResult {
         var total = OperationResult(kind: .get)
         for var operation in operations {

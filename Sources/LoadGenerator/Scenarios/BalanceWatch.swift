@@ -4,9 +4,7 @@ import Synchronization
 
 /// The counters of all servers, polled ten times a second on separate connections.
 final class BalanceWatch: Sendable {
-    /// The maximum number of rows: an hour's worth.
-    ///
-    /// 24 hours would take 100 MB.
+    /// The maximum number of polls kept: one hour's worth, since 24 hours would take 100 MB.
     private static let rowLimit = 36_000
 
     private let stops = Atomic<Bool>(false)

@@ -1,6 +1,6 @@
 // The few commands that scenarios use, sent as classic or meta commands.
 
-/// The scenarios' commands on a ``BlockingConnection``, whose answers are checked.
+/// Sends the scenarios' commands over a ``BlockingConnection`` and checks the replies.
 struct CacheClient: ~Copyable {
     /// The result of a read.
     struct Found: Equatable {
@@ -59,7 +59,7 @@ struct CacheClient: ~Copyable {
         case always
         /// The key does not exist.
         case isMissing
-        /// The CAS unique is still this one.
+        /// The key's CAS unique still equals `cas`.
         case isUnchanged(cas: UInt64)
     }
 
@@ -100,8 +100,7 @@ struct CacheClient: ~Copyable {
         try connection.send("mg \(key) v c N\(leaseSeconds)\(hint)\r\n")
         let line = try connection.readReply()
         let words = line.split(separator: " ")
-        // A server without leases answers with a plain miss, so every client that reads it has to
-        // fill the key.
+        // A server without leases replies with a plain miss, so this client must fill the key.
         if line == "EN" { return .won(token: 0) }
         guard words.count >= 2, words[0] == "VA", let count = Int(words[1]),
             (0...LoadSettings.valueLimitBytes).contains(count)

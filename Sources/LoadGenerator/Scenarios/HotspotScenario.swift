@@ -1,5 +1,4 @@
-/// Simulates a burst on one hot key: a steady load, then a phase in which a share of all requests
-/// go to one key, then the steady load again.
+/// Simulates a burst of requests for one hot key, with a steady load before and after it.
 public struct HotspotScenario: Sendable {
     /// The load outside the burst.
     public var settings: LoadSettings

@@ -1,4 +1,4 @@
-// The known writes of one key, and the reads that they rule out.
+// Tracks the writes to one key, to detect reads that return stale values.
 
 /// The writes of one key, partially ordered by their timestamps.
 ///
@@ -26,7 +26,7 @@ struct KeyHistory: Sendable {
         var cas: UInt64?
     }
 
-    /// The maximum number of events for the report of a violation.
+    /// The maximum number of events shown when a violation is reported.
     static let eventLimit = 24
     /// The maximum number of writes kept.
     ///
@@ -36,7 +36,7 @@ struct KeyHistory: Sendable {
 
     private var writes: [Write] = []
     private var firstWrite = 0
-    /// The start time and number of the most recently started write that is confirmed.
+    /// Of all confirmed writes, the one that started last: its start time and its number.
     private(set) var floor = (start: Int64.min, write: -1)
     private(set) var events: [Event] = []
 
@@ -59,8 +59,9 @@ struct KeyHistory: Sendable {
         if writes[index].start > floor.start { floor = (writes[index].start, number) }
     }
 
-    /// Checks a read that returned write `number`, and returns a description of the violation or
-    /// nil; `floor` is the value of that property when the read was sent.
+    /// Checks a read that returned write `number`; returns a description of the violation, or nil.
+    ///
+    /// Pass the value that `floor` had when the read was sent.
     mutating func check(
         read number: Int, cas: UInt64, floor: (start: Int64, write: Int), at now: Int64
     ) -> String? {
@@ -87,8 +88,10 @@ struct KeyHistory: Sendable {
         return nil
     }
 
-    /// Checks a successful `cas` that was based on write `number`, and returns a description of the
-    /// violation or nil; `floor` is the value of that property when the `cas` was sent.
+    /// Checks a successful `cas` against write `number`; returns a description of the violation, or
+    /// nil.
+    ///
+    /// Pass the value that `floor` had when the `cas` was sent.
     func check(
         conditionOn number: Int, floor: (start: Int64, write: Int)
     ) -> String? {

@@ -21,12 +21,11 @@ public struct LoadBalance: Equatable, Sendable {
         case balanced(afterSeconds: Double)
         /// The load did not become balanced.
         case unbalanced
-        /// The load was not balanced in any complete window, but some server did not always answer
-        /// in time.
+        /// Balance was not observed, but some windows lack data because a server answered late.
         case unknown
     }
 
-    /// The highest load of the busiest server that counts as balanced, as a multiple of the mean.
+    /// The load counts as balanced if no server exceeds this multiple of the mean.
     public static let limit = 1.15
     /// The number of successive windows that have to be balanced.
     public static let windows = 3
@@ -68,8 +67,8 @@ public struct LoadBalance: Equatable, Sendable {
             guard (starts.min() ?? crowd.lowerBound) >= crowd.lowerBound,
                 (ends.max() ?? crowd.lowerBound) < crowd.upperBound
             else {
-                // A window that would have been complete, had all servers answered in time, leaves
-                // the result unknown.
+                // If this window overran the burst only because a server answered late, the result
+                // is unknown.
                 if let start = starts.max(), crowd.contains(start),
                     start + longestWindowNanoseconds < crowd.upperBound
                 {

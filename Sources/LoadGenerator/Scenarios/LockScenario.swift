@@ -10,8 +10,8 @@ public struct LockScenario: Sendable {
         public var turns: [UInt64] = []
         /// The number of times that a client's wait for a lock timed out and it retried.
         public var timeouts: UInt64 = 0
-        /// The number of times that a lock was granted to two clients at once, or with a token no
-        /// higher than the previous one; must be 0.
+        /// The number of grants that overlapped with another holder or did not increase the fencing
+        /// token; must be 0.
         public var violations: UInt64 = 0
         /// The time from the request for a lock to the answer, including waiting.
         public var acquiring = LatencyHistogram()
@@ -19,7 +19,7 @@ public struct LockScenario: Sendable {
         public var releasing = LatencyHistogram()
         /// The number of clients that stopped because of an error.
         public var failedClients = 0
-        /// The first of these errors.
+        /// The first error that stopped a client.
         public var error: LoadError?
         /// The measured time in seconds.
         public var seconds = 0.0
@@ -27,8 +27,8 @@ public struct LockScenario: Sendable {
         /// The number of locks acquired by all clients.
         public var total: UInt64 { turns.reduce(0, +) }
 
-        /// The fairness of the distribution among the clients (Jain's index): 1 if all had the same
-        /// number of locks, 1 / clients if one had all.
+        /// Jain's fairness index: 1 if all clients acquired locks equally often, down to 1 /
+        /// clients if a single client acquired them all.
         public var fairness: Double {
             let squares = turns.reduce(0.0) { $0 + Double($1) * Double($1) }
             guard squares > 0 else { return 0 }
@@ -45,8 +45,7 @@ public struct LockScenario: Sendable {
     /// The duration of the run, in seconds.
     public var seconds = 10.0
 
-    /// The time for which a client waits for a lock before retrying, which is less than its
-    /// connection's timeout.
+    /// The time a client waits for a lock before retrying; shorter than the connection's timeout.
     private static let waitMilliseconds = 3_000
 
     /// Creates a scenario for the servers and clients of `settings`.

@@ -1,13 +1,13 @@
-/// Searches for the highest rate of an open loop that meets an objective.
+/// Searches for the highest open-loop rate that meets a latency objective.
 ///
-/// The rate doubles until the objective is missed; then the gap is halved until it is within
-/// ``precision``. Every step is a run of the settings' length.
+/// The rate doubles until the objective is missed, and a binary search then narrows it down to
+/// ``precision``. Each step is one full run.
 public struct MaximumSearch: Sendable {
     /// A step of the search.
     public struct Step: Sendable, CustomStringConvertible {
-        /// Its number, from 1.
+        /// The step's number, starting at 1.
         public var number: Int
-        /// Its rate, in operations per second.
+        /// The step's rate, in operations per second.
         public var rate: Double
 
         /// The text for a progress line.
@@ -74,7 +74,7 @@ public struct MaximumSearch: Sendable {
         let isMet = objective.isMet(by: result) && result.verdict.isValid
         let rate = Int(result.intendedRate ?? 0)
         result.phase = "\(rate)/s \(isMet ? "meets" : "misses") \(objective)"
-        // Steps that miss the objective may be invalid; only the deciding one has to be valid.
+        // Only the final step's results must be valid, not those of steps that miss the objective.
         if !isMet {
             result.verdict.warnings += result.verdict.reasons
             result.verdict.reasons = []
@@ -83,9 +83,9 @@ public struct MaximumSearch: Sendable {
     }
 }
 
-/// The rates that a search tries: doubling, then halving the gap.
+/// The sequence of rates that a search tries: first doubling, then a binary search.
 struct RateWalk {
-    /// The rate to try next; nil if the gap is small enough.
+    /// The rate to try next; nil once the search has finished.
     private(set) var next: Double?
     /// The lowest rate tried.
     private(set) var lowest: Double

@@ -14,8 +14,8 @@ public struct StampedeScenario: Sendable {
         case locks
         /// `mg N`; the winner asks the origin, and the others retry a little later.
         case leases
-        /// `mg N P`; the winner asks the origin, and the others get their answer once it has stored
-        /// the value.
+        /// `mg N P`; the winner asks the origin, and the server holds the other clients' requests
+        /// until the value is stored.
         case waiting
     }
 
@@ -29,7 +29,7 @@ public struct StampedeScenario: Sendable {
         public var fills: UInt64 = 0
         /// The number of fills that began while another fill of the same key was in progress.
         public var concurrentFills: UInt64 = 0
-        /// The number of fills that were not the first since the key's last value expired.
+        /// The number of redundant fills: all but the first after each expiry of a key.
         public var duplicateFills: UInt64 = 0
         /// The number of fills that the server refused because the lease had been lost.
         public var refusedFills: UInt64 = 0
@@ -39,7 +39,7 @@ public struct StampedeScenario: Sendable {
         public var staleReads: UInt64 = 0
         /// The number of clients that stopped because of an error.
         public var failedClients = 0
-        /// The first of these errors.
+        /// The first error that stopped a client.
         public var error: LoadError?
         /// The time until a read had a value, including waits for the origin.
         public var latency = LatencyHistogram()
@@ -55,7 +55,7 @@ public struct StampedeScenario: Sendable {
     public var ttlSeconds = 1
     /// The time that the origin takes, in seconds.
     public var originSeconds = 0.3
-    /// The time that a client holds the fill lease before another client gets it, in whole seconds.
+    /// The duration of a fill lease in seconds, after which another client can get the lease.
     public var leaseSeconds = 10
     /// The duration of a mode, in seconds.
     public var seconds = 10.0
@@ -64,7 +64,7 @@ public struct StampedeScenario: Sendable {
 
     /// The time after which a client without the lease retries, in microseconds.
     private static let retryMicroseconds: UInt32 = 10_000
-    /// The time for which a client without the lease lets the server delay its answer, in
+    /// The longest time the server may hold a read while another client fills the key, in
     /// milliseconds; far below the clients' timeout.
     private static let waitMilliseconds = 3_000
     /// The time for which a client pauses after a hit, in microseconds, since this scenario is not

@@ -2,8 +2,7 @@ import Glibc
 import Primitives
 import Synchronization
 
-/// A client of a consistency check: it writes values that contain the number of their write, and
-/// checks the values that it reads.
+/// A consistency-check client, which writes numbered values and checks every value that it reads.
 struct VerifyClient: ~Copyable {
     private let number: Int
     private let scenario: VerifyScenario
@@ -66,8 +65,9 @@ struct VerifyClient: ~Copyable {
         }
     }
 
-    /// Returns true if the server does not speak the protocol; other errors are retried, since a
-    /// server that is down may come back.
+    /// Returns true if the error shows that the server does not speak the protocol.
+    ///
+    /// Other errors are retried, since a server that is down may come back.
     private func isFatal(_ error: LoadError) -> Bool {
         guard case .unexpectedReply(_, let reply) = error else { return false }
         return !reply.hasPrefix("SERVER_ERROR")
@@ -105,7 +105,7 @@ struct VerifyClient: ~Copyable {
         var isOpen: Bool { cache?.isOpen ?? false }
     }
 
-    /// Performs one operation on one key; returns true once there are enough violations.
+    /// Performs one operation on one key; returns true once the violation limit is reached.
     private mutating func step() throws(LoadError) -> Bool {
         let key = Int(random.below(UInt64(scenario.keys)))
         let draw = random.unit()

@@ -9,7 +9,7 @@ public struct VerifyScenario: Sendable {
     public struct Violation: Sendable, CustomStringConvertible {
         /// The key.
         public var key: String
-        /// The client that saw it.
+        /// The client that observed the violation.
         public var client: Int
         /// The description of the violation.
         public var reason: String
@@ -40,7 +40,7 @@ public struct VerifyScenario: Sendable {
         public var reconnects: UInt64 = 0
         /// The time until writes and deletes were acknowledged, including conditional ones.
         public var writeLatency = LatencyHistogram()
-        /// The time until other writes were refused, or their connection broke.
+        /// The latencies of writes that were refused or lost their connection.
         public var refusalLatency = LatencyHistogram()
         /// The violations, at most ``VerifyScenario/violationLimit``.
         public var violations: [Violation] = []
@@ -153,7 +153,7 @@ final class VerifyRegistry: Sendable {
         sums.withLock { body(&$0) }
     }
 
-    /// Stores a violation; returns true once there are enough of them.
+    /// Stores a violation; returns true once the violation limit is reached.
     func report(_ reason: String, key: Int, client: Int) -> Bool {
         let history = with(key) { history in
             history.events.map { event in

@@ -7,7 +7,7 @@ extension WireProtocol: ExpressibleByArgument {}
 extension Arrivals: ExpressibleByArgument {}
 extension WorkloadPreset: ExpressibleByArgument {}
 
-/// The reaction to a connection that breaks during a run.
+/// The action to take when a connection breaks during a run.
 enum FailurePolicy: String, ExpressibleByArgument, CaseIterable {
     case stop
     case `continue`
@@ -44,7 +44,7 @@ struct TargetOptions: ParsableArguments {
 
     @OptionGroup var client: ClientSecurityOptions
 
-    /// The servers, with the client's credentials.
+    /// Returns the servers, each with the client's credentials.
     func targets() throws(LoadError) -> [ServerTarget] {
         do throws(ConsoleError) {
             let security = try client.security
@@ -217,7 +217,7 @@ struct LoadOptions: ParsableArguments {
         return sets / (sets + gets)
     }
 
-    /// Returns the options that determine a run, for the report.
+    /// Returns the names and values of the options that define a run, for the report.
     func described(_ settings: LoadSettings) -> [(name: String, value: String)] {
         var list: [(name: String, value: String)] = [
             ("server", target.server), ("routing", routing.rawValue),

@@ -104,13 +104,13 @@ struct ChangedCluster: ParsableArguments {
             valueName: "ms"))
     var origin = 5.0
 
-    /// A change at the start of a phase.
+    /// A change to the cluster, such as killing a node, made at the start of a phase.
     struct Change {
         /// The name of the phase that begins with this change.
         var phase: String
         /// The user's shell command that makes the change.
         var command: String?
-        /// The option that gives the command.
+        /// The name of the option that supplies `command`.
         var flag: String
         /// Makes the change in the benchmark's own cluster, given the initial number of nodes.
         var act: (LocalCluster, Int) throws(ConsoleError) -> Void

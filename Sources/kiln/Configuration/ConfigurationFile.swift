@@ -1,12 +1,12 @@
-// The file of `--config`, with one `name = value` per line.
+// Parses the `--config` file, which has one `name = value` per line.
 //
 // The format is our own. Parsers for other formats either don't report the line of a wrong value or
-// need Foundation, which would double the memory of an empty node's process (10 MB more).
+// need Foundation, which would add 10 MB and so double an empty node's memory use.
 import TextFiles
 
 /// An error in the configuration, with its location.
 struct ConfigurationProblem: Error, Equatable, CustomStringConvertible {
-    /// The name of a file or a variable.
+    /// The name of the file or environment variable that contains the error.
     let place: String
     /// The line number, starting at 1; 0 if the error concerns the whole file.
     var line = 0
@@ -29,7 +29,7 @@ struct ConfigurationFile {
     var entries: [Entry] = []
     var problems: [ConfigurationProblem] = []
 
-    /// The maximum file size; a larger file means that the path is wrong.
+    /// The maximum file size; a larger file is assumed not to be a configuration file.
     static let sizeLimitBytes = 1 << 20
 
     /// Reads a file, and adds any error to ``problems``.

@@ -42,7 +42,7 @@ enum MemcachedFile {
             .map { printable($0) }
     }
 
-    /// Options that belong to memcached's service, with the reason for leaving each out.
+    /// Options that only suit memcached's own service, each with the reason it is not translated.
     private static let leftOut = [
         "daemon": "Kiln stays in the foreground",
         "user": "kiln.service runs as the user kiln",

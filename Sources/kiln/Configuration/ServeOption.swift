@@ -24,7 +24,7 @@ struct ServeOption: Equatable, Sendable {
     let summary: String
     /// The default as in the help text, or nil.
     let defaultText: String?
-    /// The possible values, if there are only a few.
+    /// The allowed values, if the option has a fixed set of them.
     let words: [String]
 
     /// The environment variable that sets the option, such as `KILN_MEMORY_LIMIT`.
@@ -40,14 +40,15 @@ struct ServeOption: Equatable, Sendable {
         }
     }
 
-    /// Returns the variable of the option `name`.
+    /// Returns the name of the environment variable for the option `name`.
     static func variable(_ name: String) -> String {
         "KILN_" + name.uppercased().map { $0 == "-" ? "_" : String($0) }.joined()
     }
 
     /// All options that can be set, in the order of the help text.
     ///
-    /// Computing the list takes a few milliseconds, so a node with only a command line avoids it.
+    /// Computing the list takes a few milliseconds, so it is skipped if a node is configured only
+    /// on the command line.
     static let all: [ServeOption] = {
         do {
             return try ParserDescription(json: Array(ServeCommand._dumpHelp().utf8))
@@ -87,7 +88,7 @@ struct ServeOption: Equatable, Sendable {
     }
 }
 
-/// The parser's description of itself.
+/// The argument parser's JSON description of a command and its options.
 private struct ParserDescription: Decodable {
     struct Command: Decodable {
         let arguments: [Argument]

@@ -4,8 +4,8 @@ import Console
 import NodeTransport
 import NodeViews
 
-/// The settings of a node from three layers: the command line overrides variables, which override
-/// the file.
+/// A node's settings from three layers, in order of precedence: the command line, environment
+/// variables and the configuration file.
 ///
 /// Each layer is converted to arguments for the same parser, so every option can be set everywhere
 /// with the same meaning.
@@ -106,8 +106,7 @@ struct ServeSettings {
         for (variable, value) in environment.sorted(by: { $0.key < $1.key })
         where variable.hasPrefix("KILN_") && !value.isEmpty && variable != "KILN_CONFIG" {
             guard let option = ServeOption.all.first(where: { $0.variable == variable }) else {
-                // Other programs have variables with this prefix, too, so only a likely typing
-                // error is reported.
+                // Other programs may also set KILN_ variables, so warn only about likely typos.
                 if let near = ServeOption.misspelled(String(variable.dropFirst(5))) {
                     warnings.append("\(variable) is not a setting; did you mean \(near.variable)?")
                 }
@@ -192,7 +191,7 @@ struct ServeSettings {
         for argument in arguments.dropFirst() {
             guard let sign = argument.firstIndex(of: "="),
                 let option = ServeOption.all.first(where: { "--\($0.name)" == argument[..<sign] }),
-                // The value might be a cluster key, so `ClusterOptions` reports this error.
+                // Skip --cluster-key-file: its value might be the secret key itself.
                 option.kind == .value || option.kind == .list, option.name != "cluster-key-file"
             else { continue }
             let value = String(argument[argument.index(after: sign)...])
@@ -201,7 +200,7 @@ struct ServeSettings {
             let name = option.letter.map { "-\($0)" } ?? "--\(option.name)"
             let hint =
                 value.contains(" -") ? "; pass each option as a separate argument" : ""
-            // Some reasons already begin with the option.
+            // Avoid repeating the option and its value if the message already starts with them.
             let start = "\(name) \(printable(value))"
             return problem.hasPrefix(start) ? problem : "\(start): \(problem)\(hint)"
         }
@@ -238,7 +237,7 @@ struct ServeSettings {
         return nil
     }
 
-    /// Options whose values explain their own errors.
+    /// The options whose value types provide their own error messages.
     private static let explained: [String: any ExplainedArgument.Type] = [
         "listen": ListenList.self, "extended": ExtendedOptions.self, "max-item-size": ByteSize.self,
         "unix-mask": OctalMode.self, "prefix-delimiter": PrefixDelimiter.self,
@@ -248,7 +247,7 @@ struct ServeSettings {
         "usage-prefix": UsagePrefix.self,
     ]
 
-    /// Returns the range of a numeric option; nil for other options.
+    /// Returns a message that states the allowed range of a numeric option; nil for other options.
     private static func number(_ option: ServeOption) -> String? {
         // Try a number above every limit, so that the resulting error contains the range.
         let command = try? ServeCommand.parse(["--\(option.name)=999999999"])

@@ -8,8 +8,7 @@ internal import NodeControl
 import NodeTransport
 import NodeViews
 
-/// Starts a node from the parsed command line of `kiln serve`, with the settings from variables and
-/// the file.
+/// Starts a node from the `kiln serve` command line, the environment and the configuration file.
 struct ServeStart {
     let command: ServeCommand
     /// The arguments after `serve`, rewritten by ``ServeArguments``.
