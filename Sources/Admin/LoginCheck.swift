@@ -20,7 +20,7 @@ struct LoginCheck: Sendable {
         }
         guard !isAdmitted else { return nil }
         return Response.problem(
-            .unauthorized, "log in as a user of the node's --auth-file with the right stats",
+            .unauthorized, "log in with an --auth-file account that has the stats right",
             headers: ["WWW-Authenticate": "Basic realm=\"kiln\", charset=\"UTF-8\""])
     }
 }

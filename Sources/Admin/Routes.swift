@@ -19,7 +19,7 @@ struct Routes: Sendable {
     func respond(to request: Request) async -> Response {
         guard request.method == .GET || request.method == .HEAD else {
             return .problem(
-                .methodNotAllowed, "everything here is read by GET", headers: ["Allow": "GET, HEAD"]
+                .methodNotAllowed, "only GET and HEAD are allowed", headers: ["Allow": "GET, HEAD"]
             )
         }
         if let refusal = await LoginCheck(node: node).refusal(of: request) { return refusal }
@@ -33,7 +33,7 @@ struct Routes: Sendable {
             return Response(PrometheusText.text(of: node.metrics), type: PrometheusText.contentType)
         case "/healthz":
             let hanging = node.hangingLoops
-            return .verdict(hanging.isEmpty ? nil : "event loops hang: \(hanging)")
+            return .verdict(hanging.isEmpty ? nil : "stuck event loops: \(hanging)")
         case "/readyz": return .verdict(node.reasonNotReady)
         case "/api/v1/cluster": return await answer(["overview"])
         case "/api/v1/members", "/api/v1/ring", "/api/v1/events", "/api/v1/locks",
@@ -42,7 +42,7 @@ struct Routes: Sendable {
         case "/api/v1/hotkeys": return await answer(["hotkeys"] + request.parameterWords)
         case "/api/v1/history":
             guard let after = Int64(request.encodedParameter("after") ?? "0") else {
-                return .problem(.badRequest, "?after=N is a time in milliseconds since 1970")
+                return .problem(.badRequest, "?after= must be a time in milliseconds since 1970")
             }
             return Response(history.json(after: after), type: Response.json)
         case "/api/v1/usage":
@@ -50,14 +50,15 @@ struct Routes: Sendable {
         case "/api/v1/why":
             // The node percent-decodes the key itself, because its bytes may not be valid UTF-8.
             guard let key = request.encodedParameter("key") else {
-                return .problem(.badRequest, "?key=KEY is missing, percent-encoded")
+                return .problem(.badRequest, "a percent-encoded ?key=KEY is required")
             }
             return await answer(["why", key])
         default:
             return .problem(
                 .notFound,
-                "there are /, /metrics, /healthz, /readyz and /api/v1/cluster, members, ring,"
-                    + " hotkeys, why, usage, events, locks and history")
+                "no such page; try /, /metrics, /healthz, /readyz, or /api/v1/ followed by"
+                    + " cluster, members, ring, rebalance, hotkeys, why, usage, events, locks"
+                    + " or history")
         }
     }
 

@@ -88,7 +88,7 @@ struct ExtendedTLSOptions: Equatable {
         case "ssl_min_version" where versions[value] == nil:
             "2 (TLS 1.2) or 3 (TLS 1.3): older versions are not supported"
         case "ssl_keyformat" where value != "PEM" && value != "1":
-            "PEM or 1: `openssl pkey -inform DER -in KEY -out key.pem` converts a key"
+            "PEM or 1; to convert a key, run `openssl pkey -inform DER -in KEY -out key.pem`"
         default: nil
         }
     }

@@ -30,7 +30,7 @@ struct HealthCommand: ParsableCommand {
             return try HealthCheck.isHealthy(Self.defaultAddress)
         }
         guard isHealthy else {
-            printError("kiln: an event loop hangs: restart the node")
+            printError("kiln: an event loop is stuck: restart the node")
             throw ExitCode(1)
         }
     }

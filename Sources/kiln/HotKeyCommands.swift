@@ -94,7 +94,7 @@ struct HotKeyListCommand: ParsableCommand {
 
     @Option(
         help: ArgumentHelp(
-            "Sum up keys by prefix, such as 'user:*'; separate several prefixes with commas.",
+            "Group keys by prefix, such as 'user:*'; separate several prefixes with commas.",
             valueName: "prefix*"))
     var group: String?
 
@@ -201,7 +201,7 @@ struct TopCommand: ParsableCommand {
     func validate() throws {
         guard (0.1...3600).contains(delay) else { throw ValidationError("-d: 0.1 through 3600") }
         guard (1...1000).contains(count) else { throw ValidationError("-n: 1 through 1000") }
-        if let answers, answers < 1 { throw ValidationError("--answers: at least 1") }
+        if let answers, answers < 1 { throw ValidationError("--answers must be at least 1") }
     }
 
     func run() throws {

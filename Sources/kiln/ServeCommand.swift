@@ -209,14 +209,14 @@ struct HotKeyOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             "off: do not track hot keys; observe: detect and log them; on: also copy"
-                + " them to other nodes. On a standalone node, on acts like observe. (default:"
+                + " them to other nodes. A standalone node only observes. (default:"
                 + " on)", valueName: "mode"))
     var hotKeys: HotKeysMode?
 
     @Option(
         help: ArgumentHelp(
             "When to copy keys with this percent-encoded prefix. never: not at all;"
-                + " always: from 200 requests per second; auto: when they are hot. The longest"
+                + " always: at 200 or more requests/s; auto: when they are hot. The longest"
                 + " matching prefix wins. May be repeated up to 64 times.",
             valueName: "prefix=policy"))
     var hotKeysPolicy: [HotKeyRule] = []

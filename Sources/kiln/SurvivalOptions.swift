@@ -13,7 +13,7 @@ struct SurvivalOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "Save items to this file on a graceful stop, most read first. The next start loads"
+            "Save items to this file on a graceful stop, hottest first. The next start loads"
                 + " them and removes the file.", valueName: "path"))
     var saveTo: String?
 

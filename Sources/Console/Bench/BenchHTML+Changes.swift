@@ -11,14 +11,14 @@ extension BenchHTML {
             "The percentage of lookups that missed in each second."
         ) { $0.hitRatio.map { (1 - $0) * 100 } }
             + wholeSeconds(
-                "Origin load over time", "misses a second",
-                "Misses, each of which causes a request to the origin."
+                "Origin load over time", "misses per second",
+                "Misses per second; each one causes an origin request."
             ) { Double($0.misses) }
             + wholeSeconds(
                 "p99 over time", "milliseconds", "The 99th percentile of latency in each second."
             ) { Double($0.p99Nanoseconds) / 1e6 }
             + wholeSeconds(
-                "Errors over time", "errors a second",
+                "Errors over time", "errors per second",
                 "Operations that were refused, or lost their connection."
             ) { Double($0.errors) }
     }

@@ -73,7 +73,7 @@ struct BenchHTML: Sendable {
             + section(latencyPlot(shown.run), "The latency at each percentile.")
             + section(ratePlot, "Answered operations in each second.")
             + section(
-                "Share per server", "Commands each server was sent; the line is an even share.",
+                "Share per server", "Commands sent to each server; the line marks an even share.",
                 serverPlot(shown.run).svg)
     }
 
@@ -129,7 +129,7 @@ struct BenchHTML: Sendable {
     }
 
     private var ratePlot: LinePlot {
-        overTime("Rate over time", "operations a second") { sample, length in
+        overTime("Rate over time", "operations/s") { sample, length in
             // Skip samples that are too short to give a meaningful rate.
             length > 0.2 ? Double(sample.requests) / length : nil
         }
@@ -176,7 +176,7 @@ struct BenchHTML: Sendable {
             var text = percentage(share)
             if let used = server.processorSeconds, server.requests > 0 {
                 let each = used * 1e9 / Double(server.requests)
-                text += ", \(duration(nanoseconds: each)) of CPU a command"
+                text += ", \(duration(nanoseconds: each)) of CPU per command"
             }
             return BarPlot.Bar(name: server.name, share: share, text: text)
         }

@@ -30,9 +30,9 @@ extension BenchTable {
         for (index, run) in report.runs.enumerated().dropFirst() {
             guard let own = run.total.hitRatio else { continue }
             let p99 = Double(run.total.latency.nanoseconds(atPercentile: 99)) / usual
-            text += "\(report.name(of: index)): hit ratio"
-            text += " \(decimal(max(ratio - own, 0) * 100, places: 2)) points below"
-            text += " \(report.name(of: 0)), p99 \(decimal(p99, places: 2)) x,"
+            text += "\(report.name(of: index)) vs. \(report.name(of: 0)): hit ratio down"
+            text += " \(decimal(max(ratio - own, 0) * 100, places: 2)) points,"
+            text += " p99 \(decimal(p99, places: 2)) x;"
             text += " \(counted(Int(run.errors), "error"))\n"
         }
         return text

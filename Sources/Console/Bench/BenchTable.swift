@@ -32,7 +32,7 @@ struct BenchTable: Sendable {
             }
         return "\(verdict) (busiest server at most \(limit) x the mean in \(LoadBalance.windows)"
             + " windows of \(LoadBalance.windowNanoseconds / 1_000_000) ms);"
-            + " busiest over mean: before \(ratio(balance.before)),"
+            + " busiest server / mean: before \(ratio(balance.before)),"
             + " during \(ratio(balance.during)), after \(ratio(balance.after))\n"
     }
 
@@ -148,8 +148,8 @@ struct BenchTable: Sendable {
         let use = run.generator
         let each = run.requests == 0 ? 0 : use.processorSeconds * 1e9 / Double(run.requests)
         var text = "generator: \(counted(use.threads, "thread")),"
-        text += " \(duration(nanoseconds: each)) of CPU a request, busiest thread"
-        text += " \(percentage(use.busiestThreadShare)) of a processor"
+        text += " \(duration(nanoseconds: each)) of CPU per request, busiest thread"
+        text += " \(percentage(use.busiestThreadShare)) busy"
         if run.intendedRate != nil {
             text += ", sent \(duration(use.lagP99Nanoseconds)) late (p99)"
         }

@@ -13,14 +13,13 @@ extension LockScenario.Result: BenchResult {
         for (name, latency) in [("acquire", acquiring), ("release", releasing)] {
             table.append([name] + durations(latency, at: [50, 99]))
         }
-        let thousandths = Int((fairness * 1_000).rounded())
         var text = table.text(styled: styled)
-        text += "\(total) locks, \(Int(rate.rounded())) per second; fairness 0.001 x"
-        text += " \(thousandths) (1,000: all clients had equal turns)\n"
+        text += "\(total) locks acquired, \(Int(rate.rounded())) per second; fairness"
+        text += " \(decimal(fairness, places: 3)) (1 means that all clients had equal turns)\n"
         if timeouts > 0 { text += "\(timeouts) lock requests timed out\n" }
         if violations > 0 {
             text +=
-                "VIOLATED \(violations) times: two holders, or a token that did not increase\n"
+                "VIOLATED \(violations) times: a lock had two holders, or its token did not rise\n"
         }
         if failedClients > 0 {
             text += "\(counted(failedClients, "client")) stopped with an error\n"

@@ -23,8 +23,9 @@ extension Array: Report, BenchResult where Element == StampedeScenario.Result {
                 ] + durations(result.latency, at: [50, 99]))
         }
         var text = table.text(styled: styled)
-        text += "concurrently: the same key was already being fetched; needlessly: concurrently"
-        text += " or while the value was still valid; peak: most origin requests at once\n"
+        text += "CONCURRENTLY: origin requests for a key that was already being fetched\n"
+        text += "NEEDLESSLY: concurrent requests, plus those for a value that was still valid\n"
+        text += "PEAK: the highest number of simultaneous origin requests\n"
         for result in self where result.failedClients > 0 {
             let clients = counted(result.failedClients, "client")
             text += "\(result.mode.rawValue): \(clients) stopped with an error\n"

@@ -19,7 +19,7 @@ struct MembersAnswer: ClusterAnswer {
                 notes.append("on probation after a failure: owns keys again in \(trialS) s")
             }
             if let setWeight {
-                notes.append("weight \(setWeight) by `kiln weight`, started with \(weight)")
+                notes.append("weight set to \(setWeight) by `kiln weight` (originally \(weight))")
             }
             return notes.joined(separator: "; ")
         }

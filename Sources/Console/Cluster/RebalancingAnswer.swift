@@ -61,7 +61,7 @@ struct RebalancingAnswer: ClusterAnswer {
         let members = members.map { member in
             "\(printable(member.name)) \(percentage(member.share))"
                 + (member.draining ? ", draining" : "")
-                + (member.setWeight.map { ", weight \($0) by hand" } ?? "")
+                + (member.setWeight.map { ", weight set to \($0)" } ?? "")
         }
         return [
             ("rebalancing", state), ("yet to move", remaining),
@@ -75,8 +75,8 @@ struct RebalancingAnswer: ClusterAnswer {
         guard !transfers.isEmpty else { return share }
         return """
             \(share), \(byteText(remainingBytes)) in about \(Self.time(estimatedS)); \
-            \(byteText(leastBytes)) is the least possible; hit ratio down \
-            \(decimal(hitRatioDip * 100, places: 1)) points at most
+            the least possible is \(byteText(leastBytes)); the hit ratio may drop by up to \
+            \(decimal(hitRatioDip * 100, places: 1)) points
             """
     }
 
@@ -84,7 +84,7 @@ struct RebalancingAnswer: ClusterAnswer {
         let now = handOffs.map {
             let because = $0.because.map { ": \(printable($0))" } ?? ""
             return $0.row(
-                byteText($0.bytes), Self.time($0.estimatedS), "moves now, \($0.phase)\(because)")
+                byteText($0.bytes), Self.time($0.estimatedS), "moving now, \($0.phase)\(because)")
         }
         let later = transfers.map {
             $0.row(byteText($0.bytes), Self.time($0.estimatedS), $0.reason)

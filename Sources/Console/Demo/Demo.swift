@@ -78,7 +78,7 @@ public struct Demo {
     /// Kills and restarts the leader under load; returns the number of a node that was not killed.
     private func tellOfDeath() throws(ConsoleError) -> Int {
         let victim = try cluster.leader()
-        try say("kill -9 of node \(victim), which leads the cluster, under the same load:")
+        try say("Killing node \(victim), the leader, with kill -9 under the same load:")
         let other = victim == 1 ? 2 : 1
         let crowd = try cluster.begin(crowdWords(asking: [other], "--time", "\(seconds)"))
         let beginning = LocalCluster.now

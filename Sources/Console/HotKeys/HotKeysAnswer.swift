@@ -28,7 +28,7 @@ struct HotKeysAnswer: ClusterAnswer {
     func text(after head: [(name: String, value: String)], styled: Bool) -> String {
         let window = decimal(Double(windowMs) / 1000, places: 1)
         var summary =
-            "\(hotKeys.count) keys, \(rateText(opsPerS)) in all, over \(window) s\n"
+            "\(hotKeys.count) keys, \(rateText(opsPerS)) in total, over \(window) s\n"
         if let silent, !silent.isEmpty {
             summary += "no answer from \(printable(silent.joined(separator: ", ")))\n"
         }

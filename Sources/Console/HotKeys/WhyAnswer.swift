@@ -35,7 +35,7 @@ struct WhyAnswer: ClusterAnswer {
             lines.append(("policy", "\(policy ?? "auto"), for \(printable(prefix))*"))
         }
         if let copies = pinnedCopies {
-            lines.append(("pinned", "copies \(copies) requested, regardless of traffic"))
+            lines.append(("pinned", "number of copies set to \(copies), regardless of traffic"))
         }
         if let because { lines.append(("because", printable(because))) }
         lines += [

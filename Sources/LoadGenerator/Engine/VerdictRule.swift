@@ -55,7 +55,7 @@ struct VerdictRule {
         let latency = result.total.latency.nanoseconds(atPercentile: 99)
         if lag > Self.lagNanoseconds && Double(lag) > Self.lagShare * Double(latency) {
             verdict.reasons.append(
-                "the generator sent late (\(lag / 1_000) us at p99, even with idle clients):"
+                "the generator sent late (\(lag / 1_000) us behind schedule at p99):"
                     + " raise --threads, lower --rate, or give it dedicated CPUs")
         }
         if result.unsent > 0 {

@@ -81,7 +81,7 @@ struct KeyHistory: Sendable {
             return "write \(number) had the CAS unique \(known) before, now it has \(cas)"
         }
         if write.cas == nil, let other = owner(of: cas) {
-            return "write \(number) has the CAS unique \(cas), which write \(other) had"
+            return "write \(number) reuses the CAS unique \(cas) of write \(other)"
         }
         writes[number - firstWrite].cas = cas
         acknowledge(number, at: now)

@@ -85,7 +85,7 @@ public struct StampedeScenario: Sendable {
             leaseSeconds >= 1
         else {
             throw .contradiction(
-                "--key-count, --ttl, --time and --lease must be above 0, and --origin from 0"
+                "--key-count, --ttl, --time and --lease must be above 0, and --origin at least 0"
                     + " through 600000")
         }
         let endpoints = try ServerEndpoint.resolving(settings.servers)

@@ -48,7 +48,7 @@ struct LoadCommand: ParsableCommand {
         try output.run { () throws(LoadError) in
             var settings = try load.settings()
             guard (1...Self.runLimit).contains(runs) else {
-                throw .contradiction("--runs: 1 through \(Self.runLimit)")
+                throw .contradiction("--runs must be 1 through \(Self.runLimit)")
             }
             guard findMax == (slo != nil) else {
                 throw .contradiction("--find-max and --slo must be given together")

@@ -103,7 +103,7 @@ struct LoadOptions: ParsableArguments {
     @Option(
         help: """
             Value size in bytes: fixed (100), a range (64-4096), a list (100,4k), a weighted list \
-            (100:9,4k:1), or the distribution named etc.
+            (100:9,4k:1), or "etc" (sizes from Facebook's ETC workload).
             """)
     var valueSize: String?
 
@@ -199,7 +199,7 @@ struct LoadOptions: ParsableArguments {
         _ text: String, count: Int, _ expected: String
     ) throws(LoadError) -> [Double] {
         guard time == nil, requests == nil else {
-            throw .contradiction("--time and --requests have no meaning here: use --phases")
+            throw .contradiction("--time and --requests do not apply here: use --phases")
         }
         let words = text.split(separator: ",")
         let values = words.compactMap { Double($0) }.filter { $0 > 0 && $0 <= 86_400 }

@@ -125,13 +125,13 @@ struct VerifyCommand: ParsableCommand {
     @Option(help: ArgumentHelp("How long to check.", valueName: "seconds"))
     var time = 10.0
 
-    @Option(help: ArgumentHelp("Sets, in percent of all operations.", valueName: "percent"))
+    @Option(help: ArgumentHelp("Percentage of operations that are sets.", valueName: "percent"))
     var sets = 20.0
 
-    @Option(help: ArgumentHelp("Deletes, in percent.", valueName: "percent"))
+    @Option(help: ArgumentHelp("Percentage of operations that are deletes.", valueName: "percent"))
     var deletes = 2.0
 
-    @Option(help: ArgumentHelp("Conditional writes (cas), in percent.", valueName: "percent"))
+    @Option(help: ArgumentHelp("Percentage of operations that are cas.", valueName: "percent"))
     var cas = 5.0
 
     @Flag(help: "Keep each client on one server; use this for independent servers.")

@@ -68,7 +68,7 @@ struct ConfigCommand: ParsableCommand {
             }
             try reporting { () throws(ConsoleError) in
                 try Terminal.write(
-                    "\(printable(file)): \(settings.settings.count) settings, good\n")
+                    "\(printable(file)): \(settings.settings.count) settings, all valid\n")
             }
         }
     }

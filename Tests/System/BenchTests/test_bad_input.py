@@ -49,7 +49,7 @@ CONTRADICTIONS = [
     (("--threads", "9", "--clients", "3"), "--threads 9 is more than --clients 3"),
     (("--clients", "0"), "--clients must be between 1 and"),
     (("--rate", "0"), "--rate must be above 0"),
-    (("--runs", "0"), "--runs: 1 through"),
+    (("--runs", "0"), "--runs must be 1 through"),
     (("--server", "a:b:c:1:x:99999,"), "is not a server"),
     (("--server-pid", "x"), "--server-pid x"),
     (("--key-prefix", "a b"), "--key-prefix must not contain a space"),

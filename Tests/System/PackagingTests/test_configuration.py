@@ -124,7 +124,7 @@ def test_debians_memcached_conf_is_translated(tmp_path: Path) -> None:
     assert done.returncode == 78 and "The equivalent kiln.conf is:" in message
     assert translation[:3] == ["memory-limit = 64", "port = 11211", "listen = 127.0.0.1"]
     file.write_text("\n".join(translation))
-    assert run("config", "check", str(file)).stdout.endswith("3 settings, good\n")
+    assert run("config", "check", str(file)).stdout.endswith("3 settings, all valid\n")
 
 
 @pytest.mark.parametrize(

@@ -52,7 +52,7 @@ def test_the_example_of_a_file_of_settings_is_good(tmp_path: Path) -> None:
     file.write_text(on_this_machine(example("configuration.md", ""), tmp_path))
     done = subprocess.run([kiln_binary(), "config", "check", file], capture_output=True, text=True, timeout=20)
     assert done.returncode == 0, done.stderr
-    assert ": 5 settings, good" in done.stdout
+    assert ": 5 settings, all valid" in done.stdout
 
 
 FOLDERS = ["", "docs", "Benchmarks", "Benchmarks/Results"]

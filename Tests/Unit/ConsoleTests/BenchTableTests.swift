@@ -20,8 +20,8 @@ import Testing
                 SERVER           COMMANDS    SHARE    CPU  CPU/COMMAND
                 127.0.0.1:11211        20  100.0 %  0.0 %      5.00 us
 
-                generator: 1 thread, 2.00 us of CPU a request, busiest thread 12.5 % of a \
-                processor
+                generator: 1 thread, 2.00 us of CPU per request, busiest thread 12.5 % \
+                busy
                 valid: the generator was not the bottleneck
 
                 """)
@@ -49,8 +49,8 @@ import Testing
                 SERVER           COMMANDS    SHARE    CPU  CPU/COMMAND
                 127.0.0.1:11211        20  100.0 %  0.0 %      5.00 us
 
-                generator: 1 thread, 2.00 us of CPU a request, busiest thread 12.5 % of a \
-                processor, sent 2.00 ms late (p99)
+                generator: 1 thread, 2.00 us of CPU per request, busiest thread 12.5 % \
+                busy, sent 2.00 ms late (p99)
                 ended early: interrupted
                 note: 7 operations were due
                 INVALID: the generator sent late
@@ -82,8 +82,8 @@ import Testing
                 127.0.0.1:11212        60  75.0 %      -            -
                 imbalance 1.50: the busiest server's commands divided by the mean
 
-                generator: 1 thread, 2.00 us of CPU a request, busiest thread 12.5 % of a \
-                processor
+                generator: 1 thread, 2.00 us of CPU per request, busiest thread 12.5 % \
+                busy
                 valid: the generator was not the bottleneck
 
                 """)
@@ -96,7 +96,8 @@ import Testing
         #expect(lines[1].contains("90.0 %        80.0 %    0.50/s  1.00/s"))
         #expect(lines[2].contains("50.0 %        20.0 %    2.50/s  4.00/s"))
         #expect(
-            text.contains("killed: hit ratio 40.00 points below before, p99 10.00 x, 2 errors\n"))
+            text.contains(
+                "killed vs. before: hit ratio down 40.00 points, p99 10.00 x; 2 errors\n"))
         #expect(text.contains("details of killed\n"))
     }
 

@@ -58,7 +58,7 @@ import Testing
         ),
         (
             #","weight_in_force":3,"set_weight":3,"draining":false,"trial_s":0"#,
-            "3  yes    weight 3 by `kiln weight`, started with 1\n"
+            "3  yes    weight set to 3 by `kiln weight` (originally 1)\n"
         ),
         (
             #","weight_in_force":null,"set_weight":null,"draining":false,"trial_s":12"#,

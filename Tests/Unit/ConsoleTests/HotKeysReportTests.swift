@@ -22,7 +22,7 @@ struct HotKeysReportTests {
                 OWNER  COPIES  BENEFIT
                 1  a%20b  71535  1069  20.8 %    70048      1486  8.22 MiB  100 B  60s  hot    \
                 n1          -        -
-                1 keys, 344461/s in all, over 1.0 s
+                1 keys, 344461/s in total, over 1.0 s
 
                 """)
         #expect(report.json.description == Self.answer)

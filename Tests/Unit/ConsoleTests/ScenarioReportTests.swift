@@ -82,8 +82,9 @@ import Testing
                 0  300 ms  300 ms  300 ms
                 leases   1000            10             0           0        0     0            \
                 3    0 ns    0 ns    0 ns
-                concurrently: while the origin was asked for the same key already; needlessly: \
-                the same, or the value was still alive; peak: most at once
+                CONCURRENTLY: origin requests for a key that was already being fetched
+                NEEDLESSLY: concurrent requests, plus those for a value that was still valid
+                PEAK: the highest number of simultaneous origin requests
                 plain: 1 client stopped with an error
 
                 """)

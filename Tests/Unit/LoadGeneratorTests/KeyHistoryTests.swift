@@ -87,7 +87,7 @@ import Testing
         let first = write(0, 10)
         #expect(read(first, cas: 7, at: 15) == nil)
         let second = write(20, 30)
-        #expect(read(second, cas: 7, at: 40)?.contains("which write 0 had") == true)
+        #expect(read(second, cas: 7, at: 40)?.contains("CAS unique 7 of write 0") == true)
     }
 
     @Test mutating func aCASOnAnOldVersionIsAViolation() {
