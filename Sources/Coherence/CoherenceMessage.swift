@@ -219,7 +219,7 @@ public struct CoherenceMessage: Equatable, Sendable {
         public var operations: Double
         /// The total size of the sender's replies, in bytes.
         public var bytes: Double
-        /// Those of the sender's busiest keys that the receiver owns.
+        /// The sender's busiest keys among those that the receiver owns.
         public var keys: [Key]
         /// The receiver's arcs for which the sender served reads.
         public var arcs: [Arc]

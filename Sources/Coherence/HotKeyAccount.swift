@@ -71,7 +71,7 @@ extension CoherenceMessage {
         public init() {}
     }
 
-    /// A decision to start, stop or withhold copying of a hot key.
+    /// A decision to start copying a hot key, to stop copying it, or not to copy it.
     public struct Decision: Equatable, Sendable {
         /// The time, in seconds since 1970.
         public var unixSeconds: Int64

@@ -32,11 +32,13 @@ public struct QueuedCommand: Equatable, Sendable {
 /// Keys are identified only by their 64-bit hash. Two keys with the same hash are tracked and
 /// invalidated together.
 public struct InvalidationRounds: Sendable {
-    /// Nanoseconds that holders have to acknowledge before the round is suspended.
+    /// Nanoseconds that holders have to acknowledge an invalidation before their sessions are
+    /// closed.
     public static let acknowledgementTimeout: Int64 = 20_000_000
     /// The maximum number of copied keys in one shard; further keys are not copied.
     public static let keyLimit = 4_096
-    /// Nanoseconds that a round waits before it lends copies and bans unresponsive holders.
+    /// Nanoseconds that a round waits before it bans unresponsive holders and lends copies to
+    /// others.
     ///
     /// A holder that is merely slow acknowledges sooner, and a loan would then only prolong the
     /// round.
@@ -64,17 +66,17 @@ public struct InvalidationRounds: Sendable {
         /// The holders that have not acknowledged yet.
         var waiting: [Holder]
         var began: Instant
-        /// The time by which the sessions of all unresponsive holders have expired, or nil until
-        /// the round is suspended.
+        /// The time by which the sessions of all unresponsive holders will have expired.
         ///
-        /// Copies may be lent until that time.
+        /// It is nil until the round is suspended. Copies may be lent until this time.
         var suspendedUntil: Instant?
         /// True once a copy was lent.
         var hasLent = false
-        /// True once `step` has run in a later turn than the one that started the round.
+        /// True once `step` has run in a later event loop iteration than the one that started the
+        /// round.
         ///
-        /// Invalidations are sent at the end of a turn, so a stall of the event loop before then
-        /// must not be blamed on the holders.
+        /// Invalidations are sent at the end of an iteration. If the event loop stalls before that,
+        /// the holders must not be blamed for the delay.
         var isAwaited = false
 
         func isOver(at now: Instant) -> Bool {
@@ -240,10 +242,10 @@ public struct InvalidationRounds: Sendable {
         set(key, hash)
     }
 
-    /// Records a holder's acknowledgement, and returns true if the round is complete and the caller
-    /// should call ``takeQueue(_:at:)``.
+    /// Records a holder's acknowledgement, and returns true if it completes the round.
     ///
-    /// An acknowledgement with the wrong round ID or session is ignored.
+    /// The caller should then call ``takeQueue(_:at:)``. An acknowledgement with the wrong round ID
+    /// or session is ignored.
     public mutating func acknowledge(
         _ hash: KeyHash, id: UInt64, by holder: NodeID, session: UInt64
     ) -> Bool {
@@ -298,8 +300,9 @@ public struct InvalidationRounds: Sendable {
         return ended
     }
 
-    /// Drops holders with expired sessions from all keys, since keys that are never written would
-    /// otherwise keep them.
+    /// Drops the holders whose sessions have expired, for all keys.
+    ///
+    /// Otherwise a key that is never written would keep its holders forever.
     public mutating func sweep(_ sessions: borrowing ReadSessions, at now: Instant) {
         for value in Array(keys.keys) { prune(KeyHash(value: value), sessions, at: now) }
     }

@@ -9,9 +9,9 @@ public struct ReadLease: Equatable, Sendable {
     public private(set) var end = Instant(nanoseconds: .min)
     /// The first session granted to this process, or nil if there has been none.
     private var first: UInt64?
-    /// The newest session that the owner has recalled, which a grant in flight must not reopen.
+    /// The newest session that the owner has recalled; a late grant must not reopen it.
     private var forgotten: UInt64 = 0
-    /// The send time of the request whose grant was applied last.
+    /// The time at which this node sent the request for the most recently applied grant.
     private var latestEcho = Instant(nanoseconds: .min)
     /// The time of the last request to the owner.
     private var askedAt = Instant(nanoseconds: .min)

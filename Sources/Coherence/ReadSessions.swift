@@ -15,19 +15,20 @@ public struct ReadSessions: Sendable {
     public static let longestLease: Int64 = 500_000_000
     /// The interval at which a holder renews its lease, in nanoseconds.
     public static let renewalInterval: Int64 = 167_000_000
-    /// The assumed maximum clock drift, in percent; the owner lengthens each lease by this much and
-    /// the holder shortens it.
+    /// The assumed maximum clock drift, in percent.
+    ///
+    /// The owner lengthens each lease by this much, and the holder shortens it.
     static let driftPercent: Int64 = 1
     /// The shortest and longest ban, in nanoseconds.
     ///
     /// A holder that keeps a round waiting for a long time is banned from getting copies. Each
     /// repeat doubles the ban.
     public static let usualBans: ClosedRange<Int64> = 10_000_000_000...160_000_000_000
-    /// A holder that was merely late gets no copies for the shortest ban divided by this number.
+    /// The shortest ban is divided by this to get the pause for a holder that acknowledged late.
     ///
-    /// Rounds then spend no larger share of time waiting for a late holder than for an unresponsive
-    /// one: 100 ms in 2 s versus 500 ms in 10 s. Giving it short leases instead would not help:
-    /// they would have to outlast ``renewalInterval``, and every write could wait for one.
+    /// The holder gets no copies during the pause. A late holder then delays writes for at most 100
+    /// ms in 2 s, the same share as an unresponsive one (500 ms in 10 s). Short leases would not
+    /// help: they must outlast ``renewalInterval``, and every write could wait for one.
     private static let latePart: Int64 = 5
     /// The maximum number of unexpired sessions with one holder; further sessions are refused.
     static let sessionLimit = 8
@@ -47,8 +48,8 @@ public struct ReadSessions: Sendable {
         var end: Instant
         /// True if the session must not be extended.
         var isClosed = false
-        /// True if the session was closed because of a late acknowledgement and the holder has not
-        /// been banned for it yet.
+        /// True if a late acknowledgement closed the session and the holder has not been banned
+        /// yet.
         var isLate = false
     }
 
@@ -68,8 +69,7 @@ public struct ReadSessions: Sendable {
             now < pausedUntil || bannedUntil.map { now < $0 } ?? false
         }
 
-        /// Returns true if the last ban was so long ago that the next one starts again at the
-        /// shortest duration.
+        /// Returns true if the holder's last ban was long enough ago to reset the ban duration.
         func isForgiven(at now: Instant, _ bans: ClosedRange<Int64>) -> Bool {
             bannedUntil.map { now.nanoseconds - $0.nanoseconds > bans.upperBound } ?? true
         }
@@ -78,8 +78,8 @@ public struct ReadSessions: Sendable {
     private var holders: [Holder] = []
     /// The latest clock reading against which any session was checked.
     ///
-    /// Each event loop reads the clock once per turn, and a turn can be long. A session that one
-    /// loop has seen expire must not be extended by another loop with an older reading.
+    /// Each event loop reads the clock once per iteration, and an iteration can be long. Once one
+    /// loop has seen a session expire, another loop with an older reading must not extend it.
     private var latest = Instant(nanoseconds: .min)
     private var nextNumber: UInt64
     /// The time by which all read leases granted by this node's previous processes have expired.
@@ -179,7 +179,8 @@ public struct ReadSessions: Sendable {
         }
     }
 
-    /// Records the time against which the caller is about to check sessions, under the same lock.
+    /// Advances the latest known time to `now`; call this before checking sessions, under the same
+    /// lock.
     public mutating func observe(_ now: Instant) { latest = max(latest, now) }
 
     /// Returns true if a fetch of that session may be answered with a copy.
@@ -221,8 +222,7 @@ public struct ReadSessions: Sendable {
             nanoseconds: now.nanoseconds + bans.lowerBound / Self.latePart)
     }
 
-    /// Bans a holder from getting copies for a while, because it still has not acknowledged long
-    /// after its session was closed.
+    /// Temporarily bans a holder that still has not acknowledged long after its session was closed.
     public mutating func ban(_ session: UInt64, _ id: NodeID, at now: Instant) {
         guard let place = holders.firstIndex(where: { $0.id == id }),
             let index = holders[place].sessions.firstIndex(where: { $0.number == session }),
@@ -266,8 +266,7 @@ public struct ReadSessions: Sendable {
         holders[place].sessions.removeAll { $0.number == session && $0.isClosed }
     }
 
-    /// Returns true once no copy can be served from a recalled session or from a session of a
-    /// previous process.
+    /// Returns true once all recalled sessions and all sessions of previous processes have ended.
     public mutating func isRecallDone(at now: Instant) -> Bool {
         observe(now)
         let left = recalled.filter { end(of: $0.session, $0.holder, at: now) != nil }
@@ -286,13 +285,12 @@ public struct ReadSessions: Sendable {
         return holders.count - 1
     }
 
-    /// Drops expired sessions and holders without any.
+    /// Drops expired sessions, and then the holders that have no sessions left.
     private mutating func forgetEnded(at now: Instant) {
         for place in holders.indices {
             holders[place].sessions.removeAll { $0.end <= now }
         }
-        // Keep a holder until its ban history resets, so that bans still double after it was
-        // absent.
+        // Keep a holder until its ban duration resets, so that its next ban is still doubled.
         holders.removeAll {
             $0.sessions.isEmpty && $0.isForgiven(at: now, bans) && !$0.getsNoCopies(at: now)
         }

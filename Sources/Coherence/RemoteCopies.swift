@@ -106,7 +106,7 @@ public struct RemoteCopies: Sendable {
     ///   - session: The session of that lease.
     ///   - isOfArc: True if the key is fetched because its arc has replicas, not because it is hot
     ///     itself. Such keys may use only half of the capacity, which leaves space for hot keys.
-    ///   - now: The time of the current turn.
+    ///   - now: The time of the current event loop iteration.
     /// - Returns: The fetch number, or nil if another fetch is in flight, one was refused recently,
     ///   or there is no space.
     public mutating func register(
@@ -191,7 +191,7 @@ public struct RemoteCopies: Sendable {
     /// Removes old copies, copies of ended sessions and timed-out fetches, to free their slots.
     ///
     /// - Parameters:
-    ///   - now: The time of the current turn.
+    ///   - now: The time of the current event loop iteration.
     ///   - isOver: Returns true if the given session of an owner has ended.
     /// - Returns: The copies to remove from storage.
     public mutating func sweep(

@@ -11,8 +11,9 @@ public struct ChangeMemory: Sendable {
     public var filterBits = KeyFilter.bitCount
 
     private var keys: KeyFilter?
-    /// The epoch in which recording started (`since`), and the newest epoch for which recording was
-    /// requested (`newest`).
+    /// The epoch in which recording started.
+    ///
+    /// `newest` is the latest epoch for which recording was requested.
     private var since: UInt64 = 0
     private var newest: UInt64 = 0
 

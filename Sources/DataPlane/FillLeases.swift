@@ -19,12 +19,14 @@ public struct FillLeases: Sendable {
     public static let limit = 4_096
     /// The default duration of a key's first lease.
     public static let firstNanoseconds: Int64 = 2_000_000_000
-    /// The lease durations that a client may request, in milliseconds; a shorter lease would expire
-    /// before a fill could start.
+    /// The lease durations that a client may request, in milliseconds.
+    ///
+    /// A shorter lease would expire before a fill could start.
     public static let lengthRange: ClosedRange<UInt32> = 10...3_600_000
     /// The longest time a fetch counts as load on the origin, even after its lease has expired.
     static let fetchNanoseconds: Int64 = 10_000_000_000
-    /// The period of limited fills in a newly acquired arc, where all keys miss at once.
+    /// The time for which fills are limited after this node acquires an arc, whose keys all miss at
+    /// once.
     static let shieldNanoseconds: Int64 = 30_000_000_000
     /// The maximum number of entries in `epochs`.
     private static let epochLimit = 64
@@ -72,9 +74,9 @@ public struct FillLeases: Sendable {
     public var shieldLimit: Int?
 
     private var leases: [UInt64: Lease] = [:]
-    /// The fetches in flight for keys of newly acquired arcs, each with the time it stops counting.
+    /// The origin fetches in flight for keys of newly acquired arcs, each with its timeout.
     private var shielded: [(hash: UInt64, until: Instant)] = []
-    /// The key of a newly acquired arc that `mayBegin` admitted, until its lease is granted.
+    /// The key whose fill `mayBegin` has just allowed, until its lease is granted.
     private var beginning: KeyHash?
     /// The recent epochs in which this node acquired arcs, each with its start time.
     private var epochs: [(epoch: UInt64, since: Instant)] = []
@@ -295,7 +297,7 @@ public struct FillLeases: Sendable {
 
     // MARK: Hand-offs
 
-    /// Returns the remainder of a lease for the key's next owner, or nil if the lease is not
+    /// Returns the state of a fill lease to send to the key's next owner, or nil if it is not
     /// tracked.
     func handOff(_ hash: KeyHash, token: UInt64, at now: Instant) -> HandOffElement.Lease? {
         guard let lease = leases[hash.value], lease.token == token else { return nil }

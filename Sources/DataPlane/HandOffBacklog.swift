@@ -4,15 +4,18 @@ import Primitives
 
 /// The items waiting to be sent in one shard's hand-off stream.
 struct HandOffBacklog {
-    /// The target can apply a backlog within these limits in a millisecond or two.
+    /// The largest backlog that counts as short, which the target can apply in a millisecond or
+    /// two.
     static let (keyLimit, byteLimit) = (512, 512 << 10)
-    /// The number of queued keys above which writers are throttled until the backlog shrinks: the
-    /// first limit applies after the scan, the second during it.
+    /// Writers are throttled once this many keys are queued.
+    ///
+    /// `outrunLimit` applies after the scan, and `scanOutrunLimit` during it.
     static let (outrunLimit, scanOutrunLimit) = (1 << 11, 1 << 14)
     /// The number of queued keys above which changes are sent even while the scan is running.
     static let sendDuringScanLimit = 1 << 13
-    /// Writers are also throttled if only changes have remained for this long, which happens when
-    /// clients keep rewriting a few keys.
+    /// Writers are also throttled if changes are still being sent this long after the scan.
+    ///
+    /// That happens when clients keep rewriting a few keys.
     private static let throttleDelayNanoseconds: Int64 = 1_000_000_000
 
     /// Keys that clients have changed.
@@ -21,7 +24,7 @@ struct HandOffBacklog {
     var large = ChangedKeys()
     /// A moving average of the bytes sent per changed key.
     private var changeBytes = 0
-    /// The time since which only changes have remained to be sent.
+    /// The time at which everything except changed keys had been sent.
     private var changesSince: Instant?
     /// True while keys change faster than they are sent.
     ///

@@ -47,8 +47,8 @@ struct HandOffElement {
         static let clientCAS = Fields(rawValue: 4)
         static let fence = Fields(rawValue: 8)
         static let lease = Fields(rawValue: 16)
-        /// A flag without a field: the item has been read, so it is not among the first to be
-        /// evicted.
+        /// Marks an item that has been read, so that the target does not evict it early; it adds no
+        /// field.
         static let wasRead = Fields(rawValue: 32)
         static let all: Fields = [.flags, .expiry, .clientCAS, .fence, .lease, .wasRead]
     }
@@ -126,8 +126,9 @@ extension HandOffElement {
         return UInt64(attributes.flags) | (isMarked ? binaryKeyMark : 0)
     }
 
-    /// Converts a remaining time to live (milliseconds in the short form, nanoseconds in the wide
-    /// form) to an expiry.
+    /// Converts a remaining time to live to an expiry.
+    ///
+    /// `left` is in milliseconds in the short form, and in nanoseconds in the wide form.
     private static func expiry(_ left: UInt64, isShort: Bool, since moment: Instant) -> Expiry {
         let unit: Int64 = isShort ? 1_000_000 : 1
         let (time, isTooLong) = Int64(bitPattern: left).multipliedReportingOverflow(by: unit)

@@ -56,9 +56,10 @@ public struct HandOffHeader: Equatable, Sendable {
 
     /// The number of the newest prefix flush that the sender knows of.
     ///
-    /// From the source, this is what its shard knew when it wrote the elements. In a reply, it is
-    /// the newest flush known to all shards of the target. It is nil in other messages and in
-    /// messages from older releases; no prefix is flushed while such a node is in the cluster.
+    /// In a message from the source, this is what the sending shard knew when it wrote the
+    /// elements. In a reply, it is the newest flush known to all shards of the target. It is nil in
+    /// other messages. Older releases never send it, so no prefix is flushed while they are in the
+    /// cluster.
     public var knownFlush: UInt64?
     /// The encoded size of this header.
     public var count: Int { knownFlush == nil ? Self.byteCount : Self.longByteCount }
@@ -80,8 +81,9 @@ public struct HandOffHeader: Equatable, Sendable {
         self.number = number
     }
 
-    /// Returns the header of a reply to this message, with `knownFlush` only if this message has a
-    /// flush number too.
+    /// Returns the header of a reply to this message.
+    ///
+    /// The reply carries `knownFlush` only if this message has a flush number too.
     public func answer(_ kind: Kind, knownFlush: UInt64 = 0) -> HandOffHeader {
         var answer = self
         answer.kind = kind

@@ -5,10 +5,10 @@ import Storage
 
 /// The state of one shard while it receives arcs.
 ///
-/// The shard first purges any items it has in these arcs, whether left from earlier ownership or
-/// held as copies, because the source would not mention an item that it has since deleted.
-/// Unchanged items may be kept (``WarmReturn``). Until the hand-off ends, only the source may store
-/// items of these arcs here.
+/// The shard first purges its own items in these arcs, whether they are copies or left from earlier
+/// ownership. The source does not mention items that it has deleted, so they would otherwise
+/// survive. Unchanged items may be kept (``WarmReturn``). Until the hand-off ends, only the source
+/// may store items of these arcs here.
 struct HandOffSink {
     /// The hand-off ID.
     let id: UInt64
@@ -55,7 +55,7 @@ struct Purge {
     let arcs: ArcSet
     /// If set, only items with a lower version are removed.
     private let bound: Version?
-    /// The items to keep, and the version that each gets.
+    /// The items that survive the purge, with their new versions.
     private let kept: KeptItems?
     private var bucket = 0
     private(set) var isDone = false
@@ -68,7 +68,7 @@ struct Purge {
         self.kept = kept
     }
 
-    /// The highest epoch among the versions that kept items get.
+    /// The highest epoch among the new versions of the items that survive the purge.
     var keptEpoch: UInt64 { kept?.latestEpoch ?? 0 }
 
     /// Scans the next batch of buckets.

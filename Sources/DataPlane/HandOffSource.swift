@@ -23,10 +23,13 @@ public struct HandOffSource: Sendable {
     private static let elementBytes = 400
     /// The number of buckets scanned per call while the shard is locked, about 500 items.
     private static let bucketsPerStep = 96
-    /// Up to `hotLimit` items with at least this read frequency are sent first, so that they have
-    /// arrived if the hand-off runs out of time.
+    /// Items with a read frequency of at least `hotFrequency` are sent first, up to `hotLimit` of
+    /// them.
+    ///
+    /// They have then arrived even if the hand-off runs out of time.
     private static let (hotFrequency, hotLimit) = (6, 1 << 16)
-    /// The number of buckets scanned per call for hot items; for most, only the index is read.
+    /// The number of buckets scanned per call for hot items, a scan that mostly reads only the
+    /// index.
     private static let hotBucketsPerStep = 512
     /// The scan defers items larger than this, which are later sent individually.
     private static let largeBytes = 8 << 10
@@ -76,13 +79,14 @@ public struct HandOffSource: Sendable {
     private var fences: [(hash: UInt64, token: UInt64)]?
     private var fenceFloor: UInt64 = 0
     private var sentFences = 0
-    /// The epoch since which this node has held the arcs that the target owned before, regardless
-    /// of what the target owned later.
+    /// The epoch in which this node took over arcs from the target, even if the target has owned
+    /// other arcs since.
     private let inheritedSince: UInt64?
     /// True if the target has asked which keys have changed since `inheritedSince`.
     private var isAsked = false
-    /// The newest prefix flush that the target knows of, and whether sending is paused until the
-    /// target learns of a newer one.
+    /// The newest prefix flush that the target knows of.
+    ///
+    /// `isAhead` is true while sending is paused until the target learns of a newer flush.
     private var (targetFlush, isAhead): (UInt64, Bool) = (0, false)
     /// The writer for the message being built.
     private var elements = HandOffWriter(isShort: false)
@@ -192,8 +196,8 @@ public struct HandOffSource: Sendable {
             return .composed
         case .sending, .closing: break
         }
-        // Wait until the target knows of every flush. When it learns of one, it invalidates all
-        // matching items received so far, including those stored after the flush.
+        // Wait until the target knows of every flush. If it learned of one later, it would
+        // invalidate all matching items received so far, even those stored after the flush.
         isAhead = phase == .sending && awaitedFlush > targetFlush
         guard sentBytes < Self.windowBytes, phase == .sending, !isAhead else {
             let patience = isAhead ? Self.pollNanoseconds : Self.keepaliveNanoseconds
@@ -276,8 +280,8 @@ public struct HandOffSource: Sendable {
 
     /// Appends an empty keepalive message.
     ///
-    /// The target abandons a source that stays silent, and its reply reports the flushes it knows
-    /// of.
+    /// The target gives up on a source that stays silent. The reply also tells the source which
+    /// flushes the target knows of.
     private mutating func appendKeepalive(
         _ knownFlush: UInt64? = nil, at now: Instant, _ writer: inout ByteWriter
     ) -> Step {

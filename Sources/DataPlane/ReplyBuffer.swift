@@ -19,7 +19,7 @@ public struct Splice {
     }
 }
 
-/// The replies to one connection in one turn of the event loop, in order.
+/// The replies to one connection in one event loop iteration, in order.
 ///
 /// Small values are copied into ``bytes``. Values of ``spliceBytes`` or more are pinned in storage
 /// and recorded as a ``Splice`` instead. The sender must interleave bytes and splices in order, and

@@ -13,7 +13,8 @@ extension ShardInstance {
     ///   - key: The key.
     ///   - hash: The hash of `key`.
     ///   - value: The value, or an empty span if the request has none.
-    ///   - now: The time at the start of the turn, and the key's lowest valid version.
+    ///   - now: The time at the start of the event loop iteration, and the key's lowest valid
+    ///     version.
     ///   - reply: Receives the response.
     /// - Returns: The outcome of the command.
     public mutating func execute(

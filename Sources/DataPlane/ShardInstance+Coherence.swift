@@ -41,8 +41,8 @@ extension ShardInstance {
 
     /// Returns true if a command must wait until all copies of its key are invalidated.
     ///
-    /// A command whose condition fails changes nothing and is answered immediately. So is a command
-    /// that only extends the time to live, because a copy that expires early is harmless. A
+    /// A command does not wait if its condition fails, because it changes nothing. Nor does it wait
+    /// if it only extends the time to live, because a copy that expires early is harmless. A
     /// deletion always waits: copies can outlive an evicted item, and a client that got NOT_FOUND
     /// must not read such a copy afterwards.
     public mutating func mustWait(
@@ -121,7 +121,7 @@ extension ShardInstance {
     ///   - lease: The number of the read lease from the key's owner.
     ///   - session: The session of that lease.
     ///   - isOfArc: True if the key is copied because its arc is replicated.
-    ///   - now: The time of the current turn.
+    ///   - now: The time of the current event loop iteration.
     /// - Returns: The request to send to the owner, or nil if the key was requested recently or
     ///   there is no space for another copy.
     public mutating func beginFetch(
@@ -143,7 +143,7 @@ extension ShardInstance {
     ///   - wasGiven: True if the session belongs to this process
     ///     (``ReadLeaseTable/wereGiven(_:by:)``). A node cannot acknowledge on behalf of its
     ///     previous process.
-    ///   - now: The time of the current turn.
+    ///   - now: The time of the current event loop iteration.
     /// - Returns: The acknowledgement, or nil if the owner must wait for the session to expire.
     public mutating func invalidateCopy(
         _ request: CoherenceMessage.Invalidation, wasGiven: Bool, at now: Instant
@@ -158,7 +158,7 @@ extension ShardInstance {
     /// - Parameters:
     ///   - copy: The reply.
     ///   - hash: The key's hash.
-    ///   - now: The time of the current turn.
+    ///   - now: The time of the current event loop iteration.
     public mutating func storeCopy(
         _ copy: CoherenceMessage.Copy, _ hash: KeyHash, at now: ClockReading
     ) {
@@ -175,14 +175,14 @@ extension ShardInstance {
         attributes.flags = item.flags
         if item.hasBinaryKey { attributes.state = .binaryKey }
         if let left = item.nanosecondsLeft {
-            // Count the time to live from when the fetch was sent. Subtract the possible clock
-            // drift over the copy's lifetime, which can slightly exceed its age limit.
+            // Count the time to live from when the fetch was sent. Allow for 1% clock drift over
+            // the copy's lifetime, which can be slightly longer than its age limit.
             let margin = min(left, RemoteCopies.ageNanoseconds * 11 / 10) / 100
             let (end, isBeyond) = asked.nanoseconds.addingReportingOverflow(left - margin)
             attributes.expiry = Expiry(notAfter: Instant(nanoseconds: isBeyond ? .max : end))
         }
-        // Record the change: the copy may be evicted before recovery finds an older item that the
-        // previous process left for this key.
+        // Mark the key as changed. Otherwise, if this copy is evicted, recovery could restore an
+        // older item that the previous process left for the key.
         store.noteChange(hash)
         do {
             try store.put(
@@ -199,8 +199,8 @@ extension ShardInstance {
         }
     }
 
-    /// Returns the version and CAS to store a copy with, or nil if a flush in a later epoch has
-    /// invalidated the copy.
+    /// Returns the attributes to store a copy with, or nil if a later epoch's flush has invalidated
+    /// it.
     ///
     /// Within an epoch, owner and holder use independent counters, so their versions are not
     /// comparable. If a local flush would cover the copy, it gets the highest version of its epoch,

@@ -3,8 +3,9 @@ import Primitives
 import Storage
 
 extension ShardInstance {
-    /// Ends the fill lease of a key whose item has changed, because the key was filled or the value
-    /// being fetched is now stale.
+    /// Ends the fill lease of a key whose item has changed.
+    ///
+    /// Either the key has been filled, or the value being fetched is now stale.
     @inline(never)
     mutating func reviewFill(_ key: RawSpan, _ hash: KeyHash, _ now: Moment) {
         guard let token = fills.token(of: hash) else { return }

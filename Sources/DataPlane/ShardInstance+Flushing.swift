@@ -1,8 +1,9 @@
 // Prefix flushes, both on a standalone node and in a cluster, where the Raft log orders them.
 //
-// When a shard learns of a flush, it mints a version and invalidates the matching items below it.
-// Versions from other nodes are not comparable with that bound, so data from another node carries
-// the newest flush its sender knew of. No stored version is ever above the shard's own counter.
+// When a shard learns of a flush, it issues a new version and invalidates the matching items with
+// lower versions. Versions from other nodes are not comparable with that bound, so data from
+// another node carries the number of the newest flush that its sender knew of. No stored version is
+// ever above the shard's own counter.
 import Coherence
 public import Primitives
 import Storage
@@ -14,14 +15,16 @@ struct LearntFlushes {
 
     /// The number of the newest flush that the shard knows of.
     private(set) var newest: UInt64 = 0
-    /// The newest flush that the cluster still listed when the shard learned of it, which other
-    /// nodes may not know of yet.
+    /// The newest flush that some other nodes may not know of yet.
+    ///
+    /// The cluster still listed this flush when the shard learned of it.
     private(set) var latest: UInt64 = 0
     /// See ``ClusterFlushes/gaps``.
     var gaps: UInt64 = 0
     /// All flushes up to this number have been swept.
     private var swept: UInt64 = 0
-    /// Pending sweeps: flushes up to `number` are swept once all items below `minVersion` are.
+    /// The pending sweeps, each of which completes the flushes up to `number` once it has removed
+    /// the flushed items below `minVersion`.
     private var unswept: [(minVersion: Version, number: UInt64)] = []
 
     /// Starts with the flushes up to `known`, which the previous process had applied.
@@ -33,7 +36,7 @@ struct LearntFlushes {
         unswept.append((minVersion, newest))
     }
 
-    /// Returns the number up to which all flushes have been swept.
+    /// Returns the highest flush number for which this and all earlier flushes have been swept.
     ///
     /// The store has removed all flushed items below `minVersion`; nil means that nothing is left
     /// to sweep.
@@ -96,18 +99,19 @@ extension ShardInstance {
         mutating get { flushes.newest }
     }
 
-    /// The number of the newest prefix flush up to which all flushed items have been removed.
+    /// The number of the newest prefix flush whose items, and those of all earlier flushes, are
+    /// removed.
     public var sweptFlush: UInt64 {
         mutating get {
             flushes.sweptNumber(below: store.hasUnsweptFlushes ? store.sweptVersion : nil)
         }
     }
 
-    /// Gives an item from another node a version that is consistent with this shard's flushes, or
-    /// returns nil if the item is invalid.
+    /// Adjusts the version of an item from another node to this shard's flushes; nil if it is
+    /// invalid.
     ///
-    /// A version from another shard may be below the bound of a flush that preceded the item, or
-    /// above the versions that this shard mints. Clients still see the item's original CAS.
+    /// Without this, an item could fall below the bound of a flush that is older than the item, or
+    /// be above the versions that this shard issues. Clients still see the item's original CAS.
     ///
     /// - Parameters:
     ///   - attributes: The item's attributes on the source.

@@ -69,7 +69,8 @@ extension ShardInstance {
         into writer: inout ByteWriter
     ) -> HandOffSource.Step {
         guard let place = place(of: id) else { return .idle }
-        // A target without flush support must keep nothing: its items may have been flushed since.
+        // If the target does not support flushes, it must keep none of its old items, because they
+        // may have been flushed while it was away.
         let changes = tellsFlushes || flushes.newest == 0 ? changes : ChangeMemory()
         return handOffs[place].compose(
             &store, &fills, changes, isShort: isShort,
@@ -163,8 +164,8 @@ extension ShardInstance {
 
     /// Returns true once the shard has purged its old items in the arcs and the source may send.
     ///
-    /// The shard must also mint versions in the hand-off's epoch. Otherwise a received item that
-    /// gets a new version could fall below a lowest valid version that was just raised.
+    /// The shard must also have adopted the hand-off's epoch. Otherwise it could give a received
+    /// item a version below the arc's new lowest valid version.
     public mutating func isReadyToReceive(_ id: UInt64) -> Bool {
         epoch >= id && sink.map { $0.id == id && $0.isPurged } ?? false
     }
@@ -268,18 +269,19 @@ extension ShardInstance {
         cleanings.append(Purge(arcs, below: Version(epoch: epoch + 1, counter: 0)))
     }
 
-    /// True until the shard has purged its old items in the incoming arcs, including while it waits
-    /// to learn which items it may keep.
+    /// True until the shard has purged its old items in the incoming arcs.
+    ///
+    /// This includes the time spent waiting to learn which items it may keep.
     public var awaitsPurge: Bool {
         mutating get { sink.map { !$0.isPurged } ?? false }
     }
 
     /// Runs one step of a pending purge, and returns false if there is nothing to do.
     public mutating func stepPurge(at now: Instant) -> Bool {
-        // Wait until the previous process's items are recovered, or they could not be kept.
+        // Wait until the previous process's items are recovered, so that the purge can keep them.
         if store.isReopening { return false }
-        // Kept items get the version at which their arc was lost. Wait until the shard mints higher
-        // versions, or a later flush would not invalidate them.
+        // Kept items get the version at which this node lost their arc. Wait until the shard issues
+        // higher versions, so that a later flush invalidates these items too.
         if let purge = sink?.purge, !purge.isDone, purge.keptEpoch <= epoch {
             sink?.purge?.step(&store, at: now)
             if let done = sink?.purge, done.isDone { keptItems &+= UInt64(done.keptCount) }

@@ -120,7 +120,7 @@ extension ShardInstance {
                 if !command.meta.has("u") { store.noteRead(stub, at: now.instant) }
                 noteWin(subject.attributes, command, hash, now)
             } catch {
-                // A win cannot be granted without a stub to record it.
+                // Without a stub there is nowhere to record the fill lease, so none is granted.
                 reply.bytes.truncate(to: start)
                 metaGetMiss(command, line, key, &reply)
                 return .miss
@@ -130,7 +130,7 @@ extension ShardInstance {
         return subject.result
     }
 
-    /// Clears the win of an ended lease if this client is eligible to win instead.
+    /// Clears an item's won state if its fill lease has ended and this client may win a new one.
     ///
     /// The item gets a new CAS, so a late fill from the previous winner is rejected.
     private mutating func forgetWinner(

@@ -6,8 +6,9 @@ import Storage
 extension ShardInstance {
     /// The minimum remaining time to live of a copy that is published, in nanoseconds.
     ///
-    /// Shorter-lived copies are not worth publishing. This also excludes the short loans that an
-    /// owner makes while it waits for an unresponsive holder, which only the node itself may serve.
+    /// Shorter-lived copies are not worth publishing. The limit also excludes the short-lived
+    /// copies that an owner lends while it waits for an unresponsive holder. Only the node itself
+    /// may serve those.
     static let leastShownNanoseconds: Int64 = 1_000_000_000
 
     /// Publishes this shard's copy of a key in a region, unless it is already there.
@@ -19,7 +20,7 @@ extension ShardInstance {
     ///   - session: The session in which the copy was fetched.
     ///   - cell: The cell of that session's lease.
     ///   - part: The part of the region that the key belongs to.
-    ///   - now: The time of the current turn.
+    ///   - now: The time of the current event loop iteration.
     ///   - distance: How far the region's clock is ahead of the shard's, in nanoseconds.
     public mutating func publishCopy(
         _ key: RawSpan, _ hash: KeyHash, session: UInt64, cell: Int, in part: inout RegionPart,

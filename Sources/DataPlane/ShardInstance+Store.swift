@@ -142,7 +142,7 @@ extension ShardInstance {
     private mutating func admits(
         _ token: UInt64, _ key: RawSpan, _ hash: KeyHash, _ now: Moment
     ) -> Bool {
-        // A write without a token clears the item's token, so `fences` must be checked as well.
+        // Check `fences` too, because a write without a token clears the token on the item.
         let own =
             store.find(key, hash: hash, at: now.instant, notBefore: now.notBefore).map {
                 store.attributes(of: $0).fence

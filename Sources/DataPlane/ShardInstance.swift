@@ -55,8 +55,9 @@ public struct ShardInstance: ~Copyable {
     /// Keys that were written with an expiry time in the past.
     var expiredWrites = ExpiredWrites()
 
-    /// True while arcs are being sent to other nodes or the previous process's items are being
-    /// recovered, both of which require recording changed keys.
+    /// True while the shard must record changed keys for a hand-off or for crash recovery.
+    ///
+    /// That is, while it sends arcs to another node or loads the previous process's items.
     public internal(set) var isHandingOff = false
 
     /// The outgoing hand-offs.
@@ -87,10 +88,10 @@ public struct ShardInstance: ~Copyable {
     /// True if writes with an outdated fencing token are rejected; only tests turn this off.
     public var checksFences = true
 
-    /// The ownership epoch of minted versions.
+    /// The ownership epoch of the versions that the shard issues.
     public private(set) var epoch: UInt64
 
-    /// The counter part of the last minted version.
+    /// The counter part of the last version issued.
     public internal(set) var counter: UInt64
 
     /// A buffer for formatting the results of the arithmetic commands.
@@ -116,7 +117,7 @@ public struct ShardInstance: ~Copyable {
     /// (``adopt(epoch:)``).
     public var needsEpoch: Bool { counter >= Version.counterLimit }
 
-    /// Mints versions in `epoch` from now on.
+    /// Issues versions in `epoch` from now on.
     ///
     /// - Parameters:
     ///   - epoch: The new epoch.
@@ -143,7 +144,8 @@ public struct ShardInstance: ~Copyable {
     ///   - key: The key, already decoded if it was sent in base64.
     ///   - hash: The hash of `key`.
     ///   - value: The data block without its line ending, or an empty span if there is none.
-    ///   - now: The time at the start of the turn, and the key's lowest valid version.
+    ///   - now: The time at the start of the event loop iteration, and the key's lowest valid
+    ///     version.
     ///   - reply: Receives the reply.
     /// - Returns: The outcome, so that the caller does not have to parse the reply.
     @discardableResult

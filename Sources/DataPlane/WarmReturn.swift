@@ -10,7 +10,7 @@ public struct KeptItems: Sendable {
     fileprivate let groups: [WarmReturn.Group]
     fileprivate let changed: KeyFilter
 
-    /// The highest epoch among the versions that kept items get.
+    /// The highest epoch among the new versions of the kept items.
     var latestEpoch: UInt64 {
         groups.map { $0.bound.value >> Version.counterBits }.max() ?? 0
     }
@@ -26,8 +26,9 @@ public struct KeptItems: Sendable {
     }
 }
 
-/// Determines which items the target of a hand-off may keep, by asking each of the source's shards
-/// which keys changed while the target was away.
+/// Determines which of its old items the target of a hand-off may keep.
+///
+/// It asks each of the source's shards which keys changed while the target was away.
 public struct WarmReturn: Sendable {
     fileprivate struct Group: Sendable {
         let arcs: ArcSet

@@ -1,5 +1,5 @@
-// Decides which arcs get replicas: arcs that receive more than their share of reads, spread over
-// many keys of which none is hot enough to be copied individually.
+// Decides which arcs get replicas. An arc qualifies if it receives more than its share of reads,
+// but none of its keys is hot enough to be copied individually.
 
 /// The thresholds used by ``ArcPolicy``.
 public struct ArcSettings: Equatable, Sendable {
@@ -21,8 +21,9 @@ public struct ArcSettings: Equatable, Sendable {
     public var demoteShare = 0.4
     /// The time for which an arc must stay cool before it loses its replicas, in nanoseconds.
     public var coolNanoseconds: Int64 = 10_000_000_000
-    /// The minimum time for which an arc keeps its replicas, in nanoseconds; it doubles each time
-    /// the arc flaps.
+    /// The minimum time for which an arc keeps its replicas, in nanoseconds.
+    ///
+    /// It doubles each time the arc flaps.
     public var residencyNanoseconds: Int64 = 30_000_000_000
     /// An arc flaps if it is replicated again within this many nanoseconds of losing its replicas.
     public var flapNanoseconds: Int64 = 120_000_000_000
@@ -33,14 +34,15 @@ public struct ArcSettings: Equatable, Sendable {
     /// If one key causes more than this fraction of an arc's excess heat, that key is copied
     /// instead of the arc.
     public var keyShareLimit = 0.5
-    /// Replicas count as useless if they answer less than this fraction of an arc's reads, which
-    /// happens when more keys are read than they can hold.
+    /// Replicas count as useless if they answer less than this fraction of an arc's reads.
+    ///
+    /// That happens when clients read more keys than the replicas can hold.
     public var copiedShare = 0.1
-    /// The time for which an arc whose replicas were useless is barred from replication, in
-    /// nanoseconds.
+    /// The time in nanoseconds for which an arc gets no replicas after they have proved useless.
     public var banNanoseconds: Int64 = 600_000_000_000
-    /// The minimum time between a node's decisions, in nanoseconds, since each decision creates a
-    /// new table for all nodes.
+    /// The minimum time between a node's decisions, in nanoseconds.
+    ///
+    /// Each decision creates a new routing table for all nodes.
     public var pauseNanoseconds: Int64 = 2_000_000_000
     /// The maximum number of replicated arcs per owner.
     public var arcLimit = 16
@@ -61,7 +63,7 @@ public struct ArcLoad<Mark: Hashable & Sendable>: Sendable {
     public var writes: Double
     /// The arc's share of all keys, 0 through 1.
     public var keyShare: Double
-    /// Operations per second on those of the arc's keys that are already copied individually.
+    /// Operations per second on the keys in the arc that are already copied individually.
     public var copiedOperations: Double
     /// Operations per second on the arc's busiest key that is not copied individually.
     public var largestKey: Double
@@ -175,8 +177,9 @@ public struct ArcPolicy<Mark: Hashable & Sendable>: Sendable {
         return decision
     }
 
-    /// Returns the arc's heat above its share of the keys, not counting operations on keys that are
-    /// copied individually.
+    /// Returns the amount by which an arc's heat exceeds its fair share.
+    ///
+    /// Operations on keys that are copied individually do not count.
     private func excess(_ arc: ArcLoad<Mark>, _ nodes: Int, _ perOperation: Double) -> Double {
         let operations = arc.reads + arc.writes - arc.copiedOperations
         return operations * perOperation - arc.keyShare * Double(nodes)

@@ -24,8 +24,9 @@ public struct HotKeyDetector: ~Copyable, Sendable {
     public static let listCapacity = 512
     /// The minimum share of the samples that a key needs to enter the list.
     public static let admissionShare = 0.0005
-    /// The minimum number of samples in a sub-window that a key needs to enter the list, so that no
-    /// key becomes hot by chance.
+    /// The minimum number of samples in a sub-window that a key needs to enter the list.
+    ///
+    /// This keeps a key from becoming hot by chance.
     public static let leastSamples = 4.0
     /// The target number of samples per second for each loop.
     ///
@@ -81,8 +82,8 @@ public struct HotKeyDetector: ~Copyable, Sendable {
         tableEpoch = epoch
     }
 
-    /// True if the sub-window should end now, because the load has risen so much that sampling at
-    /// the current rate is too expensive.
+    /// True if the sub-window should end early, because a rise in load has made sampling too
+    /// expensive.
     public var isFull: Bool { samples >= Self.sampleLimit }
 
     /// Returns true if this request should be sampled, in which case the caller must call

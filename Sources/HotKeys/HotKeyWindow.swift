@@ -73,12 +73,12 @@ public struct HotKeyWindow: Sendable {
 
     /// The number of sub-windows in a window.
     public static let subWindows = 4
-    /// The minimum share of the traffic for a key to be shown; below it, the key may have been
-    /// listed by chance.
+    /// The minimum share of the traffic for a key to be shown.
+    ///
+    /// A key with a smaller share may have been sampled by chance.
     public static let shownShare = 0.0005
 
-    /// The time for which a loop's last report is reused while its next report is late, in
-    /// nanoseconds.
+    /// An event loop's last report stands in for a late one for up to this many nanoseconds.
     private static let silenceNanoseconds: Int64 = 400_000_000
 
     private var closed: [SubWindow] = []

@@ -6,8 +6,9 @@ public struct PrefixRules: Equatable, Sendable {
     public enum Policy: String, CaseIterable, Sendable {
         /// Never copy the key, however hot it is.
         case never
-        /// Copy the key as soon as it is a top key with the minimum rate, regardless of its share
-        /// of the traffic, unless it is written too often.
+        /// Copy any top key that reaches the minimum rate, however small its share of the traffic.
+        ///
+        /// A key that is written too often is still not copied.
         case always
         /// Copy the key if it is hot, as if there were no rule.
         case auto

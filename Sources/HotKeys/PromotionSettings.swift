@@ -14,7 +14,7 @@ public struct PromotionSettings: Equatable, Sendable {
     ///
     /// A minimum rate is needed because in an idle cluster every key has a large share of the load.
     public var promoteOperationsPerSecond = 200.0
-    /// The value bytes per second that qualify a key even if it is below
+    /// A key with this many value bytes per second can be hot even if it is below
     /// ``promoteOperationsPerSecond``.
     public var promoteBytesPerSecond = 2_000_000.0
     /// The heat at which a key is promoted after a single sub-window.
@@ -25,8 +25,9 @@ public struct PromotionSettings: Equatable, Sendable {
     public var coolNanoseconds: Int64 = 10_000_000_000
     /// The minimum time for which a promoted key stays hot, in nanoseconds.
     public var residencyNanoseconds: Int64 = 10_000_000_000
-    /// A key that is promoted within this many nanoseconds of its demotion is flapping, which
-    /// doubles its minimum time as a hot key.
+    /// A key is flapping if it is promoted within this many nanoseconds of its demotion.
+    ///
+    /// Flapping doubles the key's minimum time as a hot key.
     public var flapNanoseconds: Int64 = 60_000_000_000
     /// The upper limit for the doubled `residencyNanoseconds`.
     public var longestResidencyNanoseconds: Int64 = 160_000_000_000
@@ -35,8 +36,9 @@ public struct PromotionSettings: Equatable, Sendable {
     /// The reads per second that justify one copy; each read served from a copy saves a hop to the
     /// owner.
     public var readsPerCopy = 50.0
-    /// The reads per write that justify one copy; for every copy, a write costs an invalidation, an
-    /// acknowledgement and a new fetch.
+    /// The number of reads per write that justify one copy.
+    ///
+    /// Each copy adds an invalidation, an acknowledgement and a new fetch to every write.
     public var readsPerWrite = 4.0
     /// The maximum number of tracked keys; beyond it, the coldest keys are evicted.
     public var trackedKeys = 512

@@ -80,8 +80,9 @@ public struct TopKeys: ~Copyable, Sendable {
         entries[index].counts.add(sample)
     }
 
-    /// Adds a key that the sketch has seen `count` times in this sub-window, or returns false if
-    /// the list is full of more frequent keys.
+    /// Adds a key that the sketch has seen `count` times in this sub-window.
+    ///
+    /// Returns false if the list is full of more frequent keys.
     ///
     /// - Complexity: O(n) if the list is full.
     mutating func admit(

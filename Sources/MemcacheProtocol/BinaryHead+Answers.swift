@@ -22,8 +22,9 @@ extension BinaryHead {
         appendStatistic(RawSpan(), RawSpan(), to: &writer)
     }
 
-    /// Answers a request for a key that this node owns but may not serve now: a read gets a miss,
-    /// and a write gets a temporary failure.
+    /// Answers a request for a key that this node owns but must not serve at the moment.
+    ///
+    /// A read gets a miss, and a write gets a temporary failure.
     public func appendWithheld(_ key: RawSpan, isChange: Bool, to writer: inout ByteWriter) {
         guard isChange else { return appendMiss(key: key, to: &writer) }
         appendError(.temporaryFailure, text: "no serve lease", to: &writer)

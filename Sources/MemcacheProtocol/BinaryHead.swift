@@ -38,8 +38,9 @@ public struct BinaryHead: Equatable, Sendable {
     @inlinable
     public var repeatsKey: Bool { opcode == .getWithKey || opcode == .getAndTouchWithKey }
 
-    /// The status for a write whose condition was not met; as in memcached, it shows whether the
-    /// item exists.
+    /// The status for a write whose condition was not met.
+    ///
+    /// As in memcached, the status shows whether the item exists.
     public var statusOfNotStored: BinaryStatus {
         switch opcode {
         case .add: .exists

@@ -62,8 +62,7 @@ public enum BinaryOpcode: UInt8, Equatable, Sendable, CaseIterable {
         }
     }
 
-    /// The equivalent classic command, which this command is counted as in the statistics, or nil
-    /// if there is none.
+    /// The classic command under which statistics count this command, or nil if there is none.
     public var verb: Verb? {
         switch nonQuiet {
         case .get, .getWithKey: .gets

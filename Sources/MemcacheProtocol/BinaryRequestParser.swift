@@ -26,7 +26,7 @@ public struct BinaryRequestParser: Sendable {
     static let bodyBytes = 1 << 30
     /// The maximum length of a SASL mechanism name.
     static let mechanismBytes = 32
-    /// The expiry time with which `incr` and `decr` request that a missing item not be created.
+    /// The special expiry time that tells `incr` and `decr` not to create a missing item.
     static let createsNothing = UInt32.max
 
     /// The meta flag for ``MetaArguments/ignoresStubs``.
@@ -85,8 +85,9 @@ public struct BinaryRequestParser: Sendable {
         }
     }
 
-    /// The fast path for single-key reads, which are nearly all requests; returns nil for any other
-    /// request or if the lengths are invalid.
+    /// Parses a single-key read, the most common request, on a fast path.
+    ///
+    /// Returns nil for any other request, or if the lengths are invalid.
     @inline(__always)
     private func parseRead(
         _ header: BinaryHeader, _ start: Int, _ count: Int, _ command: inout Command,
@@ -112,8 +113,9 @@ public struct BinaryRequestParser: Sendable {
 
     // MARK: Validating a header
 
-    /// Returns the error status for an invalid header and how the connection should proceed, or nil
-    /// if the header is valid.
+    /// Validates a header, and returns nil if it is valid.
+    ///
+    /// Otherwise the result is the error status and how the connection should proceed.
     @inline(__always)
     private func validate(
         _ header: BinaryHeader, _ head: BinaryHead

@@ -152,10 +152,10 @@ public struct MetaArguments: Equatable, Sendable {
     @inlinable
     public var keyIsBase64: Bool { has("b") }
 
-    /// True if the command treats a stub as a missing item and never takes the right to refresh a
-    /// stale item, as classic commands do (`B`).
+    /// True if the command handles leases as classic commands do (`B`).
     ///
-    /// This flag marks meta commands that were converted from the binary protocol.
+    /// It treats a stub as a missing item and never wins the right to refresh a stale item. The
+    /// flag marks meta commands that were converted from the binary protocol.
     @inlinable
     public var ignoresStubs: Bool { has("B") }
 

@@ -8,8 +8,9 @@ public struct ProtocolLimits: Equatable, Sendable {
     /// The maximum time for which a client may wait for a lock, in milliseconds.
     public static let lockWaitMilliseconds: UInt64 = 3_600_000
 
-    /// The maximum length of a non-retrieval line, excluding its line feed; a longer line closes
-    /// the connection, as in memcached.
+    /// The maximum length of a line other than a retrieval, excluding its line feed.
+    ///
+    /// A longer line closes the connection, as in memcached.
     public static let lineBytes = 2_048
 
     /// The number of bytes of a retrieval line that are parsed at a time; a longer line is parsed
@@ -29,8 +30,9 @@ public struct ProtocolLimits: Equatable, Sendable {
     /// encode.
     public static let decodedKeyBytes = 186
 
-    /// The maximum length of a base64 key sent by another node; the binary protocol allows keys of
-    /// ``keyBytes`` arbitrary bytes.
+    /// The maximum length of a base64 key sent by another node.
+    ///
+    /// The binary protocol allows ``keyBytes`` arbitrary bytes, which are longer once encoded.
     public static let longKeyBytes = (keyBytes + 2) / 3 * 4
 
     /// The maximum length of an opaque token, including its letter `O`.
@@ -43,8 +45,9 @@ public struct ProtocolLimits: Equatable, Sendable {
     /// The maximum number of words of a meta line: the verb, the key and at most 18 more.
     public static let metaWords = 20
 
-    /// The maximum declared length of a data block, since memcached adds 2 for the line ending in a
-    /// signed 32-bit integer.
+    /// The maximum declared length of a data block.
+    ///
+    /// memcached adds 2 for the line ending, and the sum must fit in a signed 32-bit integer.
     public static let declaredValueBytes = Int(Int32.max) - 2
 
     /// The maximum size of a value that can be stored (`-I`); the data block of a larger one is

@@ -21,7 +21,7 @@ public struct RefusedRequest {
 
     /// True if the request asks for the list of SASL mechanisms.
     ///
-    /// Clients try to log in whatever the response is, and report an error only when the login
+    /// Clients go on to log in regardless of the response, and report an error only if the login
     /// fails.
     public var asksForMechanisms: Bool {
         isWhole && header.code == BinaryOpcode.listMechanisms.rawValue && header.bodyCount == 0

@@ -155,8 +155,9 @@ struct MetaFlagReader {
         self.isOfNode = isOfNode
     }
 
-    /// Reads all flags after the cursor of `line`, which is `wordsBefore` words into the line, and
-    /// returns the error if there is one.
+    /// Reads the remaining flags of `line`, and returns the error if there is one.
+    ///
+    /// `wordsBefore` is the number of words before the line's cursor.
     mutating func read(
         _ line: inout LineReader, wordsBefore: Int
     ) -> ProtocolError.Reason? {
@@ -183,8 +184,9 @@ struct MetaFlagReader {
         }
     }
 
-    /// Returns true if a flag starts with something other than a letter or a digit; memcached
-    /// rejects such a line before reading any flags.
+    /// Returns true if a flag starts with something other than a letter or a digit.
+    ///
+    /// memcached rejects such a line before reading any flags.
     @inline(never)
     static func hasStrayWord(_ line: LineReader, wordsBefore: Int) -> Bool {
         var rest = line

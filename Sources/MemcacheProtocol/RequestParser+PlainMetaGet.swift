@@ -9,8 +9,10 @@ extension RequestParser {
         | MetaArguments.bit(0x73) | MetaArguments.bit(0x74) | MetaArguments.bit(0x75)  // s t u
         | MetaArguments.bit(0x76)  // v
 
-    /// Parses `mg <key>` with only `plainFlags`; for any other line, returns false without changing
-    /// anything so that the general parser can handle it.
+    /// Parses `mg <key>` if all its flags are in `plainFlags`.
+    ///
+    /// For any other line, this changes nothing and returns false, so the general parser takes
+    /// over.
     @inline(__always)
     func plainMetaGet(
         _ base: UnsafeRawPointer, _ start: Int, _ count: Int, _ command: inout Command

@@ -165,8 +165,9 @@ struct RetrievalLine {
         offset &+ 1 == limit && ByteScan.byte(base, offset) == ByteScan.carriageReturn
     }
 
-    /// Handles input that ends before the line does, by asking for more bytes or, if the window is
-    /// full, returning the keys so far.
+    /// Handles an incomplete line by asking for more bytes.
+    ///
+    /// If the parsing window is full, this returns the keys read so far instead.
     @inline(never)
     private func ranOut(
         _ verb: Verb, _ exptime: Int64, first: Range<Int>, keyStart: Int, keyEnd: Int,

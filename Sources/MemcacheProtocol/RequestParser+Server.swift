@@ -134,12 +134,12 @@ extension RequestParser {
     /// memcached treats a line shorter than this, including its line ending, as incomplete.
     private static let shortestLine = 4
 
-    /// Handles an unknown first word, which may be a client's mistake, an HTTP request that a
-    /// malicious page made a browser send, or a PROXY protocol header.
+    /// Handles a line whose first word is not a known command.
     ///
-    /// In the last two cases the connection is closed, because every later reply would be matched
-    /// to the wrong request. Version 1 of the PROXY header starts with `PROXY`, and version 2
-    /// contains the line `QUIT`.
+    /// The line may be a client's mistake, an HTTP request that a malicious page made a browser
+    /// send, or a PROXY protocol header. In the last two cases the connection is closed, because
+    /// every later reply would be matched to the wrong request. Version 1 of the PROXY header
+    /// starts with `PROXY`, and version 2 contains the line `QUIT`.
     private func unknown(
         _ word: Range<Int>, _ line: LineReader, _ command: inout Command
     ) -> ProtocolError {

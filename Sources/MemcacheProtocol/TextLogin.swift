@@ -8,8 +8,9 @@ public enum TextLogin {
     case incomplete(neededBytes: Int)
     /// The line is too long, so the connection is closed without a reply.
     case noLine
-    /// The next `byteCount` bytes are rejected with this reply; `closes` is true if what follows
-    /// could be mistaken for a command.
+    /// The next `byteCount` bytes are rejected with this reply.
+    ///
+    /// `closes` is true if the bytes after them could be mistaken for a command.
     case refused(StaticString, byteCount: Int, closes: Bool = false, stranger: ProtocolError? = nil)
     /// A user name and a password.
     case credentials([UInt8], [UInt8], byteCount: Int)

@@ -78,8 +78,9 @@ package struct AddressRange: Sendable {
         guard makeUsable(bytes) else { throw .cannotReserveMemory(bytes: bytes) }
     }
 
-    /// Makes the first `bytes` usable, plus `ahead` more if possible, and returns false if the
-    /// system is out of memory.
+    /// Makes the first `bytes` usable, and returns false if the system is out of memory.
+    ///
+    /// If possible, `ahead` more bytes are made usable too.
     package mutating func makeUsable(_ bytes: Int, ahead: Int = 0) -> Bool {
         guard bytes > usableBytes else { return true }
         guard bytes <= byteCount else { return false }

@@ -1,4 +1,4 @@
-// Tells a memory file from a copy of it.
+// Distinguishes a memory file from a copy of it.
 //
 // A copy made while the node runs is inconsistent and lacks later writes, so it must not be used
 // after a crash. Its contents look like the original's, and copying it back over the original keeps
@@ -20,7 +20,8 @@ enum CopyMark {
     /// The distance from the end of the file, which keeps the mark out of the last huge page.
     private static let gapBytes = 2 * AddressRange.hugePageBytes
 
-    /// Places the mark on a file of `length` bytes; the file's block count shows if it was there.
+    /// Places the mark on a file of `length` bytes, and uses the block count to detect an existing
+    /// mark.
     static func place(on descriptor: Int32, after length: Int) -> Outcome {
         var (before, after) = (stat(), stat())
         guard fstat(descriptor, &before) == 0 else { return .unsupported }

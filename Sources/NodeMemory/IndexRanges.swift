@@ -34,8 +34,9 @@ package final class IndexRanges: Sendable {
 
     /// The minimum number of bytes committed at a time.
     private static let stepBytes = 1 << 20
-    /// An index is extended when it has less free space than this; it reports its growth to the
-    /// pool every 64 KiB.
+    /// An index's memory is extended once it has less free space than this.
+    ///
+    /// An index reports its growth to the pool every 64 KiB.
     private static let leastRoomBytes = stepBytes / 2
 
     /// The memory of each shard.

@@ -88,7 +88,7 @@ package final class MemoryFile: Sendable {
     package static func open(
         _ settings: MemorySettings, _ manager: ServiceManager?, _ logger: Logger
     ) throws(NodeError) -> MemoryFile? {
-        // The lock comes first: a previous process that is still stopping has yet to save.
+        // Take the lock first, because the previous process may still be saving its items.
         var lock: SaveLock?
         if let path = settings.saveFile {
             lock = try SaveLock.acquire(for: path, stopSeconds: settings.stopSeconds, logger)
@@ -319,7 +319,7 @@ package final class MemoryFile: Sendable {
         return kiln_allocate(descriptor, shape.segments + offset, count) == 0
     }
 
-    /// The space that segments and their infos can have: what they take now plus what is free.
+    /// The space available for segments and their infos: their current size plus the free space.
     ///
     /// It is nil without a file, or if the file system has no size limit.
     var capacityBytes: Int? {

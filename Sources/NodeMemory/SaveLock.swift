@@ -37,7 +37,8 @@ package final class SaveLock: Sendable {
 
     private static let suffix = ".lock"
     private static let triesPerSecond = 100
-    /// The wait for a holder that is not stopping; it may have been signalled a moment ago.
+    /// The time to wait for a lock holder that is not stopping yet, but may have just been
+    /// signalled.
     private static let shortWaitSeconds = 2
 
     /// True if the previous holder ended without releasing the lock.
@@ -111,9 +112,10 @@ package final class SaveLock: Sendable {
         return (descriptor, isCurrent)
     }
 
-    /// Removes items that were saved while a process that later crashed held the lock.
+    /// Removes the saved items if they were written after a process that later crashed took the
+    /// lock.
     ///
-    /// Only an earlier release, which takes no lock, can have saved them.
+    /// Only an older release, which does not use the lock, can have written such a file.
     private static func discardIfOvertaken(_ savedPath: String, by holder: Record, _ log: Logger) {
         guard let saved = SavedFile.lastUse(savedPath), saved > holder.date else { return }
         log.warning("\(savedPath) is discarded: it was saved after another process had taken over")
@@ -141,7 +143,8 @@ package final class SaveLock: Sendable {
     func release() {
         let open = descriptor.exchange(-1, ordering: .relaxed)
         guard open >= 0 else { return }
-        // A lock file that came back after a power loss would make the saved items look stale.
+        // Sync the removal: a lock file that reappeared after a power loss would make the saved
+        // items look stale.
         if unlink(path) != 0 || !SavedFile.synchronizeFolder(of: path), errno != ENOENT {
             logger.warning("\(path) can't be removed (\(NodeError.text(errno))): delete it")
         }

@@ -39,7 +39,7 @@ package struct SavedFile {
     package static let entryBytes = SavedSegment.infoBytes + 8
     /// The number of segments that an index can address.
     static let mostSegments = 1 << 24
-    /// An upper bound on the header and records, far above what the most threads need.
+    /// An upper bound on the size of the header and records, ample for any number of threads.
     static let mostHeadBytes = 1 << 30
 
     package let headBytes: Int

@@ -6,7 +6,7 @@ package import Primitives
 package import Storage
 internal import Synchronization
 
-/// The items of a saved file, which is removed on opening because clients will make it stale.
+/// The items of a saved file, which is deleted when opened because later writes make it stale.
 ///
 /// A thread reads the segments, most read first, while the node serves. Each shard indexes its own
 /// segments as they arrive (``Arrival``).
@@ -155,7 +155,8 @@ package final class SavedItems: Sendable {
     /// Reads each segment straight into slots of the pool.
     private func copy(_ pool: SharedPool, _ infos: UInt) -> (Ending, bytes: Int) {
         forEachSegment { segment, read in
-            // The remaining segments were read less than those already loaded.
+            // Stop when memory is full. The remaining segments are colder than those already
+            // loaded.
             guard let (slot, start) = pool.acquireMemory(segment.slotCount, shard: segment.shard)
             else { return .memoryFull }
             guard read(start) else {

@@ -14,7 +14,7 @@ package final class SharedPool: Sendable {
         var pool: SegmentPool
         var segments: AddressRange
         var infos: AddressRange
-        /// The parts of the file that have already been tried as huge pages.
+        /// The parts of the file that the pool has already tried to convert to huge pages.
         var collapsed: Set<Int> = []
         /// The next huge page to consider.
         var nextPage = 0
@@ -22,7 +22,8 @@ package final class SharedPool: Sendable {
         var refusals = 0
         /// Decides when a shortage of space in the file system is logged.
         var shortage = SpaceShortage()
-        /// The reasons for discarding items that have been logged; every shard may report each.
+        /// The reasons for discarding items that are already logged, since several shards may
+        /// report each.
         var losses: Set<LoadingLoss> = []
 
         /// Makes the slots before `end` usable, and returns false if the system is out of memory.
@@ -91,7 +92,8 @@ package final class SharedPool: Sendable {
     /// Acquires adjacent slots for a shard and returns the first, or nil if there is no room.
     package func acquire(_ count: Int, shard: Int) -> UInt32? {
         change { state in
-            // After a failure the pool knows its capacity, and trades free slots for the new ones.
+            // Try twice. A failure lowers the pool's capacity, so the second attempt first releases
+            // the pages of free slots.
             for _ in 0..<2 {
                 guard let first = state.pool.acquire(count, shard: shard) else { return nil }
                 giveBackDropped(&state)
@@ -230,8 +232,9 @@ package final class SharedPool: Sendable {
     private static let pagesAtOnce = 4
     /// The number of candidates examined in one search for a huge page to create.
     private static let pagesPerSearch = 512
-    /// After this many failures in a row, the kernel is assumed to be older than Linux 6.1 or to
-    /// lack huge pages.
+    /// Attempts to create huge pages stop after this many failures in a row.
+    ///
+    /// The kernel is then assumed to lack huge pages or to be older than Linux 6.1.
     private static let mostRefusals = 16
 
     /// Collapses the next fully used part of the file into a huge page.
@@ -262,7 +265,8 @@ package final class SharedPool: Sendable {
         state.withLock { $0.refusals = isDone ? 0 : $0.refusals + 1 }
     }
 
-    /// Changes the pool, and frees the pages that it dropped before their slots can be reused.
+    /// Changes the pool, and then frees the pages of dropped slots before those slots can be
+    /// reused.
     private func change<R: Sendable>(_ body: (inout State) -> R) -> R {
         state.withLock { state in
             let result = body(&state)

@@ -39,8 +39,8 @@ package final class Mailbox<Message: Sendable>: Sendable {
     /// Signals the receiving thread while messages are waiting.
     package let wakeup: Wakeup
 
-    /// Creates a mailbox for a thread that polls the bell's descriptor or, if `isPolled` is false,
-    /// blocks in ``takeAll()``.
+    /// Creates a mailbox for a thread that polls the ``wakeup`` descriptor or, if `isPolled` is
+    /// false, blocks in ``takeAll()``.
     package init(isPolled: Bool = true) throws(NodeError) {
         wakeup = try Wakeup(isPolled: isPolled)
     }

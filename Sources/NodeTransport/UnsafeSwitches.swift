@@ -92,7 +92,7 @@ package struct UnsafeSwitches: OptionSet, Sendable {
     /// The first value of a shard's counter in each epoch.
     package var firstCounter: UInt64 { contains(.hasFewVersions) ? Version.counterLimit - 100 : 0 }
 
-    /// The shortest and longest ban from getting copies for a holder that delayed writes.
+    /// The shortest and longest time for which a holder that delayed writes gets no copies.
     package var bans: ClosedRange<Int64> {
         contains(.forgivesAtOnce) ? 200_000_000...400_000_000 : ReadSessions.usualBans
     }
@@ -114,7 +114,7 @@ package struct UnsafeSwitches: OptionSet, Sendable {
         return settings
     }
 
-    /// Returns the topology to use, without its lowest valid versions for `ignoresEpochs`.
+    /// Returns the topology to use; `ignoresEpochs` removes its lowest valid versions.
     package func topology(_ topology: Topology) -> Topology {
         guard contains(.ignoresEpochs) else { return topology }
         let records = topology.records.map {

@@ -30,7 +30,7 @@ public struct ClusterFlushes: Equatable, Sendable {
     public var flushes: [PrefixFlush]
     /// The number of the most recent flush, even if it is no longer remembered.
     public var newest: UInt64
-    /// The number of times this process may have missed flushes that have since been forgotten.
+    /// Counts the times that the cluster may have forgotten flushes before this process saw them.
     ///
     /// Each time this increases, any item in the shards may predate a missed flush.
     public var gaps: UInt64

@@ -70,7 +70,7 @@ extension ProtobufMessage {
 package struct ProtobufFields {
     private enum Step {
         case writing, beginning
-        /// The field with this key is decoded by whichever visit call passes its number.
+        /// This field is being decoded; the visit call with the same field number reads its value.
         case reading(ProtobufField)
         /// All fields have been decoded, so required fields can now be checked.
         case ending
@@ -101,8 +101,7 @@ package struct ProtobufFields {
     /// The number of bytes decoded so far, for error messages.
     package var offset: Int { reader.offset }
 
-    /// Advances to the next field to decode, or returns false once the end of the message has been
-    /// visited.
+    /// Advances to the next field to decode, or returns false if decoding has finished.
     fileprivate mutating func advance() throws(ProtobufError) -> Bool {
         if case .reading(let field) = step, !isTaken { try reader.skip(field) }
         if case .ending = step { return false }

@@ -100,7 +100,8 @@ extension ClusterRouter {
     /// Calls `read` to answer from a copy, unless that could overtake an earlier command on the
     /// connection.
     ///
-    /// If there is no copy, this requests one from the owner and calls `awaited`.
+    /// If there is no copy, this requests one from the owner, and calls `awaited` if a copy can be
+    /// fetched.
     ///
     /// - Returns: The route that the read must take instead, or nil if it was answered.
     @inlinable @inline(__always)
@@ -143,8 +144,8 @@ extension ClusterRouter {
         }
     }
 
-    /// Returns true if a command must wait because an earlier command on the same connection and
-    /// key is waiting.
+    /// Returns true if a command must wait behind an earlier command for the same connection and
+    /// key.
     ///
     /// Unordered reads from another node do not wait, because the waiting command may be from a
     /// different client.
@@ -155,8 +156,7 @@ extension ClusterRouter {
         return queue.pointee.deferred.contains { $0.hash == hash }
     }
 
-    /// Queues a deferred command, in the form a client would send it, in a shard whose lock is
-    /// held.
+    /// Adds a deferred command to a shard's queue; the caller must hold the shard's lock.
     ///
     /// - Returns: The result to pass to ``expect(_:_:isPart:of:behind:)`` after releasing the lock.
     public mutating func enqueue(
@@ -164,8 +164,8 @@ extension ClusterRouter {
         of connection: ConnectionNumber, in shard: inout ShardInstance
     ) -> Deferral {
         let request = request(of: connection)
-        // A forwarded multi-key read or unordered read never waits. Its reply omits the keys that
-        // would have to.
+        // Another node's multi-key reads and unordered reads never wait. Keys that are blocked are
+        // left out of the reply.
         if let request, isPart || request.isUnordered { return .skipped }
         let deadline = request?.deadline ?? Instant(nanoseconds: .max)
         return deferred.enqueue(text, key: key, hash, until: deadline, in: &shard)
@@ -186,8 +186,8 @@ extension ClusterRouter {
             {
                 return true
             }
-            // A link is shared by many clients, so let the sending node close the client's
-            // connection.
+            // Many clients share a link, so keep it open. The sending node closes its client's
+            // connection instead.
             if request != nil { served?.refusal = .withheld }
             return request != nil
         }
@@ -220,7 +220,7 @@ extension ClusterRouter {
         fills.collect(from: &shard, for: connection, request: request, forwarder)
     }
 
-    /// Parks a client's meta get that asked to wait while another client fills the key.
+    /// Suspends a meta get whose client asked to wait while another client fills the key.
     ///
     /// - Parameters:
     ///   - command: The meta get.
@@ -247,7 +247,7 @@ extension ClusterRouter {
         return true
     }
 
-    /// Parks a classic get for up to `milliseconds` while another client fills its key.
+    /// Suspends a classic get for up to `milliseconds` while another client fills its key.
     ///
     /// Returns false if this client is the one filling the key.
     public mutating func awaitFill(

@@ -12,7 +12,7 @@ extension ClusterRouter {
     /// Handles the complete frames at the start of `bytes`, and returns the number of bytes
     /// consumed.
     ///
-    /// Any timestamp in the frames was taken before `heardAt`.
+    /// `heardAt` must be later than the moment at which the peer wrote the frames.
     public mutating func receive(
         _ bytes: UnsafeRawBufferPointer, over link: Int, at heardAt: Instant
     ) throws(PeerFrameError) -> Int {
@@ -53,8 +53,8 @@ extension ClusterRouter {
 
     /// Handles the queued replies about copies and fills.
     ///
-    /// They are not handled on arrival, because the work they trigger must be checked against the
-    /// current turn's clock and lease.
+    /// The replies are not handled on arrival, because they must be checked against the clock and
+    /// serve lease that are read at the start of the event loop iteration.
     mutating func takeAnswers() {
         for message in answers {
             let (sender, time) = (message.sender, now.instant)
@@ -131,7 +131,7 @@ extension ClusterRouter {
 
     // MARK: Requests on incoming links
 
-    /// Returns the reason to refuse another node's request without parsing it, or nil to accept it.
+    /// Returns the reason to refuse another node's request unparsed, or nil if it may be executed.
     ///
     /// The event loop calls ``Forwarder/mustWaitForTable(_:_:)`` first.
     public func refusal(of frame: PeerFrame) -> ServeGate.Refusal? {
@@ -148,13 +148,12 @@ extension ClusterRouter {
             epoch: forwarder.epoch, at: now.instant, into: &output)
     }
 
-    /// Starts the reply to a request, whose commands the event loop executes next unless it is
-    /// overdue.
+    /// Starts the reply to another node's request, before the event loop executes its commands.
     public mutating func beginRequest(
         _ identifier: UInt64, deadline: Instant, isUnordered: Bool, into reply: inout ReplyBuffer
     ) {
-        // Read the clock again: the loop may have stalled, and other writes may have changed the
-        // key since the deadline. A late read is harmless.
+        // Read the clock again in case the loop has stalled. A write past its deadline could
+        // overwrite newer writes, whereas a late read is harmless.
         let isOverdue = !isUnordered && host.now > deadline
         served = ServedRequest(
             identifier, deadline: deadline, isUnordered: isUnordered, isOverdue: isOverdue,
@@ -173,7 +172,8 @@ extension ClusterRouter {
         if !isPart { served?.refusal = reason }
     }
 
-    /// Finishes the reply to a request, sending `text` back if the request was not executed.
+    /// Finishes the reply to another node's request, returning `text` to the sender if it was
+    /// refused.
     public mutating func endRequest(
         _ text: UnsafeRawBufferPointer, of connection: ConnectionNumber,
         into reply: inout ReplyBuffer

@@ -1,9 +1,9 @@
 // The cluster logic of one event loop. Real nodes and the simulator drive this same type.
 //
-//     frames arrive ─▶ replies complete requests; coherence replies are queued for the turn
-//     turn begins ───▶ read the clock and lease; store and invalidate copies; resume paused peers
-//     commands ──────▶ `route`: serve locally, read a copy, forward to the owner, or refuse
-//     turn ends ─────▶ invalidations, fills, retries, hand-offs; then each link's timeouts
+//     frames arrive ────▶ replies complete requests; coherence replies are queued
+//     iteration begins ─▶ read the clock and lease; store and invalidate copies; resume peers
+//     commands ─────────▶ `route`: serve locally, read a copy, forward to the owner, or refuse
+//     iteration ends ───▶ invalidations, fills, retries, hand-offs; then each link's timeouts
 //
 //     Forwarder         forwarded requests, retries and timeouts; contains `ReplyOrder`
 //     GatheredLine      a multi-key retrieval whose keys have several owners
@@ -41,11 +41,11 @@ public struct ClusterRouter: ~Copyable {
     ///
     /// It is held by pointer so that a key lookup does no reference counting on the routing table.
     public private(set) var gate: UnsafeMutablePointer<ServeGate>?
-    /// The time of the current turn.
+    /// The time of the current event loop iteration.
     private(set) var now = ClockReading(instant: Instant(nanoseconds: 0), unixSeconds: 0)
     /// The request from another node that is being executed.
     public internal(set) var served: ServedRequest?
-    /// Replies from owners and holders, queued until the turn's clock has been read.
+    /// Replies from owners and holders, queued until the event loop has read the clock.
     var answers: [CoherenceMessage] = []
     /// True while keys of a command line are batched and not yet sent to other nodes.
     ///
@@ -137,15 +137,14 @@ public struct ClusterRouter: ~Copyable {
         forwarder.begin(at: now.instant)
     }
 
-    /// Begins a turn, after its last `recv`.
+    /// Begins an event loop iteration; call this after the iteration's last `recv`.
     public mutating func beginTurn(at now: ClockReading) {
         readLease(at: now)
         if !answers.isEmpty { takeAnswers() }
         forwarder.replies.resumeForTable(at: now.instant, effects: &forwarder.effects)
     }
 
-    /// Ends a turn, after which the loop ticks each link, sends its output, and flushes the
-    /// replies.
+    /// Ends an event loop iteration; the caller then checks link timeouts and sends all output.
     ///
     /// - Parameter hasRoom: False while the loop's clients have too many unread replies.
     public mutating func finishTurn(hasRoom: Bool = true) {
@@ -209,7 +208,7 @@ public struct ClusterRouter: ~Copyable {
         copies.refresh(forwarder)
     }
 
-    /// Makes the loop's shards mint versions in `epoch`, starting at `counter`.
+    /// Makes this event loop's shards issue item versions in `epoch`, starting at `counter`.
     ///
     /// This is called once no event loop uses an older table, so the arcs that this node gave away
     /// can no longer change here.

@@ -22,12 +22,11 @@ public protocol ShardSet {
 /// The router never calls the host for plain reads and writes. The host contains no logic: it only
 /// takes locks, reads the clock and delivers notifications.
 public protocol RouterHost: AnyObject, ShardSet, SharedHandOffProgress {
-    /// The event loop's index; it maintains the shard with that index and every ``loops``-th after
-    /// it.
+    /// The event loop's index; the loop maintains shards `loop`, `loop + loops`, and so on.
     var loop: Int { get }
     /// The number of event loops on the node.
     var loops: Int { get }
-    /// The current time, read from the clock and not cached for the turn.
+    /// The current time, read from the clock on every access.
     var now: Instant { get }
     /// The node's current serve lease.
     var lease: ServeLease { get }
@@ -111,7 +110,7 @@ extension ShardSet {
 }
 
 extension RouterHost {
-    /// Calls `body` with the sessions, after recording `now` as the time they are checked against.
+    /// Calls `body` with the read sessions, after advancing their latest known time to `now`.
     func useSessions<Result: Sendable>(
         at now: Instant, _ body: (inout ReadSessions) -> Result
     ) -> Result {

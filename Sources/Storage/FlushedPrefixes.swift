@@ -31,8 +31,8 @@ struct FlushedPrefixes: Sendable {
         /// The hash of the slot's prefix; 0 if the slot is free.
         var hash: UInt64 = 0
         var bound = Bound()
-        /// The index in ``flushes`` of a flush that starts with the slot's prefix, preferably an
-        /// exact match.
+        /// The index in ``flushes`` of a flush whose prefix equals the slot's, or else starts with
+        /// it.
         var place: Int32 = 0
         /// The length of the slot's prefix.
         var length: Int32 = 0
@@ -183,8 +183,9 @@ struct FlushedPrefixes: Sendable {
         } while !enterAll(steps)
     }
 
-    /// Inserts all flushes, shortest first so that slots inherit bounds; false if the table is too
-    /// small.
+    /// Inserts all flushes, and returns false if the table is too small.
+    ///
+    /// Shorter prefixes are inserted first, so that longer ones inherit their bounds.
     private mutating func enterAll(_ steps: Int) -> Bool {
         let order = flushes.indices.sorted {
             flushes[$0].flush.prefix.count < flushes[$1].flush.prefix.count
@@ -237,7 +238,8 @@ struct FlushedPrefixes: Sendable {
 
     /// Raises the bound of a prefix and of all longer prefixes under it.
     ///
-    /// Longer ones remain only after an unnumbered flush, which does not replace numbered flushes.
+    /// Longer prefixes can remain only after an unnumbered flush, because such a flush does not
+    /// replace numbered ones.
     private mutating func raise(under prefix: [UInt8], to bound: Bound) {
         prefix.withUnsafeBytes { prefix in
             if let slot = slot(of: prefix) { slots[slot].bound.rise(to: bound) }

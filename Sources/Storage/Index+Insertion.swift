@@ -1,4 +1,5 @@
-// A new item takes a ghost or an empty word in its chain, or else extends the chain.
+// Inserts items into the index. A new item replaces a ghost (the marker of an evicted item) or an
+// empty word in its bucket chain. If there is neither, the chain is extended.
 internal import CIntrinsics
 
 extension Index {
@@ -34,7 +35,8 @@ extension Index {
     private struct Place {
         /// The last bucket inspected.
         var last: Word
-        /// The key's own ghost, or the first empty word, or the oldest ghost.
+        /// The word to use: the key's own ghost if any, else the first empty word, else the oldest
+        /// ghost.
         var word: Word?
         /// The age of the key's own ghost; `.max` if it has none.
         var ghostAge = UInt64.max

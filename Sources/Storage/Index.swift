@@ -50,7 +50,7 @@ struct Index {
     static let bucketBytes = 64
     /// The maximum number of buckets in a chain, including the main bucket.
     static let chainLimit = 6
-    /// Twice the average items per bucket (5.5) above which the table grows.
+    /// The table grows above an average of 5.5 items per bucket; this is that number doubled.
     static let doubledLoad = 11
 
     static let tagShift: UInt64 = 52
@@ -140,8 +140,9 @@ struct Index {
     @inline(__always)
     static func isItem(_ word: UInt64) -> Bool { word >> tagShift != 0 && word & slotMask != 0 }
 
-    /// Returns true if a word points to an item with this tag, in one comparison: a ghost is below
-    /// slot 1.
+    /// Returns true if a word points to an item with this tag.
+    ///
+    /// One comparison is enough, because a ghost has slot 0 and an item has a higher slot.
     @inline(__always)
     static func isItem(_ word: UInt64, tagged tag: UInt64) -> Bool {
         (word ^ tag) &- (1 << 20) < (1 << tagShift) - (1 << 20)
@@ -210,7 +211,7 @@ struct Index {
 
     // MARK: Changes
 
-    /// Leaves a ghost where an item was evicted.
+    /// Replaces an evicted item's word with a ghost, which records the eviction time.
     mutating func bury(_ word: Word, at time: UInt64) {
         let old = kiln_load_relaxed(word)
         assert(Self.isItem(old), "an empty word or a link became a ghost")
@@ -218,7 +219,8 @@ struct Index {
         itemCount -= 1
     }
 
-    /// Replaces the word of an expired or flushed item with a trace.
+    /// Replaces the word of an expired or flushed item with a trace, which records why it was
+    /// removed.
     mutating func end(_ word: Word, _ mixed: UInt64, isFlushed: Bool) {
         let old = kiln_load_relaxed(word)
         assert(Self.isItem(old), "an empty word or a link became a trace")

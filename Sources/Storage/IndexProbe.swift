@@ -36,8 +36,9 @@ public struct IndexProbe: Sendable {
         if let words = bucket(hash.mixed(with: secret)) { kiln_prefetch_write(words) }
     }
 
-    /// Fetches the item that the bucket's tags point to; call it some requests after
-    /// ``prefetchBucket(_:)``.
+    /// Prefetches the item that the hash's bucket points to.
+    ///
+    /// Call this a few requests after ``prefetchBucket(_:)``, so that the bucket is in the cache.
     public func prefetchItem(_ hash: KeyHash) {
         let mixed = hash.mixed(with: secret)
         guard let words = bucket(mixed) else { return }

@@ -156,7 +156,7 @@ public struct LastingHeader {
         nonmutating set { self[.flushDue] = UInt64(bitPattern: newValue) }
     }
 
-    /// True while a running process has put a mark on the file that a copy would not have.
+    /// True while the file carries the mark that distinguishes it from a copy.
     public var isMarked: Bool {
         get { self[.isMarked] != 0 }
         nonmutating set { self[.isMarked] = newValue ? 1 : 0 }
@@ -167,8 +167,8 @@ public struct LastingHeader {
     public var owner: (cluster: UInt64, bootID: UInt64) {
         get { (self[.cluster], self[.bootID]) }
         nonmutating set {
-            // Clear the boot ID first, so that a crash cannot pair the new cluster with the old
-            // one.
+            // Clear the boot ID first, so that a crash cannot leave the new cluster ID paired with
+            // the old boot ID.
             self[.bootID] = 0
             self[.cluster] = newValue.cluster
             self[.bootID] = newValue.bootID
@@ -260,7 +260,7 @@ public struct LastingHeader {
             shardCount: Int(truncatingIfNeeded: self[.shardCount]))
     }
 
-    /// Returns the node clock's origin, using the wall clock to bridge a reboot.
+    /// Returns the origin of the node's clock, using the wall clock if the machine has rebooted.
     private func origin(by clocks: MachineClocks) throws(LastingRefusal) -> Int64 {
         let last = Int64(bitPattern: self[.sinceBoot])
         var origin = origin

@@ -2,10 +2,11 @@
 
 /// The cutoff that keeps the most valuable items within a byte budget.
 struct MergeChoice {
-    /// Bytes by rank.
+    /// The total size of the items of each rank.
     typealias Histogram = InlineArray<64, Int>
 
-    /// Items ranked above the cutoff stay; at the cutoff, only ``tieBytes`` bytes of items stay.
+    /// Items ranked above the cutoff are kept; items at the cutoff are kept up to ``tieBytes`` in
+    /// total.
     private var cutoff = 0
     private var tieBytes = 0
     /// A hard limit on the bytes kept, because the histogram may be based on a sample.
@@ -40,7 +41,8 @@ struct MergeChoice {
     /// Ranks an item by its frequency divided by the square root of its size; 0 if it was never
     /// read.
     ///
-    /// Four ranks make a doubling. Dividing by the full size would evict nearly all large values.
+    /// Doubling that ratio adds four to the rank. Dividing by the full size would evict nearly all
+    /// large values.
     @inline(__always)
     static func rank(_ frequency: Int, bytes: Int) -> Int {
         guard frequency > 0 else { return 0 }

@@ -46,7 +46,7 @@ public struct SavedSegment: Sendable {
 }
 
 extension InheritedSegments {
-    /// Records that a segment will arrive (``Arrival``).
+    /// Records that a segment will be loaded from disk later (``Arrival``).
     public mutating func expect(_ segment: SavedSegment) {
         awaitsMore = true
         highest = max(highest, segment.info.maxVersion)
@@ -68,7 +68,7 @@ public enum Arrival: Equatable, Sendable {
     case damaged
 }
 
-/// The reason why a store discards the items of the previous process that it has not loaded yet.
+/// The reason why a store discards the previous process's items instead of loading the rest.
 public enum LoadingLoss: Hashable, Sendable {
     /// Too many keys changed during loading to tell which of the remaining items are stale.
     case tooManyChanges
@@ -77,7 +77,7 @@ public enum LoadingLoss: Hashable, Sendable {
 }
 
 extension Store {
-    /// Discards an arrived segment without loading it; false if none has arrived.
+    /// Discards a segment that was read from disk but not indexed yet; false if there is none.
     ///
     /// A put may find memory full before the store has anything else to evict.
     mutating func dropArrival() -> Bool {
@@ -89,7 +89,7 @@ extension Store {
         return true
     }
 
-    /// Loads the next arrived segment; false if none has arrived.
+    /// Indexes the next segment that was read from disk; false if there is none.
     mutating func takeArrival(at now: Instant, isStopping: Bool) -> Bool {
         switch source.nextArrival() {
         case .later: return false

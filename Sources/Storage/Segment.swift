@@ -20,7 +20,7 @@ struct SegmentInfo {
     var liveBytes: Int = 0
     /// The number of live items.
     var liveItems: UInt32 = 0
-    /// Sends and uploads that need the bytes to stay where they are.
+    /// The number of sends and uploads in progress that prevent the segment from being reused.
     var pins: UInt32 = 0
     /// Neighbours in the class's queue; 0 for none.
     var next: UInt32 = 0
@@ -35,7 +35,7 @@ struct SegmentInfo {
     var hasImmortal = false
     var ttlClass: UInt8 = 0
     var state = SegmentState.free
-    /// True if its items have survived an eviction; the others are on probation.
+    /// True if the segment's items have survived an eviction; other segments are on probation.
     var isMain = false
     /// True if the segment is from a previous process and its items are not indexed yet.
     var isUnread = false

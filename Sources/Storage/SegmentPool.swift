@@ -86,7 +86,7 @@ public struct SegmentPool: Sendable {
         min((limitBytes - displacedBytes) / segmentBytes, capacitySlots)
     }
 
-    /// The charged memory that shards must compensate for by holding fewer segments.
+    /// The bytes used outside segments that reduce the memory available for segments.
     ///
     /// It is capped at half the limit, so that oversized indexes or slow clients cannot empty the
     /// cache.
@@ -113,7 +113,7 @@ public struct SegmentPool: Sendable {
     public mutating func acquire(_ count: Int, shard: Int) -> UInt32? {
         let wanted = (usedSlots + count) * segmentBytes + displacedBytes
         let fits = wanted <= limitBytes && usedSlots + count <= usableSlots
-        // A small capacity lowers the floor, but a shard must still be able to store one item.
+        // Even if a small capacity lowers its guaranteed share, a shard must fit one item.
         let floor = max(floorPerShard, min(count + 2, workingSlots))
         guard fits || held[shard] + count <= floor else { return nil }
         guard let first = findRun(count) else { return nil }
@@ -172,10 +172,10 @@ public struct SegmentPool: Sendable {
         dropExcess(keeping: 0..<0, needed: 0)
     }
 
-    /// Takes back slots that were just acquired and that the file system has no space for.
+    /// Takes back slots that were just acquired, because the file system has no space for them.
     ///
-    /// The capacity drops to the slots that are backed now, so the next attempt first gives up the
-    /// pages of free slots.
+    /// The capacity drops to the number of slots that have pages now, so the next attempt first
+    /// releases the pages of free slots.
     public mutating func releaseUnbacked(_ first: UInt32, count: Int, shard: Int) {
         let slots = Int(first)..<Int(first) + count
         for slot in slots { backed[slot >> 6] &= ~(1 << UInt64(slot & 63)) }
@@ -214,7 +214,8 @@ public struct SegmentPool: Sendable {
         slots.upperBound <= slotCount + 1 && slots.allSatisfy { !isFree($0) }
     }
 
-    /// First fit from the low end, so that slots already backed are used again first.
+    /// Finds the lowest run of `count` free slots, so that slots that already have pages are
+    /// reused.
     private mutating func findRun(_ count: Int) -> Int? {
         while searchStart < used.count && used[searchStart] == ~0 { searchStart += 1 }
         var slot = searchStart << 6
@@ -232,7 +233,7 @@ public struct SegmentPool: Sendable {
         return nil
     }
 
-    /// Drops free backed slots when the wanted ones would lift real memory above the limit.
+    /// Releases the pages of free slots if using the wanted slots would exceed the memory limit.
     private mutating func makeRoom(for wanted: Range<Int>) {
         let fresh = wanted.reduce(into: 0) { total, slot in
             total += backed[slot >> 6] >> UInt64(slot & 63) & 1 == 0 ? 1 : 0

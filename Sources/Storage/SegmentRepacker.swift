@@ -10,7 +10,7 @@ public struct SavedRecords: Sendable {
     /// Each shard's flush bounds; nil if its record had no room for all of its flushes.
     private var bounds: [(minVersion: Version, prefixes: FlushedPrefixes)?] = []
     private var highest = Version.lowest
-    /// The cluster's flushes as known by the shard that knew the fewest.
+    /// The cluster's flushes, taken from the shard that knew of the fewest.
     private var cluster: (known: UInt64, flushes: [PrefixFlush])?
 
     /// Reads the records that follow the header at `head`, for a file with these segments.
@@ -41,7 +41,8 @@ public struct SavedRecords: Sendable {
 
     /// Initializes the records of `shardCount` new shards, in zeroed memory that starts at `head`.
     public func write(to head: UInt, shardCount: Int) {
-        // These hide no local item, but hand-offs from other nodes are still checked against them.
+        // These flushes invalidate no local item, but items from other nodes are checked against
+        // them.
         let flushes = (cluster?.flushes ?? []).map {
             FlushedPrefixes.Entry(flush: $0, minVersion: .lowest)
         }

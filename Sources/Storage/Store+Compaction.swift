@@ -18,7 +18,8 @@ struct Compaction {
 extension Store {
     /// The number of bytes stored between two steps.
     static let stepBytes = 8 << 10
-    /// The most stored bytes that one step accounts for; a large value takes several steps.
+    /// The maximum number of newly stored bytes that one step covers; a large value takes several
+    /// steps.
     private static let stepLimit = 32 << 10
     /// A step processes this many bytes per byte stored.
     ///
@@ -74,7 +75,7 @@ extension Store {
             }
             guard !spareSlots.isEmpty || hasTarget(for: slot) else { return false }
             rest -= rewrite(slot, rest)
-            // With no spare left, finish now, before other items take the target's remaining space.
+            // No spare segment is left, so finish now, before other items fill the target segment.
             if spareSlots.isEmpty && compaction.slot == slot { rest -= rewrite(slot, .max) }
         }
         return true
@@ -97,7 +98,7 @@ extension Store {
 
     private func mostDead() -> UInt32? {
         var best: UInt32?
-        // Fewer dead bytes are not worth the copying.
+        // Skip segments with fewer dead bytes than this, which are not worth copying.
         var most = configuration.segmentBytes / 16
         for queue in queues.indices {
             var slot = queues[queue].head

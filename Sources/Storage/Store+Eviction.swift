@@ -85,12 +85,11 @@ extension Store {
         return sealTarget()
     }
 
-    /// The most large items spared in a row; the next is evicted regardless, because a put is
-    /// waiting.
+    /// The maximum number of large items that eviction may skip in a row while a put is waiting.
     private static let spareLimitInARow = 16
 
-    /// Evicts a segment's single large item, or halves its frequency if it was read since last
-    /// time.
+    /// Evicts a segment's single large item or, if it was read since the last round, halves its
+    /// frequency.
     private mutating func weighSingle(_ slot: UInt32, at now: Instant) {
         dequeue(slot)
         let info = info(slot)

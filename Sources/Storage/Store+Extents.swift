@@ -12,7 +12,8 @@ struct Extent {
 
 /// The most recently freed extents, newest on top.
 struct ExtentStack {
-    /// Larger than the number freed by one loop turn of uploads, and small enough to search.
+    /// The stack's capacity: more than uploads free in one event loop iteration, but quick to
+    /// search.
     static let limit = 32
 
     private var extents = InlineArray<32, Extent>(repeating: Extent())

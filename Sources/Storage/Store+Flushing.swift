@@ -10,8 +10,9 @@ public import Primitives
 struct FlushSweep {
     /// Index buckets per step, about 500 items; the shard is locked during a step.
     static let bucketsPerStep = 96
-    /// The pause after a sweep as a multiple of its duration, capping sweeps at 5 % of the loop's
-    /// time.
+    /// The pause after a sweep, as a multiple of the sweep's duration.
+    ///
+    /// This limits sweeps to 5 % of the event loop's time.
     static let restFactor: Int64 = 19
     /// The longest pause, in nanoseconds.
     static let longestRest: Int64 = 10_000_000_000
@@ -149,7 +150,7 @@ extension Store {
                 || flushed.count > limit
                     && flushed.flushes.count(where: { $0.minVersion > done }) > limit
         else { return nil }
-        // Sweep only for bounds that all future items will be above.
+        // Sweep only the flushes whose bounds are below the versions of all future items.
         let latest = latestVersion
         let goal = flushed.flushes.map(\.minVersion).filter { $0 <= latest }.max()
         guard let goal, goal > flushSweep.done else { return nil }

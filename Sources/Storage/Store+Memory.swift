@@ -2,7 +2,7 @@
 internal import Primitives
 
 extension Store {
-    /// Slots kept back from the pool, so that a merge always has somewhere to copy to.
+    /// The maximum number of spare segments, which ensure that a merge always has a target.
     static let spareLimit = 8
 
     /// Allocates like `allocate(_:_:at:)`, but keeps `item` in place meanwhile.
@@ -15,7 +15,7 @@ extension Store {
         return try allocate(bytes, expiry, at: now)
     }
 
-    /// Space for `bytes` in the open segment of the expiry's class.
+    /// Allocates `bytes` in the open segment of the expiry's TTL class.
     mutating func allocate(
         _ bytes: Int, _ expiry: Expiry, at now: Instant
     ) throws(StoreError) -> ItemPosition {
@@ -150,7 +150,7 @@ extension Store {
 
     // MARK: Runs
 
-    /// Neighbouring slots for one item larger than a segment.
+    /// Allocates adjacent slots for an item that is larger than a segment.
     private mutating func allocateRun(
         _ bytes: Int, ttlClass: Int, at now: Instant
     ) throws(StoreError) -> ItemPosition {
@@ -196,7 +196,7 @@ extension Store {
 
     // MARK: Acquiring and releasing segments
 
-    /// A segment to append to: from the pool, or freed by merging.
+    /// Returns a segment to append to, taken from the pool or freed by a merge.
     private mutating func takeSegment(at now: Instant) -> UInt32? {
         moves &+= 1
         keepSpare()
@@ -212,7 +212,7 @@ extension Store {
                 break
             }
             if spareSlots.count > 1 { return spareSlots.popLast() }
-            // A freed run went back to the pool.
+            // Freeing a multi-slot segment returns its slots to the pool, so try the pool again.
             if let slot = source.acquire(1) {
                 counts.slots += 1
                 return slot
@@ -235,8 +235,7 @@ extension Store {
         configuration.evicts ? spareSlots.popLast() : nil
     }
 
-    /// Compacts until a segment is free, so that dead bytes are reclaimed before live items are
-    /// evicted.
+    /// Compacts until a segment is free, to avoid evicting live items while dead bytes remain.
     ///
     /// A put waits for this, so it handles only a few segments, or more if eviction is disabled.
     private mutating func compactForSpare() {

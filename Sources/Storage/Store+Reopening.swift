@@ -29,7 +29,7 @@ struct Reopening {
     /// An upper bound on the versions of the previous process.
     var bound = Version.lowest
 
-    /// Segments that are queued as usual have higher numbers.
+    /// The starting value of `sequence`; segments sealed by this process get higher numbers.
     static let firstSequence: UInt64 = 1 << 40
 
     init(_ slots: [UInt32]) { self.slots = slots }
@@ -117,7 +117,8 @@ extension SegmentInfo {
 }
 
 extension Store {
-    /// A margin for versions issued but not recorded; they are recorded ten times a second.
+    /// A margin for versions issued since the last record was written, at most a tenth of a second
+    /// ago.
     private static let versionMargin: UInt64 = 1 << 20
 
     /// True while the previous process's items are loading, so key changes must be recorded.
@@ -146,7 +147,8 @@ extension Store {
         reopening?.awaitsMore = remains.awaitsMore
         reopening?.bound = latestVersion
         if flushes == nil {
-            // Relearn the cluster's flushes, to check the items that other nodes send.
+            // Learn the cluster's flushes again, because items from other nodes are checked against
+            // them.
             record.knownFlush = 0
             dropAllUnread(.tooManyFlushes)
             record.replaceFlushes(by: [])

@@ -52,7 +52,7 @@ public struct EvictionRecord: Sendable {
 
 /// Recent evictions for watching clients; those beyond ``limit`` are only counted.
 struct EvictionLog {
-    /// Enough for all small items of a segment.
+    /// The capacity of the log, which is enough for a segment full of small items.
     static let limit = 8_192
 
     var records: [EvictionRecord] = []
@@ -81,7 +81,7 @@ extension Store {
         }
     }
 
-    /// The evictions recorded since the last call, and how many more there were.
+    /// Removes and returns the recorded evictions, with the number that did not fit in the log.
     public mutating func takeEvictions() -> (records: [EvictionRecord], skipped: Int) {
         guard let log = evictionLog, !log.records.isEmpty else { return ([], 0) }
         evictionLog = EvictionLog()

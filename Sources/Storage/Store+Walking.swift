@@ -11,10 +11,9 @@ struct WalkedItem {
     var mixed: UInt64
 }
 
-/// A batch of items whose index buckets are prefetched, because hashing is cheaper than a cache
-/// miss.
+/// A batch of items whose index buckets are prefetched together, to avoid cache misses.
 struct WalkBatch {
-    /// Enough to hide a cache miss behind the others, few enough to stay in the first-level cache.
+    /// The batch size: large enough to overlap cache misses, and small enough for the L1 cache.
     static let limit = 32
 
     var items = InlineArray<32, (offset: Int, mixed: UInt64)>(repeating: (0, 0))

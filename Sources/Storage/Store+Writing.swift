@@ -126,7 +126,7 @@ extension Store {
         return Item(layout: fresh, word: index.find(mixed, at: position) ?? word)
     }
 
-    /// Adds an index word; a chain at its limit loses its least read item first.
+    /// Adds an index word, first evicting the least-read item if the bucket chain is full.
     private mutating func insert(
         _ mixed: UInt64, _ position: ItemPosition
     ) -> UnsafeMutablePointer<UInt64> {
@@ -181,7 +181,8 @@ extension Store {
         }
         let info = info(Index.position(old.word).slot)
         guard info.pointee.pins == 0 || shape.valueCount < Self.pinnableBytes else { return false }
-        // After a crash, a torn overwrite could not be detected from its version.
+        // In persistent memory, recovery detects a torn overwrite only if its version is higher
+        // than all others in the segment.
         if record != nil && attributes.version.value <= info.pointee.maxVersion { return false }
         guard attributes.expiry.tick != 0 else { return true }
         let wanted = TTLClass.of(attributes.expiry, nowTick: Expiry.ticks(at: now))

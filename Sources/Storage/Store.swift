@@ -32,8 +32,8 @@ public struct Store: ~Copyable {
     /// The highest version issued so far.
     public var latestVersion = Version.lowest
 
-    /// Items from this version on were not flushed; older ones may have been, see
-    /// ``isFlushed(_:)``.
+    /// Items with this version or a higher one are not flushed; see ``isFlushed(_:)`` for older
+    /// items.
     var floor = Version.lowest
     /// Prefixes that were flushed.
     var flushed: FlushedPrefixes
@@ -60,7 +60,7 @@ public struct Store: ~Copyable {
     var targets = InlineArray<8, OpenSegment>(repeating: OpenSegment())
     /// The number of slots in sealed main segments, whose items have survived an eviction.
     var mainSlots = 0
-    /// Rises whenever items other than the one being stored may have moved.
+    /// A counter that increases whenever storing an item may have moved other items.
     var moves: UInt64 = 0
     /// The next segment that the sweep for expired segments inspects.
     var sweepSlot: UInt32 = 0
@@ -69,7 +69,7 @@ public struct Store: ~Copyable {
     var clearing = Clearing()
     var extents = ExtentStack()
     var compaction = Compaction()
-    /// Large items that eviction has spared in a row.
+    /// The number of large items that eviction has skipped in a row.
     var spared = 0
     var spareSlots: [UInt32] = []
     var nextSequence: UInt64 = 1

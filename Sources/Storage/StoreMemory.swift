@@ -12,14 +12,13 @@ public struct StoreMemory: Sendable {
     public var infos: UInt
     /// Start of this shard's index.
     public var index: UInt
-    /// Bytes that the index may grow to at first; ``grant(indexBytes:overflowBytes:)`` gives it
-    /// more.
+    /// The index's initial size limit, which ``grant(indexBytes:overflowBytes:)`` can raise.
     public var indexBytes: Int
     /// Start of this shard's overflow buckets.
     public var overflow: UInt
-    /// Bytes that overflow buckets may take at first.
+    /// The initial size limit of the overflow buckets.
     public var overflowBytes: Int
-    /// A cache line for what is read and written without the shard's lock.
+    /// The address of a cache line for the index state that is accessed without the shard's lock.
     public var geometry: UInt
     /// The shard's record (``LastingShape/record(of:)``) in persistent memory; otherwise 0.
     public var record: UInt = 0
@@ -112,8 +111,9 @@ public struct StoreConfiguration: Sendable {
     public var secret: UInt64
     /// True if items may be evicted (false with `-M`).
     public var evicts: Bool
-    /// The shard's fair share of memory; uploads may hold half of this or of the shard's actual
-    /// size.
+    /// The shard's fair share of memory.
+    ///
+    /// Uploads may use half of this share or half of the shard's actual size.
     public var shareBytes: Int
     /// The store's number among the shards that share the segments.
     public var shard: Int

@@ -33,8 +33,8 @@ struct HandshakeSizeCheck {
                 guard recordHead.count == 5 else { return true }
                 recordLeft = Int(recordHead[3]) << 8 | Int(recordHead[4])
                 isHandshake = recordHead[0] == 22
-                // Stop checking once the rest is encrypted, or is not a record, which OpenSSL
-                // rejects.
+                // Stop checking at the first encrypted record, or at bytes that are not a record,
+                // which OpenSSL will reject.
                 isOver = !(20...22).contains(recordHead[0]) || recordHead[0] == 20 && !isNewest
                 recordHead = []
             } else if isHandshake && messageLeft == 0 {

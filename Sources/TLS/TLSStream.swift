@@ -172,7 +172,8 @@ public final class TLSStream {
             result = kiln_tls_read(session, base + count, part)
             guard result > 0 else { break }
             count += Int(result)
-            // Stop early, since a call that finds nothing left costs as much as a short record.
+            // Stop now, because a read that finds nothing costs as much as decrypting a short
+            // record.
             if pipe.pointee.unread == 0 && kiln_tls_waiting(session) == 0 { break }
         }
         if pipe.pointee.unread > 0 {

@@ -142,8 +142,8 @@ extension ClusterKey {
 
     /// The pre-shared key for TLS links, or nil if there is no cluster key.
     ///
-    /// Its name and secret are HMACs of labels that no greeting transcript starts with, so the
-    /// cluster key itself is never used in TLS.
+    /// The key's name and secret are HMACs of fixed labels, so TLS never uses the cluster key
+    /// itself. The labels cannot be confused with a greeting transcript.
     var linkKey: TLSSharedKey? {
         guard !isNone else { return nil }
         return TLSSharedKey(

@@ -13,8 +13,10 @@ internal import TLS
 /// which only support the cluster key itself. Nodes start out using the old format, and signal
 /// within it that they support the new one.
 package final class ClusterKeyring: Sendable {
-    /// The transport of a message; each has its own replay window because they are not ordered
-    /// relative to each other.
+    /// The transport of a message.
+    ///
+    /// Each transport has its own replay window, because messages are not ordered across
+    /// transports.
     package enum Transport: UInt8 {
         case datagram = 1
         case stream
@@ -182,8 +184,8 @@ package final class ClusterKeyring: Sendable {
 
     // MARK: Greetings
 
-    /// Returns the proof for a challenge using the key that the challenge was made with, or nil if
-    /// this node lacks that key.
+    /// Returns the proof that answers a challenge, or nil if the challenge uses a key this node
+    /// lacks.
     package func proof(_ challenge: UnsafeRawBufferPointer, _ greeting: PeerGreeting) -> [UInt8]? {
         for key in keys {
             if let proof = PeerChallenge.proof(challenge, greeting, key) { return proof }

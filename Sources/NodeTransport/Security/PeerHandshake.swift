@@ -5,8 +5,9 @@ package import TLS
 
 /// The caller's side of the TLS handshake on a link between nodes.
 package enum PeerHandshake {
-    /// The maximum number of handshakes advanced per turn, because an RSA signature takes as long
-    /// as a thousand reads.
+    /// The maximum number of handshakes that advance in one event loop iteration.
+    ///
+    /// An RSA signature takes as long as a thousand reads.
     package static let limitPerTurn = 4
 
     /// The state of the handshake.

@@ -46,7 +46,8 @@ extension PeerTLS {
     }
 
     private static func reasonByKey(_ failure: String) -> String? {
-        // The caller gets an alert. The listener fails for lack of a certificate to fall back on.
+        // The caller sees a TLS alert. The listener fails because it has no certificate to try
+        // instead of the key.
         if failure.contains("alert handshake failure") || failure.contains("signature algorithm") {
             return "its cluster key is different (\(failure)): the first key in the connecting"
                 + " node's --cluster-key-file must also be in the accepting node's, and either all"

@@ -96,10 +96,10 @@ package final class PeerTLS: Sendable {
     /// True if plaintext links are allowed too.
     package var allowsPlain: Bool { identity.settings.mode == .prefer }
 
-    /// Rebuilds the contexts from the keyring's current keys and the files in `settings`, if given,
-    /// or the last requested files.
+    /// Rebuilds the contexts from the keyring's current keys and the certificate files.
     ///
-    /// On failure the current contexts stay in use, and the next reload tries the same files again.
+    /// If `settings` is nil, the most recently requested files are used. On failure the current
+    /// contexts stay in use, and the next reload tries the same files again.
     package func reload(_ settings: PeerTLSSettings? = nil) throws(NodeError) {
         let wanted = self.wanted.withLock { wanted in
             wanted = settings ?? wanted

@@ -1,4 +1,5 @@
-// Per-process keys, so that the messages of all nodes do not count against one key's nonce limit.
+// Per-process encryption keys. One key can safely seal only a limited number of messages, so each
+// process derives its own from the cluster key.
 internal import COpenSSL
 
 /// The random salt that derives a per-process key from the cluster key; it is sent in plaintext.

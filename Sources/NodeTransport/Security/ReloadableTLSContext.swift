@@ -7,8 +7,10 @@ package import TLS
 package final class ReloadableTLSContext: Sendable {
     private struct Current {
         let settings: TLSSettings
-        /// One context per client certificate policy, so that a session started under one policy
-        /// cannot be resumed under a stricter one.
+        /// One context for each client certificate policy.
+        ///
+        /// This prevents a session that started under one policy from being resumed under a
+        /// stricter one.
         let contexts: [TLSSettings.ClientCheck: TLSContext]
         let since: Instant
     }

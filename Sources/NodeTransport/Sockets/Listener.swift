@@ -71,8 +71,8 @@ extension Listener {
                 open.append(listener)
                 continue
             }
-            // A missing address family is fine. A port that another program uses in one family is
-            // not, because that family's clients would reach the other program.
+            // An unsupported address family is fine. But fail if another program uses the port in
+            // one family, because some clients would reach that program.
             guard isWildcard, lastError == EADDRINUSE else { continue }
             for listener in open { close(listener.descriptor) }
             open = []

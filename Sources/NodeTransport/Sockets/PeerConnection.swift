@@ -41,7 +41,7 @@ open class PeerConnection {
     }
 
     private static let greetingTime: Duration = .seconds(2)
-    /// The receive buffer size during the greeting, more than a TLS session returns in one call.
+    /// The receive buffer size during the greeting, which exceeds what one TLS read can return.
     private static let greetingRoom = 64 << 10
     private static let (shortestRetry, longestRetry): (Int64, Int64) = (10_000_000, 1_000_000_000)
     /// The delay before an unresolved name is logged, because its first lookup takes a moment.

@@ -20,7 +20,8 @@ package final class Resolver: Sendable {
 
     /// The maximum number of names cached; a cluster has at most 1,024 members.
     private static let limit = 2_048
-    /// Seconds to cache a resolved name, and a name that failed to resolve or connect.
+    /// Seconds to cache a name that resolved, and seconds to cache one that failed to resolve or
+    /// connect.
     private static let (knownSeconds, unknownSeconds): (Int64, Int64) = (5, 1)
 
     private let state = Mutex(State())
@@ -75,8 +76,9 @@ package final class Resolver: Sendable {
         return addresses
     }
 
-    /// Returns the result of a name's last lookup, or nil before the first result, and refreshes it
-    /// if needed.
+    /// Returns the result of a name's last lookup, or nil if no lookup has finished yet.
+    ///
+    /// A new lookup starts if one is due.
     package func lastAnswer(for host: String, port: Int) -> [SocketAddress]? {
         _ = addresses(of: host, port: port)
         return state.withLock { $0.found["\(host) \(port)"]?.addresses }

@@ -15,8 +15,8 @@ package struct ArcHeat: Sendable {
         package var reason: String
     }
 
-    /// One report from an event loop, with the total time covered by all of that loop's reports in
-    /// the sub-window.
+    /// A report from an event loop, with the total duration of that loop's reports in this
+    /// sub-window.
     package struct Report: Sendable {
         var counts: LoopReport
         var nanoseconds: Int64
@@ -130,7 +130,8 @@ package struct ArcHeat: Sendable {
         return counts.keys.sorted().compactMap { arc in
             let count = counts[arc] ?? Counts()
             let mark = table.arc(arc).mark
-            // Skip a fragment split off by another override: it inherits its parent arc's replicas.
+            // Skip an arc that another override has split off, because it inherits its parent's
+            // replicas.
             let isPart =
                 !table.replicas(ofArc: arc).isEmpty
                 && !table.topology.overrides.contains { $0.mark == mark }

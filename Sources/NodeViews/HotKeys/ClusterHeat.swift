@@ -20,7 +20,8 @@ package struct ClusterHeat: Sendable {
     /// The requests that any node served for this node's keys.
     private var window = HotKeyWindow()
     private(set) var reports: [(node: NodeID, heat: CoherenceMessage.Heat)] = []
-    /// The nodes that have reported, in order of first report; the window treats each as a loop.
+    /// The nodes that have sent reports, in order of arrival; `window` treats each as one event
+    /// loop.
     private var nodes: [NodeID] = []
     private var lastAnnounced: [CoherenceMessage.HotKey] = []
     /// Sub-windows since the last announcement; starts high so that the first one is sent at once.
@@ -150,10 +151,10 @@ package struct ClusterHeat: Sendable {
         }
     }
 
-    /// Returns an announcement of this node's hot keys, or nil if nothing changed and no repeat is
-    /// due.
+    /// Returns an announcement of this node's hot keys, or nil if none is due.
     ///
-    /// Other nodes replace `banned` nodes as holders, because a banned node would refuse the reads.
+    /// One is due if the keys have changed or it is time to repeat it. Holders in `banned` are
+    /// replaced by other nodes, because they would refuse reads.
     mutating func announcement(
         _ policy: PromotionPolicy, _ table: RoutingTable, own: NodeID, banned: [NodeID] = []
     ) -> [UInt8]? {

@@ -63,11 +63,13 @@ package final class HotKeyAggregator: Sendable {
     /// Signals the merging thread while queries are waiting.
     package let wakeup: Wakeup
 
-    /// The maximum number of unmerged reports, eight seconds' worth for 64 loops; the oldest are
-    /// dropped beyond this.
+    /// The maximum number of unmerged reports, beyond which the oldest are dropped.
+    ///
+    /// This is eight seconds' worth for 64 event loops.
     private static let reportLimit = 2048
-    /// The maximum number of operator queries queued or in progress; each takes at most a few
-    /// milliseconds on the merging thread.
+    /// The maximum number of operator queries that are queued or in progress.
+    ///
+    /// Each takes at most a few milliseconds on the merging thread.
     static let questionLimit = 64
     /// The maximum number of queued replies from other nodes.
     static let accountLimit = 4_096

@@ -65,10 +65,11 @@ package struct HotKeyQuestion: Equatable, Sendable {
         return (question, "")
     }
 
-    /// Converts percent-encoded text to the encoding of listed names, so that the two can be
+    /// Re-encodes percent-encoded text the way listed key names are encoded, so that they can be
     /// compared.
     ///
-    /// Text with an incomplete escape, which a user of `kiln top` is still typing, stays unchanged.
+    /// Text with an incomplete escape stays unchanged, because a user of `kiln top` may still be
+    /// typing it.
     private static func asListed(_ text: String) -> String {
         percentDecoded(text).map(percentEncoded) ?? text
     }

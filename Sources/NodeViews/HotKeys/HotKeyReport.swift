@@ -183,8 +183,9 @@ package struct HotKeyReport: Sendable {
         events = Array(events.prefix(HotKeyReport.shownDecisions))
     }
 
-    /// Creates a report on one key from its owner's text, which is dropped if it is empty or
-    /// contains control characters.
+    /// Creates a report on one key from the text that its owner sent.
+    ///
+    /// The text is dropped if it is empty or contains control characters.
     package init(owner: NodeID, _ text: [UInt8]?) {
         nodes = [Node(id: owner, load: text == nil ? nil : CoherenceMessage.Load())]
         if let text, !text.isEmpty, text.allSatisfy({ $0 >= 0x20 }) { self.text = text }

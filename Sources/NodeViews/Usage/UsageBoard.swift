@@ -36,8 +36,9 @@ package final class UsageBoard: Sendable {
         var named: [Counts] = []
     }
 
-    /// The maximum number of sampled items over all shards, although each shard keeps at least one
-    /// scan.
+    /// The maximum number of sampled items over all shards.
+    ///
+    /// Each shard keeps at least one scan, even if that exceeds the limit.
     private static let itemLimit = 8_192
 
     /// The byte that separates the components of a key.

@@ -19,12 +19,12 @@ public struct HeldKey: Equatable, Sendable {
     let lease: Int32
 }
 
-/// An event loop's view of other nodes' hot keys, and the holder's side of copying them.
+/// An event loop's state for fetching, storing and invalidating copies of other nodes' hot keys.
 struct CopyKeeper: ~Copyable {
     private let host: any RouterHost
     /// The hot keys of other nodes, as announced by their owners.
     var hotKeys: [(owner: NodeID, keys: [CoherenceMessage.HotKey])] = []
-    /// The announcements resolved against the loop's routing table.
+    /// This node's role for each announced hot key, under the event loop's routing table.
     private(set) var roles = CopyRoles()
     /// Chooses among the nodes that may answer a read.
     private var choice: ReadChoice
@@ -59,8 +59,8 @@ struct CopyKeeper: ~Copyable {
         return HeldKey(owner: Int32(role.owner), lease: role.lease)
     }
 
-    /// Chooses the owner or a holder to answer a read that is the only pending command on its
-    /// connection.
+    /// Chooses whether the owner or a holder answers a read whose connection has nothing else
+    /// pending.
     mutating func reader(
         of key: RawSpan, _ hash: KeyHash, ownedBy owner: Int, _ gate: UnsafePointer<ServeGate>,
         _ forwarder: borrowing Forwarder
@@ -78,8 +78,9 @@ struct CopyKeeper: ~Copyable {
 
     // MARK: Copies
 
-    /// Requests a copy from the owner unless one was requested recently, and returns false if no
-    /// copy can be fetched.
+    /// Requests a copy from the key's owner, and returns false if no copy can be fetched.
+    ///
+    /// No new request is sent if the copy was requested recently.
     func fetch(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ held: HeldKey,
         _ forwarder: inout Forwarder
@@ -130,7 +131,9 @@ struct CopyKeeper: ~Copyable {
 
     // MARK: Leases
 
-    /// The time of the next lease renewal, or nil if none is needed; loop 0 renews for all loops.
+    /// The time of the next read lease renewal, or nil if this node needs no leases.
+    ///
+    /// Event loop 0 renews the leases for the whole node.
     var renewalDue: Instant? { !roles.wanted.isEmpty && host.loop == 0 ? nextRenewal : nil }
 
     /// Sends renewal requests for the leases that are due.

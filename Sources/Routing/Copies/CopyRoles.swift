@@ -1,5 +1,5 @@
-// Resolves the owners' hot key announcements to this node's role for each key, using the member
-// indexes of an event loop's routing table.
+// Works out this node's role for each hot key that other nodes have announced. Nodes are identified
+// by their index in the event loop's routing table.
 internal import Coherence
 internal import Placement
 internal import Primitives
@@ -90,8 +90,9 @@ struct CopyRoles {
         }
     }
 
-    /// Returns the role for another node's key, falling back to its arc's role, or nil if the key
-    /// is not copied.
+    /// Returns this node's role for another node's key, or nil if the key is not copied.
+    ///
+    /// A key that is not hot itself has the role of its arc.
     @inline(__always)
     func role(
         of key: RawSpan, _ hash: KeyHash, _ gate: UnsafePointer<ServeGate>

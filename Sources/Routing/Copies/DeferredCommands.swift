@@ -49,7 +49,7 @@ struct DeferredCommands: ~Copyable {
     /// The reply destination of each deferred command, keyed by ticket.
     private(set) var replies: [UInt64: DeferredReply] = [:]
     private var nextNumber: UInt64 = 0
-    /// The invalidations to send to holders at the end of the turn.
+    /// The invalidations to send to holders at the end of the event loop iteration.
     private var effects: [InvalidationRounds.Effect] = []
     /// The shards with invalidation rounds that this event loop monitors.
     private var shards: [Int] = []
@@ -62,7 +62,7 @@ struct DeferredCommands: ~Copyable {
 
     // MARK: Holders
 
-    /// Answers a holder's fetch, which it sent under the routing table of `epoch`.
+    /// Answers a holder's request for a copy; `epoch` is the epoch of the holder's routing table.
     func answer(
         _ fetch: CoherenceMessage.Fetch, of holder: NodeID, epoch: UInt64, _ gate: ServeGate?,
         at now: Instant
@@ -99,7 +99,8 @@ struct DeferredCommands: ~Copyable {
         in shard: inout ShardInstance
     ) -> Deferral {
         guard replies.count < Self.limit else { return .refused }
-        // Start the holders' timeout now, not at the start of a possibly long turn.
+        // Start the holders' timeout now, because this event loop iteration may have begun long
+        // ago.
         let (ticket, now) = (DeferredResult.ticket(nextNumber, of: host.loop), host.now)
         let command = QueuedCommand(
             ticket: ticket, bytes: text, key: key.withUnsafeBytes { Array($0) },
@@ -120,7 +121,7 @@ struct DeferredCommands: ~Copyable {
         _ key: RawSpan, _ hash: KeyHash, in shard: inout ShardInstance, at now: Instant
     ) -> Bool {
         guard shard.rounds.isKept(hash) else { return false }
-        // No client waits for this command. The `k` is a placeholder: `key` is used instead.
+        // No client waits for this command. The `k` in its text is a placeholder for `key`.
         let command = QueuedCommand(
             ticket: DeferredResult.nobody, bytes: Array("delete k noreply\r\n".utf8),
             key: key.withUnsafeBytes { Array($0) }, deadline: Instant(nanoseconds: .max))
@@ -152,7 +153,8 @@ struct DeferredCommands: ~Copyable {
         where result.reply != nil && earlier.ticket < result.ticket
             && earlier.hash == reply.command.hash
         {
-            // A later command has already run, so this one must fail if it comes back unexecuted.
+            // The command that just ran has overtaken this earlier one, so the earlier one must
+            // fail instead of being retried.
             replies[earlier.ticket]?.isOvertaken = true
         }
         if let request = reply.request {
@@ -192,7 +194,7 @@ struct DeferredCommands: ~Copyable {
 
     /// Invalidates all copies of a key that is no longer hot.
     mutating func recall(_ hash: KeyHash) {
-        // Read the clock: with the previous turn's time, holders would appear to have timed out.
+        // Read the clock again. With the last iteration's time, holders would seem to time out.
         let (host, now) = (host, host.now)
         host.use(hash) { $0.rounds.recall(hash, at: now, effects: &effects) }
         watch(host.shard(of: hash))
@@ -239,8 +241,7 @@ struct DeferredCommands: ~Copyable {
 extension DeferredResult {
     private static let end = Array("END\r\n".utf8)
 
-    /// Returns the reply, with `END` appended for a whole retrieval, or nil if the command was not
-    /// run.
+    /// Returns the reply, or nil if the command was not run; `isWhole` adds `END` to a retrieval.
     fileprivate func text(isWhole: Bool) -> [UInt8]? {
         reply.map { isWhole && isRetrieval ? $0 + Self.end : $0 }
     }

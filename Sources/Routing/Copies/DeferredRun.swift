@@ -6,7 +6,7 @@ internal import Placement
 internal import Primitives
 
 extension ShardInstance {
-    /// The maximum total size of the replies from one run.
+    /// The maximum total size of the replies to one key's queued commands.
     ///
     /// Every queued command may return the value. Commands beyond this limit are handed back to be
     /// retried.
@@ -24,7 +24,7 @@ extension ShardInstance {
         var replyBytes = 0
         return rounds.takeQueue(hash, at: turn.instant).map { command in
             var result = DeferredResult(ticket: command.ticket, command: command.bytes)
-            // Read the clock again, because the loop may have stalled since its turn began.
+            // Read the clock again, because the loop may have stalled during this iteration.
             let isInTime = command.deadline >= host.now
             let hasRoom = replyBytes <= Self.replyBytesLimit || result.loop == nil
             guard isInTime, hasRoom,
@@ -33,7 +33,7 @@ extension ShardInstance {
             result.isRetrieval =
                 host.run(command, in: &self, at: Moment(turn, notBefore: bound), reply: &output)
                 .isRetrieval
-            // The connection's own event loop assigns the lease to its winner.
+            // Pass on any fill lease, so that the client's own event loop can record the winner.
             result.grant = fills.hasPendingEvents ? fills.takeGrant() : nil
             replyBytes += output.count
             result.reply = takeFlat(&output)

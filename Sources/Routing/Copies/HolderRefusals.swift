@@ -4,8 +4,8 @@ internal import Primitives
 
 /// The nodes that recently had no copy of a hot key.
 ///
-/// A holder fetches the key when it refuses a read, and normally has it before its entry here
-/// expires. A holder with no space for the copy is only asked occasionally.
+/// A holder that refuses a read fetches the key, and normally has the copy by the time its entry
+/// here expires. If it has no space for the copy, it is asked only occasionally.
 struct HolderRefusals {
     private static let limit = 64
     private static let pauseNanoseconds: Int64 = 10_000_000

@@ -1,25 +1,26 @@
 internal import DataPlane
 internal import Primitives
 
-/// Tracks the end of the fill leases that one event loop's clients and peers are waiting for.
+/// Tracks the fill leases that an event loop's clients and peers wait for, and reports when they
+/// end.
 struct FillEndings: Sendable {
     /// The maximum number of keys that other nodes can wait for.
     private static let listenerLimit = 4_096
 
     private let loop, loops: Int
-    /// The links of the nodes waiting for a lease to end, keyed by the key's hash.
+    /// The links to the nodes that wait for a fill lease to end, keyed by the key's hash.
     private var listeners: [UInt64: [ConnectionNumber]] = [:]
     /// True if other nodes are waiting.
     var hasListeners: Bool { !listeners.isEmpty }
-    /// The ended leases collected from shards and not yet dispatched to event loops.
+    /// The fill leases that have ended but have not been reported to the event loops yet.
     private var endings: [FillLeases.Ending] = []
-    /// True if there are ended leases to dispatch to event loops.
+    /// True if some fill leases have ended and the event loops must be notified.
     var hasUndispatched: Bool { !endings.isEmpty }
-    /// The ended leases whose waiters this event loop must wake.
+    /// The keys whose fill leases have ended, and whose waiting reads this event loop must wake.
     private var over: [KeyHash] = []
     /// True if this event loop has waiters to wake.
     var hasEnded: Bool { !over.isEmpty }
-    /// The shards with leases that have waiters on this event loop.
+    /// The shards that have fill leases for which this event loop is waiting.
     private var shards: [Int] = []
 
     /// Creates the state for one event loop.
@@ -28,12 +29,13 @@ struct FillEndings: Sendable {
         self.loops = loops
     }
 
-    /// Collects the ended leases from a shard.
+    /// Collects a shard's notifications of fill leases that have ended.
     mutating func collect(from shard: inout ShardInstance) {
         endings += shard.fills.takeEndings()
     }
 
-    /// Returns the ended leases to report to other event loops, and queues those for this loop.
+    /// Queues this event loop's notifications of finished fill leases, and returns those for other
+    /// loops.
     mutating func dispatch() -> [(loop: Int, hash: KeyHash)] {
         let ended = endings
         endings.removeAll(keepingCapacity: true)
@@ -50,10 +52,10 @@ struct FillEndings: Sendable {
         return news
     }
 
-    /// Records the end of a lease reported by another event loop or by the key's owner.
+    /// Records that another event loop or the key's owner has reported the end of a fill lease.
     mutating func note(_ hash: KeyHash) { over.append(hash) }
 
-    /// Removes and returns the ended leases, each with the nodes to notify.
+    /// Removes and returns the keys whose fill leases have ended, each with the nodes to notify.
     mutating func takeEnded() -> [(hash: KeyHash, listeners: [ConnectionNumber])] {
         defer { over.removeAll(keepingCapacity: true) }
         return over.map { ($0, listeners.removeValue(forKey: $0.value) ?? []) }
@@ -61,7 +63,7 @@ struct FillEndings: Sendable {
 
     // MARK: Subscriptions
 
-    /// Subscribes this event loop to the end of a key's lease, or returns false if there is no
+    /// Asks a shard to notify this event loop when a key's fill lease ends; false if there is no
     /// lease.
     mutating func listen(
         _ hash: KeyHash, in shards: borrowing some ShardSet, at now: Instant
@@ -72,8 +74,9 @@ struct FillEndings: Sendable {
         return isHeld
     }
 
-    /// Subscribes another node to the end of a key's lease, or returns false if there is no lease
-    /// or too many subscriptions.
+    /// Registers another node to be notified when a key's fill lease ends.
+    ///
+    /// Returns false if the key has no lease or too many nodes are registered.
     mutating func listen(
         _ hash: KeyHash, for node: ConnectionNumber, in shards: borrowing some ShardSet,
         at now: Instant

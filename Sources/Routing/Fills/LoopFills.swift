@@ -23,15 +23,16 @@ struct LoopFills {
 
     /// The maximum number of leases tracked per connection; older leases end only by timeout.
     static let winLimit = 256
-    /// The maximum reply bytes copied per turn, since a thousand clients may wait for one large
-    /// value.
+    /// The maximum reply bytes that waiting reads may copy in one event loop iteration.
+    ///
+    /// A thousand clients may be waiting for the same large value.
     private static let turnBytes = 4 << 20
     /// The interval at which waiting reads and leases are checked for timeouts.
     private static let stepMilliseconds: Int64 = 10
 
     private let host: any RouterHost
     var reads = WaitingReads()
-    /// The subscriptions to the end of leases.
+    /// Tracks who must be notified when a fill lease ends.
     var endings: FillEndings
     /// The leases held by each client, oldest first.
     private var wins: [ConnectionNumber: [Win]] = [:]
@@ -51,8 +52,9 @@ struct LoopFills {
 
     // MARK: Winners
 
-    /// Returns the holder ID for a connection; on a link, `request` distinguishes the remote
-    /// clients.
+    /// Returns the ID under which a connection holds fill leases.
+    ///
+    /// On a link from another node, `request` distinguishes that node's clients.
     private func holder(_ connection: ConnectionNumber, _ request: UInt64?) -> FillLeases.Holder {
         // Add 1 to the loop number, because 0 means no connection.
         let number = UInt64(host.loop + 1) << 56 | UInt64(connection.place) << 32
@@ -60,7 +62,7 @@ struct LoopFills {
             connection: number | UInt64(connection.generation), request: request ?? 0)
     }
 
-    /// Assigns a lease to the client that won it, or to the request forwarded on its behalf.
+    /// Records which client or forwarded request has won a fill lease.
     ///
     /// If the connection closed while the command was deferred, the lease is released immediately.
     mutating func bind(
@@ -87,9 +89,9 @@ struct LoopFills {
 
     /// Returns true if this client recently won the fill lease of a key.
     ///
-    /// Many clients read the key again after taking their own lock, and would otherwise wait for
-    /// themselves. This returns true only once per win, because by the next read the key may have
-    /// been filled and be missing again.
+    /// Many clients read the key again after winning, and would otherwise wait for their own fill.
+    /// This returns true only once per win, because by the next read the key may have been filled
+    /// and then lost again.
     mutating func isFilling(_ hash: KeyHash, _ connection: ConnectionNumber, at now: Instant)
         -> Bool
     {
@@ -113,8 +115,7 @@ struct LoopFills {
         }
     }
 
-    /// Releases the leases of a closing connection, so that other readers can win, and cancels its
-    /// wait.
+    /// Releases a closing connection's fill leases and cancels its waiting read.
     mutating func disconnect(_ connection: ConnectionNumber, _ forwarder: inout Forwarder) {
         reads.forget(connection)
         let (host, now, number) = (host, forwarder.now, holder(connection, nil).connection)
@@ -189,7 +190,7 @@ struct LoopFills {
         bind(grant, to: connection, request: request, in: &shard, forwarder)
     }
 
-    /// Parks a client while another client fills a key that this node owns.
+    /// Makes a client wait while another client fills a key that this node owns.
     mutating func lose(
         _ connection: ConnectionNumber, _ reply: [UInt8], _ hash: KeyHash,
         _ forwarder: inout Forwarder
@@ -216,11 +217,10 @@ struct LoopFills {
 
     // MARK: Waiting
 
-    /// Finishes an event loop iteration: checks timeouts, notifies the loops and nodes that wait
-    /// for fill leases that have ended, and retries waiting reads.
+    /// Checks fill timeouts, reports the fill leases that have ended, and retries waiting reads.
     ///
-    /// Reads are retried only as fast as clients consume the replies: one per turn if `hasRoom` is
-    /// false.
+    /// This runs at the end of each event loop iteration. If `hasRoom` is false, clients are behind
+    /// in reading their replies, so only one read is retried.
     mutating func finishTurn(at now: ClockReading, hasRoom: Bool, _ forwarder: inout Forwarder) {
         if now.instant >= nextStep {
             nextStep = now.instant.advanced(by: .milliseconds(Self.stepMilliseconds))

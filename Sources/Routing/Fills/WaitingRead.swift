@@ -8,8 +8,8 @@ struct WaitingRead: Sendable {
     enum State: Sendable {
         /// The read has been sent to the key's owner.
         case asked
-        /// Another client holds the fill lease; the read is retried at `askAt` unless the lease is
-        /// reported to have ended sooner.
+        /// Another client holds the fill lease. The read is retried when the lease ends, or at
+        /// `askAt` at the latest.
         case waiting(askAt: Instant)
         /// The lease has ended, and the read should be retried.
         case ready
@@ -58,7 +58,8 @@ struct WaitingRead: Sendable {
 
     /// Returns the meta get that is sent in place of a classic get.
     ///
-    /// Its stub lives long enough for any origin to respond, and is invisible to classic commands.
+    /// On a miss it creates a stub, which lasts long enough for a slow origin to respond. Classic
+    /// commands do not see the stub.
     static func question(for key: UnsafeRawBufferPointer) -> [UInt8] {
         var text = ByteWriter(capacity: 400)
         // Send the key as is, because the longest keys would be too long in base64.

@@ -10,7 +10,8 @@
 internal import DataPlane
 internal import Primitives
 
-/// One event loop's reads that wait for other clients' fills, at most one per connection.
+/// The reads on one event loop that wait for another client to fill a key, at most one per
+/// connection.
 struct WaitingReads: Sendable {
     /// The maximum number of waiting reads; further reads are answered immediately.
     private static let limit = 1 << 14
@@ -61,8 +62,8 @@ struct WaitingReads: Sendable {
         forwarder.replies.complete(read.slot, of: connection, with: reply)
     }
 
-    /// Parks a read because another client holds the fill lease, or answers it if it can wait no
-    /// longer.
+    /// Suspends a read because another client holds the fill lease, or answers it if it cannot
+    /// wait.
     ///
     /// - Parameters:
     ///   - connection: The client's connection.
@@ -117,7 +118,7 @@ struct WaitingReads: Sendable {
         return false
     }
 
-    /// Makes the owner's next reply to a connection's read final.
+    /// Ends a connection's wait at the owner's next reply, whatever that reply says.
     mutating func askOnceMore(_ connection: ConnectionNumber) { reads[connection]?.mayWait = false }
 
     /// Ends the wait of a client that has stopped sending.
@@ -156,8 +157,8 @@ struct WaitingReads: Sendable {
                 continue
             }
             let soon = now.advanced(by: .nanoseconds(read.pause))
-            // Each read sent its own subscription, and every reply reaches all reads. Back off only
-            // once.
+            // The owner sends one such notification per waiting read, and each one reaches this
+            // loop for all reads. Increase a read's delay only once.
             guard soon < askAt else { continue }
             read.state = .waiting(askAt: soon)
             _ = read.takePause()

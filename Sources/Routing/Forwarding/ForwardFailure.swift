@@ -16,8 +16,9 @@ public enum ForwardFailure: UInt8, Sendable {
     case end
     /// `EN`, which is a meta get miss.
     case metaMiss
-    /// A `Z` reply that makes the client of a meta get with `N` retry; `fillingValue` adds an empty
-    /// value.
+    /// A `Z` reply, which tells the client of a meta get with `N` to retry.
+    ///
+    /// `fillingValue` is the same reply with an empty value.
     case filling
     case fillingValue
     /// An error line.
@@ -40,7 +41,8 @@ public enum ForwardFailure: UInt8, Sendable {
             }
             let changes = ["N", "R", "T", "E"].contains { meta.has($0) }
             self = changes ? .error : command.noreply ? .nothing : .metaMiss
-        // With `q`, a client takes the reply to `mn` as success, so it must never get that reply.
+        // A client that uses `q` treats the reply to its next `mn` as success, so close the
+        // connection instead.
         default: self = command.noreply ? .close : .error
         }
     }

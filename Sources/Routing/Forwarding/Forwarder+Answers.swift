@@ -131,15 +131,15 @@ extension Forwarder {
             payload.count > 1, reason == .moved || reason == .unsettled,
             let queue = replies.connections.find(request.connection)
         else { return false }
-        // Do not retry a read that a later command may have overtaken, or it could see that
-        // command's write. This can happen if the read went to a holder and the later command to
-        // the owner.
+        // Do not retry a read if a later command may have overtaken it, because the read could then
+        // see that command's write. This can happen if the read went to a holder and the later
+        // command went to the owner.
         let isFollowed =
             links[link]?.pointee.hasBeside(request) == true
             || queue.pointee.keys.isFollowed(request.hash)
         guard request.failure.isOfChange || !isFollowed else { return false }
-        // The returned text will be forwarded, so verify that it is for the key originally
-        // requested.
+        // The command that the peer sent back will be forwarded, so check that its key is
+        // unchanged.
         let text = Array(payload.dropFirst())
         guard
             request.isPart

@@ -87,7 +87,7 @@ extension Forwarder {
     /// Fails the requests on a link that have timed out.
     ///
     /// - Parameters:
-    ///   - link: The link to check; the caller checks each link once per turn.
+    ///   - link: The link to check; the caller checks each link once per event loop iteration.
     ///   - isReceiving: True if part of a reply has arrived and more is still arriving.
     public mutating func tick(_ link: Int, isReceiving: Bool) {
         guard let looked = links[link] else { return }
@@ -117,7 +117,7 @@ extension Forwarder {
 
     // MARK: Back-pressure
 
-    /// Keeps a connection that the caller has paused waiting until a member's link is less busy.
+    /// Registers a paused connection to be resumed once the link to a member is less busy.
     public mutating func block(_ connection: ConnectionNumber, on member: Int) {
         guard let queue = replies.connections.find(connection),
             let number = links.number(at: member), let link = links[number],

@@ -57,8 +57,9 @@ extension Forwarder {
         read.text.withUnsafeBytes { _ = dispatch(request, $0, over: link) }
     }
 
-    /// Adds a read to the previous read's frame if both have the same connection and destination,
-    /// or returns false if it needs its own request.
+    /// Adds a read to the previous read's frame, or returns false if it needs a frame of its own.
+    ///
+    /// Both reads must have the same connection and destination.
     ///
     /// - Precondition: No reply has been built that belongs between the two reads' replies.
     mutating func join(

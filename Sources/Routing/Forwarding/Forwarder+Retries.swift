@@ -15,7 +15,8 @@ extension Forwarder {
         var request = request
         request.attempts += 1
         request.isUnordered = false
-        // Retry a moved key immediately only once. After that, back off: the disagreement may last.
+        // If the key has moved, make the first retry immediately. Back off after that, because the
+        // nodes' routing tables may differ for a while.
         let isFirst = epoch > 0 && request.attempts == 1
         let due = isFirst ? now : request.nextSending(at: now)
         guard retries.add(Retry(request: request, text: text, due: due, epoch: epoch)) else {

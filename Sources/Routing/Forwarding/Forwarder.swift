@@ -35,7 +35,7 @@ public struct Forwarder: ~Copyable {
     var retries = RetryList()
     /// The holders that recently refused a read because they had no copy.
     var refusals = HolderRefusals()
-    /// The time of the current turn.
+    /// The time of the current event loop iteration.
     private(set) var now = Instant(nanoseconds: 0)
     /// This node's ID.
     let id: NodeID
@@ -49,7 +49,7 @@ public struct Forwarder: ~Copyable {
         self.parser = parser.forNodes
     }
 
-    /// Sets the current time, at the start of a turn or during it.
+    /// Sets the current time, at the start of an event loop iteration or during one.
     mutating func begin(at now: Instant) {
         assert(now >= self.now, "time ran backwards: \(self.now) -> \(now)")
         self.now = now

@@ -80,9 +80,9 @@ struct GatheredLine: ~Copyable {
 
     /// Returns true if the keys gathered so far must be sent before another is added.
     ///
-    /// `gat` and `gats` send one key per request, because an owner defers only single-key commands
-    /// for an invalidation. The gathered keys may also be left over from a connection that closed
-    /// in the middle of a command.
+    /// `gat` and `gats` send one key per request, because an owner can defer only single-key
+    /// commands while it invalidates copies. Keys are also sent first if they belong to another
+    /// connection, which closed in the middle of its command.
     func mustSend(before member: Int, of next: ConnectionNumber) -> Bool {
         connection != nil && (changes && texts[member].keyCount > 0 || connection != next)
     }
@@ -154,13 +154,13 @@ struct GatheredLine: ~Copyable {
         return queue.pointee.expect(order.keyCount, from: merge)
     }
 
-    /// Removes from `reply` and returns the local hits that lie between remote keys.
+    /// Removes and returns the local hits in `reply` that come between keys owned by other nodes.
     private static func takeHits(
         from start: Int, _ reply: inout ReplyBuffer, _ host: any RouterHost
     ) -> [UInt8] {
         guard reply.count > start else { return [] }
         if !reply.splices.isEmpty {
-            // Copy spliced values, because pins are only for replies that are sent immediately.
+            // Copy the pinned values, because only a reply that is sent immediately may hold pins.
             let composed = reply.flat
             host.drop(&reply)
             reply.bytes.append(composed.span.bytes)

@@ -6,7 +6,7 @@ public import Primitives
 /// one.
 public struct LinkTable: ~Copyable {
     private(set) var places: [UnsafeMutablePointer<Link>?] = []
-    /// The link number for each member index in the routing table, or -1 for this node.
+    /// Maps each member's index in the routing table to its link number, or to -1 for this node.
     private var numbers: [Int] = []
     /// The link to this node itself, for retried requests whose key this node now owns.
     var own: Int?
@@ -46,8 +46,7 @@ public struct LinkTable: ~Copyable {
 
     // MARK: Members
 
-    /// Ensures that there is a link to each member of `table`, and returns the links that it no
-    /// longer needs.
+    /// Adds links to the new members in `table`, and returns the links that are no longer needed.
     mutating func install(_ table: RoutingTable, effects: inout [RouterEffect]) -> [Int] {
         let former = numbers
         numbers = table.topology.members.enumerated().map { place, member in
@@ -84,7 +83,8 @@ public struct LinkTable: ~Copyable {
         self[number].map { ($0.pointee.member, $0.pointee.output) }
     }
 
-    /// Sets whether a member is suspected, in which case requests to it fail immediately.
+    /// Sets whether a member is suspected to have failed, which makes requests to it fail
+    /// immediately.
     ///
     /// A member that has just replied on its link is not treated as suspect, whatever other nodes
     /// report. If it does fail, its requests will detect that.

@@ -9,9 +9,9 @@ internal import Primitives
 /// Request numbers continue when a link is reopened and are never reused, so a late reply can never
 /// be matched to the wrong request.
 struct OpenLink: ~Copyable {
-    /// The number of requests in flight at which further requests wait; at twice this they fail.
+    /// Further requests wait once this many are in flight, and fail once twice as many are.
     static let inFlightLimit = 4096
-    /// The number of unsent bytes at which requests fail (`outputLimit`) or wait (`busyOutput`).
+    /// Requests fail if `outputLimit` bytes are unsent, and wait if `busyOutput` bytes are.
     static let (outputLimit, busyOutput) = (64 << 20, 16 << 20)
     /// The number of the first request on a link; coherence messages use 0.
     static let firstNumber: UInt64 = 1
@@ -19,15 +19,16 @@ struct OpenLink: ~Copyable {
     private static let timeQuestion = UInt64.max
     /// The maximum number of reads per frame; more would delay the first reply too long.
     private static let readLimit: Int32 = 32
-    /// Reads are joined only while replies are smaller than this; above it, framing cost is
-    /// negligible.
+    /// Reads share a frame only while replies are smaller than this many bytes.
+    ///
+    /// For larger replies, the cost of a frame is negligible.
     private static let shortReplyBytes = 2 << 10
 
     /// The last frame in the output, if it contains only plain reads.
     private struct LastFrame {
         var start: Int
         var end: Int
-        /// The turn in which the frame was started.
+        /// The time of the event loop iteration in which the frame was started.
         var turn: Instant
         /// The connection that sent the reads; `slot` is the reply slot of the last one.
         var connection: ConnectionNumber
@@ -51,8 +52,9 @@ struct OpenLink: ~Copyable {
     private var requests: [PendingRequest?] = Array(repeating: nil, count: 64)
     private var oldest: UInt64
     private var next: UInt64
-    /// Slow requests moved out of the ring buffer to free their entries, oldest first; an entry
-    /// becomes nil when it is answered.
+    /// Slow requests that were moved out of the ring buffer to make room, oldest first.
+    ///
+    /// An entry becomes nil when its request is answered.
     private var stragglers: [(number: UInt64, request: PendingRequest?)] = []
     /// The number of nil entries in `stragglers`.
     private var answeredStragglers = 0
@@ -115,13 +117,13 @@ struct OpenLink: ~Copyable {
         return found
     }
 
-    /// Returns the index of the straggler with this number.
+    /// Returns the index in `stragglers` of the request with this number.
     private func straggler(_ number: UInt64) -> Int? {
         let place = stragglers.partitioningIndex { $0.number >= number }
         return stragglers[place...].first?.number == number ? place : nil
     }
 
-    /// Removes and returns a straggler, compacting the list once half its entries are nil.
+    /// Removes and returns a slow request, and compacts `stragglers` once half its entries are nil.
     private mutating func takeStraggler(at place: Int) -> PendingRequest? {
         guard let request = stragglers[place].request.take() else { return nil }
         inFlight -= 1

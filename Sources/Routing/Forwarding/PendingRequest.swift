@@ -8,8 +8,8 @@ struct PendingRequest: Sendable {
     static let timeoutNanoseconds: Int64 = 1_000_000_000
     /// The other node must start executing the request at least this long before the timeout.
     ///
-    /// That node reads its clock once per turn, and the rest of its turn must finish before this
-    /// node gives up.
+    /// The other node reads its clock once per event loop iteration, and the rest of that iteration
+    /// must finish before this node gives up.
     static let turnNanoseconds: Int64 = 100_000_000
 
     /// The connection that gets the reply.
@@ -110,9 +110,12 @@ struct PendingRequest: Sendable {
     ///
     /// A hand-off takes a few milliseconds, and other changes take longer.
     private static let retryDelayNanoseconds: ClosedRange<Int64> = 3_000_000...50_000_000
-    /// The retry delay is the time already waited divided by this, which bounds the extra latency.
+    /// The time already waited is divided by this to get the retry delay, which limits added
+    /// latency.
     private static let retryDelayDivisor: Int64 = 4
-    /// The time that must remain for a retry, so that a slow reply is not mistaken for a dead link.
+    /// A request is not retried with less than this time left before its deadline.
+    ///
+    /// Otherwise a slow reply could be mistaken for a dead link.
     private static let marginNanoseconds: Int64 = 400_000_000
 
     /// The latest time at which the request may be sent.
@@ -120,7 +123,7 @@ struct PendingRequest: Sendable {
         Instant(nanoseconds: deadline.nanoseconds - Self.marginNanoseconds)
     }
 
-    /// Returns the time at which to retry with an owner that may not serve the key yet.
+    /// Returns the time of the next retry, for a key that its new owner may not be serving yet.
     func nextSending(at now: Instant) -> Instant {
         let waited = now.nanoseconds - beganAt.nanoseconds
         let (least, most) = (

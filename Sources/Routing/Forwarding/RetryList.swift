@@ -1,10 +1,10 @@
 // Requests that were refused because the routing table had just changed. They are resent to the
 // owner in the newer table.
 //
-// An owner returns the request along with its refusal, so the home node keeps no copy of what it
-// forwards. Retries cover two cases: the key has moved and the home node's table is out of date, or
-// the change has not settled and the new owner must wait until the previous one has stopped
-// serving. A request that got no reply is never resent.
+// An owner sends the request back along with its refusal, so the forwarding node keeps no copy.
+// Retries cover two cases: the key has moved and the forwarding node's table is out of date, or the
+// new owner must wait until the previous owner has stopped serving. A request that got no reply is
+// never resent.
 //
 // Commands on the same connection and key keep their order. A write is resent only when no other
 // such command is in flight, and later commands are resent after it is answered. A later read that
@@ -36,8 +36,9 @@ struct RetryList {
         guard waiting.count < Self.limit, bytes + retry.text.count <= Self.bytesLimit else {
             return false
         }
-        // A request refused a second time may precede others already listed. Keep all requests of a
-        // connection in command order, because a multi-key part may share keys with any of them.
+        // A request that is refused again may be older than some that are already listed. Keep each
+        // connection's requests in command order, because part of a multi-key retrieval may share
+        // keys with any of them.
         let place =
             waiting.firstIndex {
                 $0.request.connection == retry.request.connection

@@ -1,7 +1,7 @@
 // Splits another node's reply into the hits for each key.
 
 extension PeerReply {
-    /// Walks an owner's hits in step with the keys that were requested from it.
+    /// Iterates over the hits in an owner's reply, matching them to the requested keys.
     ///
     /// Keys are compared eight bytes at a time.
     struct HitReader {

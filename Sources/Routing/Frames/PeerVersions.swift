@@ -11,12 +11,12 @@ public enum PeerVersions {
     public static let oldest = PeerFrame.greetingVersion
     /// Adds the short form of hand-off elements.
     public static let shortHandOffs: UInt16 = 5
-    /// Never negotiated, because its joined reads could receive each other's replies.
+    /// This version is never negotiated, because it could mix up the replies to reads in one frame.
     private static let flawed: UInt16 = 6
     /// Adds unordered read requests, which never wait at the owner and can contain several reads.
     public static let unorderedReads: UInt16 = 7
-    /// Allows 250-byte keys in base64, which is longer than 250 bytes, and meta commands that
-    /// ignore stubs (``MetaArguments/ignoresStubs``).
+    /// Allows base64 keys that decode to up to 250 bytes, and meta commands that ignore stubs
+    /// (``MetaArguments/ignoresStubs``).
     public static let longKeys: UInt16 = 8
     /// Adds prefix flushes through the consensus log, and protocol versions in gossip.
     public static let prefixFlushes: UInt16 = 9

@@ -21,7 +21,8 @@ public struct ServedRequest: Sendable {
     let deadline: Instant
     /// True if the request contains only reads that never wait.
     let isUnordered: Bool
-    /// True if the deadline has passed since the turn began, so nothing more may be executed.
+    /// True if the deadline has passed since the event loop iteration began, so nothing more may be
+    /// executed.
     public let isOverdue: Bool
     /// The reason for refusing the request, if any.
     var refusal: ServeGate.Refusal?
@@ -29,7 +30,9 @@ public struct ServedRequest: Sendable {
     var isDeferred = false
     /// True if the reply is delayed to throttle a client that outpaces a hand-off.
     var isSlowed = false
-    /// The offset of the reply frame in the buffer's bytes; `composed` also counts earlier splices.
+    /// The offset of the reply frame in the buffer's bytes.
+    ///
+    /// `composed` is the same offset with earlier spliced values included.
     let start: Int
     private let composed: Int
 
@@ -41,7 +44,7 @@ public struct ServedRequest: Sendable {
     ///   - isUnordered: True if the request contains only reads that never wait.
     ///   - isOverdue: True if the deadline has already passed.
     ///   - epoch: The epoch of this node's routing table.
-    ///   - now: This node's clock at the start of the turn.
+    ///   - now: This node's clock at the start of the event loop iteration.
     ///   - reply: Receives the frame.
     init(
         _ identifier: UInt64, deadline: Instant, isUnordered: Bool, isOverdue: Bool,
@@ -63,7 +66,7 @@ public struct ServedRequest: Sendable {
     /// - Parameters:
     ///   - text: The request, which is returned to its sender if it was refused.
     ///   - epoch: The epoch of this node's routing table.
-    ///   - now: This node's clock at the start of the turn.
+    ///   - now: This node's clock at the start of the event loop iteration.
     ///   - reply: Holds the frame.
     /// - Returns: The discarded splices, whose pins the caller must release.
     consuming func finish(

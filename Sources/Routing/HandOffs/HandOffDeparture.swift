@@ -3,16 +3,17 @@ internal import Primitives
 
 /// One event loop's state for an outgoing hand-off.
 struct HandOffDeparture: Sendable {
-    /// The time a hand-off may stall if its target is unreachable, and if it is connected but
-    /// silent.
+    /// The stall timeouts of a hand-off, for an unreachable target and for a connected but silent
+    /// one.
     private static let (lostNanoseconds, silentNanoseconds): (Int64, Int64) = (
         5_000_000_000, 30_000_000_000
     )
-    /// The time the target may report that it is not ready while it scans its items to purge them.
+    /// The longest time for which the target may report that it is still purging its old items.
     private static let forgettingNanoseconds: Int64 = 300_000_000_000
     /// After this many reconnects in a row, sending no longer counts as progress.
     ///
-    /// The hand-off's own data is then probably what breaks the link, which would repeat forever.
+    /// By then the hand-off's own data is probably breaking the link, and it would be resent
+    /// forever.
     private static let attemptLimit = 32
     /// The interval between reports to the control plane.
     private static let reportNanoseconds: Int64 = 1_000_000_000
@@ -27,7 +28,7 @@ struct HandOffDeparture: Sendable {
     var isFinishing = false
     /// True if keys were changing faster than they were sent.
     var isFallingBehind = false
-    /// The link's opening count when the streams were last started.
+    /// The number of times the link had been opened when the streams were last started.
     private var opening = 0
     /// The number of reconnects in quick succession, each of which resends the data in flight.
     private var attempts = 0
@@ -44,7 +45,7 @@ struct HandOffDeparture: Sendable {
         beganAt = now
     }
 
-    /// Records the link's opening count, and returns true if the link has been reopened.
+    /// Records how many times the link has been opened, and returns true if it has been reopened.
     mutating func update(opening: Int, at now: Instant) -> Bool {
         guard opening != self.opening else { return false }
         self.opening = opening
@@ -64,8 +65,9 @@ struct HandOffDeparture: Sendable {
         if now.nanoseconds - beganAt.nanoseconds < Self.forgettingNanoseconds { movedAt = now }
     }
 
-    /// Returns true, at most once per report interval, if the hand-off has stalled and should be
-    /// cancelled.
+    /// Returns true if the hand-off has stalled and should be cancelled.
+    ///
+    /// This returns true at most once per report interval.
     mutating func isStuck(isReachable: Bool, at now: Instant) -> Bool {
         guard !isFinishing else { return false }
         let patience = isReachable ? Self.silentNanoseconds : Self.lostNanoseconds

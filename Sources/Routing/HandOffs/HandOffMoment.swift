@@ -6,8 +6,8 @@ public enum HandOffMoment: String, Sendable {
     case sourceSends = "source-sends", sourceGoesOn = "source-goes-on"
     /// All of the source's event loops have little left to send.
     case sourceCaughtUp = "source-caught-up"
-    /// One of the source's event loops has the table with the new owner (`sourceSwitches`), or all
-    /// do and the source has stopped serving the arcs (`sourceStops`).
+    /// The new owner is in the routing table of one of the source's event loops (`sourceSwitches`),
+    /// or of all of them, so that the source has stopped serving the arcs (`sourceStops`).
     case sourceSwitches = "source-switches", sourceStops = "source-stops"
     /// The source has sent the last changes.
     case sourceEnds = "source-ends"
@@ -20,7 +20,8 @@ public enum HandOffMoment: String, Sendable {
     case targetSwitches = "target-switches"
     /// The target has received everything but has not reported that yet.
     case targetComplete = "target-complete"
-    /// The leader has decided to start or switch the hand-off, but other nodes may not know yet.
+    /// The leader has decided to start the hand-off or to switch owners; other nodes may not know
+    /// yet.
     case leaderBegins = "leader-begins", leaderSwitches = "leader-switches"
     /// The leader has decided to end the hand-off, but other nodes may not know yet.
     case leaderEnds = "leader-ends"

@@ -7,13 +7,13 @@ internal import Primitives
 public struct HandOffProgress: Sendable {
     /// The interval at which a report to the control plane is repeated.
     private static let reportNanoseconds: Int64 = 200_000_000
-    /// The time the source may be silent after the switch before its last changes are considered
-    /// lost.
+    /// The target gives up on the last changes if the source is silent this long after ownership
+    /// moves.
     private static let silenceNanoseconds: Int64 = 500_000_000
-    /// The maximum wait for the last changes even if the source is responding, since no node serves
-    /// the arcs in the meantime.
+    /// The longest time that the target waits for the last changes, even from a responsive source.
     ///
-    /// This is longer than any lease under which the source could still be serving them.
+    /// No node serves the arcs during the wait. The timeout is longer than any lease under which
+    /// the source could still serve them.
     private static let lastChangesTimeoutNanoseconds: Int64 = 3_000_000_000
 
     /// An incoming hand-off.
@@ -101,8 +101,8 @@ public struct HandOffProgress: Sendable {
         if arrival?.id == id, arrival?.state == .complete { arrival?.state = .delivered }
     }
 
-    /// Stops waiting for a source that has left or timed out, and returns true if that happened in
-    /// this call.
+    /// Stops waiting for a source that has left or timed out, and returns true if this call gave
+    /// up.
     mutating func giveUpIfLost(isSourceMember: Bool, at now: Instant) -> Bool {
         guard let waiting = arrival, waiting.state == .underWay, let switched = waiting.switched
         else { return false }
@@ -127,8 +127,9 @@ public struct HandOffProgress: Sendable {
 
     // MARK: The source
 
-    /// Records whether an event loop's shards have caught up, and returns true if all loops have
-    /// and a report is due.
+    /// Records whether an event loop's shards have caught up with a hand-off.
+    ///
+    /// Returns true if all event loops have caught up and a report is due.
     mutating func recordReadiness(
         _ id: UInt64, loop: Int, isReady: Bool, of loops: Int, at now: Instant
     ) -> Bool {

@@ -13,7 +13,7 @@ extension LoopHandOffs {
     ///   - moment: A lower bound on this node's clock at the time the message was written.
     ///   - shards: The node's shards.
     ///   - progress: The hand-off state shared by all event loops.
-    ///   - now: The time of the current turn.
+    ///   - now: The time of the current event loop iteration.
     ///   - effects: Receives the actions that the caller must carry out before replying.
     /// - Returns: The reply, or nil if the message is malformed or the sender is not the source.
     mutating func receive(
@@ -108,8 +108,9 @@ extension LoopHandOffs {
         }
     }
 
-    /// Checks whether the source is lost and repeats reports to the control plane; one event loop
-    /// does this for the whole node.
+    /// Checks whether the source of a hand-off is lost, and repeats reports to the control plane.
+    ///
+    /// One event loop does this for the whole node.
     mutating func watch(
         in shards: borrowing some ShardSet, _ progress: borrowing some SharedHandOffProgress,
         at now: Instant, effects: inout [Effect]

@@ -49,8 +49,9 @@ public struct LoopHandOffs {
     /// The interval at which an event loop checks idle hand-offs.
     private static let idleMilliseconds: Int64 = 5
 
-    /// This event loop's index and the number of loops; it handles every `loops`-th shard from
-    /// `loop`.
+    /// This event loop's index, and the number of event loops.
+    ///
+    /// The loop handles shards `loop`, `loop + loops`, and so on.
     let loop, loops: Int
     /// The outgoing hand-offs.
     private(set) var departures: [HandOffDeparture] = []
@@ -58,7 +59,7 @@ public struct LoopHandOffs {
     var incoming: OwnHandOffs.Incoming?
     /// The source of each hand-off in the event loop's routing table.
     var sources: [(id: UInt64, node: NodeID)] = []
-    /// The epoch since which shards have been recording changed keys for a node that may return.
+    /// The epoch in which the shards began recording changed keys, in case a lost node returns.
     private var changesNotedSince: UInt64?
     /// True while the event loop's shards may have items to purge.
     var isPurging = false
@@ -83,7 +84,8 @@ public struct LoopHandOffs {
 
     /// The longest time the event loop may block.
     var waitMilliseconds: Int64 {
-        // After the switch, no node serves the arcs until the rest is sent, so do not wait.
+        // After ownership moves, no node serves the arcs until the last changes are sent, so do not
+        // wait.
         if isBusy && departures.contains(where: \.isFinishing) { return 0 }
         return isBusy ? 1 : Self.idleMilliseconds
     }
@@ -206,7 +208,7 @@ public struct LoopHandOffs {
     /// Starts a time slice.
     ///
     /// - Parameters:
-    ///   - now: The time of the current turn.
+    ///   - now: The time of the current event loop iteration.
     ///   - clock: Reads the clock.
     /// - Returns: False if no slice is due.
     mutating func beginSlice(at now: Instant, _ clock: () -> Instant) -> Bool {
@@ -224,7 +226,7 @@ public struct LoopHandOffs {
         next = end.advanced(by: .nanoseconds(rest))
     }
 
-    /// Continues purging the items that the event loop's shards must not or need not keep.
+    /// Continues purging the items that are stale or that this node no longer owns.
     mutating func purge(
         in shards: borrowing some ShardSet, at now: Instant, _ clock: () -> Instant
     ) {
@@ -261,7 +263,7 @@ public struct LoopHandOffs {
     ///   - epoch: The epoch of the event loop's routing table.
     ///   - shards: The node's shards.
     ///   - progress: The hand-off state shared by all event loops.
-    ///   - now: The time of the current turn.
+    ///   - now: The time of the current event loop iteration.
     ///   - clock: Reads the clock.
     ///   - effects: Receives the actions that the caller must carry out.
     mutating func send(
@@ -339,8 +341,8 @@ public struct LoopHandOffs {
         return isReady
     }
 
-    /// Reports a hand-off as failed if it has stalled, or as ready to switch once all event loops
-    /// have caught up.
+    /// Reports a stalled hand-off as failed, and one that all event loops have caught up with as
+    /// ready.
     ///
     /// A stalled hand-off must be cancelled because it keeps its nodes from taking part in any
     /// other.

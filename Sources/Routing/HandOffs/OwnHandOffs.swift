@@ -7,8 +7,8 @@ public struct OwnHandOffs: Sendable {
     struct Outgoing: Sendable {
         let handOff: HandOff
         let arcs: ArcSet
-        /// The epoch since which this node has held the arcs that the target owned before, or nil
-        /// if the target owned none of them.
+        /// The epoch in which this node took over arcs from the target, or nil if the target never
+        /// owned any of these arcs.
         let inheritedSince: UInt64?
     }
 
@@ -25,15 +25,15 @@ public struct OwnHandOffs: Sendable {
     private(set) var outgoing: [Outgoing] = []
     /// The incoming hand-off; a node receives at most one at a time.
     private(set) var incoming: Incoming?
-    /// The epoch since which this node has held the arcs of a node that may return, or nil if it
-    /// holds none.
+    /// The epoch in which this node took over the arcs of a node that may return, or nil if it has
+    /// no such arcs.
     let inheritedSince: UInt64?
     /// The sources of all hand-offs.
     let sources: [(id: UInt64, node: NodeID)]
     /// The routing table, which determines the lowest valid version of each key.
     let table: RoutingTable
 
-    /// Finds the hand-offs of the table's own node that belong to the process with `bootID`.
+    /// Finds this node's hand-offs in `table`, keeping only those of the process with `bootID`.
     ///
     /// After a restart the table still lists the previous process, whose unsent items were lost
     /// with it. The new process has nothing to send, and must not tell a target that the hand-off

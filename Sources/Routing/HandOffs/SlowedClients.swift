@@ -4,8 +4,9 @@ internal import Primitives
 struct SlowedClients {
     /// The length of a throttled client's pause.
     private static let pauseNanoseconds: Int64 = 5_000_000
-    /// The spacing of delayed replies to other nodes, and the maximum delay, which must stay below
-    /// the sender's timeout.
+    /// The interval between delayed replies to other nodes, and the maximum delay of a reply.
+    ///
+    /// The maximum must stay below the sender's timeout.
     private static let (answerNanoseconds, longestNanoseconds): (Int64, Int64) = (
         80_000, 400_000_000
     )

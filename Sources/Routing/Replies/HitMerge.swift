@@ -16,8 +16,7 @@ struct GatheredOrder: ~Copyable {
 
     /// The `part` of a run that this node answered itself.
     static let ownHits = -1
-    /// The maximum number of runs: one per remote key, with local hits before, between and after
-    /// them.
+    /// The maximum number of runs, reached if local hits alternate with remote keys.
     private static let limit = 2 * ClusterRouter.gatheredLimit + 1
 
     private let space = UnsafeMutablePointer<Run>.allocate(capacity: limit)
@@ -113,8 +112,10 @@ final class HitMerge {
         missing += 1
     }
 
-    /// Buffers the hits of a part, or returns true if it is the last part, whose hits the caller
-    /// must pass to ``compose(_:_:into:)``.
+    /// Adds one owner's hits, and returns true if that owner is the last to reply.
+    ///
+    /// The last owner's hits are not buffered, so the caller must pass them to
+    /// ``compose(_:_:into:)``.
     func complete(_ part: Int, _ hits: UnsafeRawBufferPointer) -> Bool {
         missing -= 1
         guard missing > 0 else { return true }

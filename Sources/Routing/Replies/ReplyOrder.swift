@@ -23,8 +23,7 @@ public struct ReplyProgress: Equatable, Sendable {
 /// A command that is answered by another node, or later, reserves a slot in its connection's queue.
 /// All later replies wait until that slot is filled.
 public struct ReplyOrder: ~Copyable {
-    /// The buffered reply bytes at which a client is disconnected, even if it asked for that much
-    /// data.
+    /// The maximum size of a client's buffered replies, above which the client is disconnected.
     @inlinable
     public static var replyLimit: Int { 256 << 20 }
 
@@ -40,7 +39,7 @@ public struct ReplyOrder: ~Copyable {
     var connections = ConnectionTable()
     /// The connections whose queues have changed since the last flush.
     private(set) var dirty: [ConnectionNumber] = []
-    /// Open connections on which a silent command has failed.
+    /// Open connections on which a command that expects no reply has failed.
     ///
     /// The caller must close them before it executes another command.
     public private(set) var cut: [ConnectionNumber] = []
@@ -66,7 +65,7 @@ public struct ReplyOrder: ~Copyable {
         if !cut.isEmpty { cut.removeAll { $0 == connection } }
     }
 
-    /// Discards all replies after that of a silent command that has failed.
+    /// Discards all replies that follow a failed command that expects no reply.
     mutating func cut(_ queue: UnsafeMutablePointer<ReplyQueue>, behind slot: Int) {
         if !queue.pointee.isCut { cut.append(queue.pointee.number) }
         queue.pointee.cut(behind: slot)
@@ -100,7 +99,7 @@ public struct ReplyOrder: ~Copyable {
             append(reply.bytes.unsafeBytes, to: connection)
             return reply.removeAll()
         }
-        // Copy spliced values, because pins are only for replies that are sent immediately.
+        // Copy the pinned values, because only a reply that is sent immediately may hold pins.
         reply.flat.withUnsafeBytes { append($0, to: connection) }
         host.drop(&reply)
     }
@@ -121,7 +120,8 @@ public struct ReplyOrder: ~Copyable {
 
     /// Returns true if a new reply must go through the connection's queue instead of to its socket.
     ///
-    /// That is so while earlier replies are pending, and after a cut, when the queue discards it.
+    /// That is the case while earlier replies are pending. It is also the case after a command that
+    /// expects no reply has failed, because the queue then discards all later replies.
     public func hasOutstanding(_ connection: ConnectionNumber) -> Bool {
         connections.find(connection).map { !$0.pointee.isEmpty || $0.pointee.isCut } ?? false
     }
@@ -131,7 +131,8 @@ public struct ReplyOrder: ~Copyable {
         connections.find(connection).map { $0.pointee.byteCount } ?? 0
     }
 
-    /// Marks a connection so that the event loop checks its queue before the end of the turn.
+    /// Marks a connection so that the event loop checks its queue before the end of the event loop
+    /// iteration.
     public mutating func review(_ connection: ConnectionNumber) {
         if let queue = connections.find(connection) { markDirty(queue) }
     }

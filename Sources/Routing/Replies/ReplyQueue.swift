@@ -41,8 +41,9 @@ struct ReplyQueue: ~Copyable {
     private static let (readLimit, expectedBytes) = (256, 4 << 20)
     /// The number of buffered bytes at which the connection stops executing commands.
     static let byteLimit = 1 << 20
-    /// The maximum bytes passed to the event loop at a time, which limits the loop's memory use for
-    /// a client that does not read.
+    /// The maximum number of bytes passed to the event loop at a time.
+    ///
+    /// This limits the memory that the loop uses for a client that does not read its replies.
     static let handedBytes = 1 << 20
     /// The number of reads allowed in flight before any reply size is known.
     static let firstWindow = 32
@@ -52,11 +53,11 @@ struct ReplyQueue: ~Copyable {
     let number: ConnectionNumber
     /// True if the connection is a link from another node.
     let isPeer: Bool
-    /// True if the event loop will check this queue before the end of the turn.
+    /// True if the event loop will check this queue before the end of the event loop iteration.
     var isDirty = false
     /// The busy links that this connection is waiting for, of which there can be several.
     var blockedBy: [Int] = []
-    /// The deadline of the current or expired wait for a peer's newer routing table.
+    /// The deadline for getting a peer's newer routing table, which stays set after it has passed.
     private(set) var tableDeadline: Instant?
     /// The commands waiting on this node for their keys' copies to be invalidated.
     var deferred: [DeferredCommand] = []
@@ -73,7 +74,7 @@ struct ReplyQueue: ~Copyable {
     private var handed = 0
     private var slots: [Slot] = []
     private var head = 0
-    /// The number of keys in pending slots beyond one per slot.
+    /// The number of keys that pending slots cover, not counting each slot's first key.
     private var furtherKeys = 0
     /// The reply number of `slots[head]`.
     private var headNumber = 0
@@ -84,8 +85,9 @@ struct ReplyQueue: ~Copyable {
     /// MiB replies would exceed one client's memory limit. Sizes are unknown until replies arrive,
     /// so the window starts small, shrinks with large replies and grows with small ones.
     private var window = Self.firstWindow
-    /// The data needed to convert each pending text reply to a binary response, keyed by reply
-    /// number; nil unless the client uses the binary protocol.
+    /// The data needed to convert pending text replies to binary responses, keyed by reply number.
+    ///
+    /// It is nil unless the client uses the binary protocol.
     private var responses: [Int: AwaitedResponse]?
     /// The buffered bytes last reported to the event loop.
     private(set) var notedBytes = 0
@@ -153,7 +155,7 @@ struct ReplyQueue: ~Copyable {
     /// Returns true if this is the number of the last slot.
     func isLast(_ number: Int) -> Bool { number == nextNumber - 1 }
 
-    /// Switches a slot between waiting on this node and waiting for another node.
+    /// Sets whether this node or another node will supply a slot's reply.
     mutating func setReserved(_ number: Int, _ isReserved: Bool) {
         slots[position(of: number)].reply = isReserved ? .reserved : .awaited
     }
@@ -237,12 +239,12 @@ struct ReplyQueue: ~Copyable {
         headNumber += 1
     }
 
-    /// Discards all replies after slot `number`, whose command failed silently.
+    /// Discards all replies after slot `number`, whose command failed but expects no reply.
     ///
     /// The client would take any later reply as a sign that the command had succeeded.
     mutating func cut(behind number: Int) { lastNumber = min(lastNumber, number) }
 
-    /// Returns true if a silent command before this reply has failed.
+    /// Returns true if this reply follows a failed command that expects no reply.
     func isBehindCut(_ number: Int) -> Bool { number > lastNumber }
 
     /// Moves the next batch of ready replies to `output`.
@@ -356,8 +358,7 @@ extension ReplyQueue {
             .map { headNumber + $0 - head }
     }
 
-    /// True if some pending event will resume the connection, provided that its client reads its
-    /// replies.
+    /// True if the connection is certain to resume, as long as its client reads its replies.
     private var willResume: Bool {
         waitingCount > 0 || hasReady || isDirty || pausedForTable != nil || !blockedBy.isEmpty
     }

@@ -2,10 +2,10 @@
 // them.
 internal import Primitives
 
-/// An approximate set of the keys with pending commands on one connection, using a few hash bits
-/// per key.
+/// An approximate set of the keys that have pending commands on one connection.
 ///
-/// False positives are possible, and only keep a command in order unnecessarily.
+/// Each key is represented by a few bits of its hash. A false positive only makes a command wait
+/// unnecessarily.
 struct WaitingKeys {
     /// A bit for each key with a pending command; all bits are cleared when nothing is pending.
     private var waiting = InlineArray<4, UInt64>(repeating: 0)
@@ -19,10 +19,12 @@ struct WaitingKeys {
     /// They are not sent until the end of the line, so they must not be cleared even if nothing
     /// else is pending.
     private(set) var isInLine = false
-    /// True if the gathered reads are unordered, because no key was ordered when the line began.
+    /// True if the gathered reads may run in any order, because no write was pending when their
+    /// command line began.
     private(set) var isLineUnordered = false
-    /// The key of the command that was sent while nothing else was pending, and whether another
-    /// command on that key has followed it.
+    /// The key of the oldest pending command, if it was sent on an idle connection.
+    ///
+    /// `isFollowed` is true once another command on that key has been sent.
     private var first: (hash: KeyHash, isFollowed: Bool) = (KeyHash(value: 0), false)
 
     /// Returns true if a command on this key may be pending.
@@ -50,8 +52,8 @@ struct WaitingKeys {
     /// Records that the command being sent for this key is the only pending command.
     mutating func begin(_ hash: KeyHash) { first = (hash, false) }
 
-    /// Returns true if the command recorded by ``begin(_:)`` was for this key and another command
-    /// on the key has followed it.
+    /// Returns true if ``begin(_:)`` recorded this key and another command on it was sent
+    /// afterwards.
     func isFollowed(_ hash: KeyHash) -> Bool { first.isFollowed && first.hash == hash }
 
     /// Starts gathering the keys of a multi-key command.
