@@ -25,8 +25,8 @@ extension CacheNodeMain {
         try checkFiles(configuration, listeners, sockets)
     }
 
-    /// Fails early if startup would otherwise fail after consuming the previous process's items,
-    /// which can be restored only once.
+    /// Runs the checks that must pass before the previous process's items are restored, because the
+    /// items can be restored only once.
     static func checkBeforeRestoring(
         _ configuration: NodeConfiguration, _ listeners: [Listener], _ sockets: PeerSockets?
     ) throws(NodeError) {

@@ -249,7 +249,8 @@ public enum CacheNodeMain {
 
     /// Makes a second stop signal end the process immediately.
     ///
-    /// If a client requested the stop, `isFirst` is true and the next signal counts as the first.
+    /// `isFirst` is true if a client requested the stop; it then takes two signals to end the
+    /// process.
     private static func watchForSecondSignal(isFirst: Bool) -> pthread_t? {
         var thread = pthread_t()
         let failure = pthread_create(
@@ -289,7 +290,7 @@ public enum CacheNodeMain {
         if MemoryShape.addressLimitBytes != nil { kiln_limit_arenas(4) }
     }
 
-    /// The descriptors that a node needs for itself, and that each loop needs for peer links.
+    /// The number of file descriptors that the node needs for itself, and per loop for peer links.
     private static let (ownDescriptors, linkDescriptors) = (64, 32)
 
     /// Returns the number of descriptors withheld from clients, so that peers and the admin pages

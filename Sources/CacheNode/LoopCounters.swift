@@ -25,8 +25,8 @@ enum LoopCounter: Int, CaseIterable {
     case copyReads
     /// The estimated number of reads that local programs served from shared memory.
     case nearReads
-    /// In the loop's shards: copies of other nodes' keys, including fetches in flight; and this
-    /// node's keys that other nodes hold copies of.
+    /// The number of copies that this loop's shards hold or are fetching, and the number of their
+    /// own keys that other nodes hold copies of.
     case copies, heldKeys
     /// Invalidation rounds, and the number of times a round had to wait for a lease to expire.
     case copyRounds, copyRoundsSuspended
@@ -40,11 +40,11 @@ enum LoopCounter: Int, CaseIterable {
     case flushCommands
     /// Commands rejected with a protocol error.
     case protocolErrors
-    /// Turns of the event loop, used to compute the mean batch size.
+    /// Iterations of the event loop, used to compute the mean batch size.
     case turns
     /// Keys looked up or changed.
     case keys
-    /// Longest turn so far, in nanoseconds.
+    /// The longest event loop iteration so far, in nanoseconds.
     case longestTurn
     /// Connections waiting for a client to read.
     case blockedConnections
@@ -84,7 +84,7 @@ enum CommandGroup: Int, CaseIterable {
 
 /// The path that a command took, for latency measurements.
 enum CommandPath: Int, CaseIterable {
-    /// Handled on this node, measured from the turn's last `recv` to its last `send`.
+    /// Handled on this node, measured from the iteration's last `recv` to its last `send`.
     case here
     /// Forwarded to the key's owner or to a holder of a copy, measured until the answer arrives.
     case owner, holder

@@ -48,8 +48,7 @@ extension Mailbox<LoopMessage> {
     /// Posts a message, coalescing or dropping periodic updates.
     ///
     /// Most messages are answers or are naturally few. Periodic updates keep arriving even if the
-    /// loop stalls, so either a new one replaces the old, or it is dropped and another follows
-    /// later.
+    /// loop stalls, so each one either replaces its predecessor or is dropped if the queue is long.
     func post(_ message: LoopMessage) {
         post(message) { waiting in
             switch message {

@@ -46,9 +46,10 @@ public struct NodeConfiguration: Equatable, Sendable {
     public var verbosity = 0
     /// Connections the kernel queues before they are accepted (`-b`).
     public var backlog = 1024
-    /// Requests one connection may run before others get their turn (`-R`).
+    /// The maximum requests that one connection may run per event loop iteration (`-R`).
     ///
-    /// memcached's default is 20. Kiln's is higher, as a turn reads at most 32 KiB per connection.
+    /// memcached's default is 20. Kiln's is higher, as an iteration reads at most 32 KiB per
+    /// connection.
     public var requestsPerEvent = 512
     /// The memcached protocols that clients may use (`-B`).
     public var clientProtocol = ClientProtocol.auto
@@ -144,7 +145,7 @@ public struct NodeConfiguration: Equatable, Sendable {
     public static let saveRange = 1...86_400
     /// The allowed `--near-memory` sizes in MiB; the minimum fits the largest shared values.
     public static let nearMemoryRange = 4...65_536
-    /// An item may use at most the memory limit divided by this number, as in memcached.
+    /// The memory limit divided by this number is the maximum item size, as in memcached.
     public static let itemShareOfMemory = 2
 
     /// The node's memory settings.

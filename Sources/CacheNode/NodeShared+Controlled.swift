@@ -15,7 +15,7 @@ extension NodeShared: ControlledNode {
 
     var upkeep: LoopUpkeep {
         let turns = counters.map { Int64(bitPattern: $0[.lastTurn]) }.filter { $0 != 0 }
-        // A loop that has not reported yet counts as swept, since its shards are still empty.
+        // A loop that has not reported yet has empty shards, so it has no flushed items to remove.
         let swept = summaries.map(\.value.sweptFlush).min() ?? .max
         return LoopUpkeep(
             oldestTurn: turns.min().map { Instant(nanoseconds: $0) },

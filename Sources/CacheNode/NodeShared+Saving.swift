@@ -67,7 +67,7 @@ extension NodeShared {
     /// Writes the items to the `--save-to` file, most read first, for up to `--save-timeout`.
     private func saveItems(_ memory: MemoryFile) {
         guard let path = configuration.saveFile else { return }
-        // A file that has appeared since the start lacks this process's changes.
+        // Discard any file created since startup, because it lacks this process's changes.
         SavedItems.discard(path, logger)
         guard memory.saveLock != nil else {
             return logger.warning("no items are saved: \(path) could not be locked at startup")
@@ -79,7 +79,7 @@ extension NodeShared {
             return logger.notice(
                 "no items are saved: a cluster node needs --data-dir to restore them")
         }
-        // Ranking the segments counts toward the timeout.
+        // The time spent sorting the segments counts toward the timeout.
         let end = clock.now.advanced(by: .seconds(configuration.saveSeconds))
         memory.save(
             segmentsToSave(memory), to: path, from: shards.pool, infos: shards.infos, until: end,
@@ -114,16 +114,16 @@ extension NodeShared {
 extension MemoryFile: InheritedItems {}
 
 extension NodeConfiguration {
-    /// Time for the steps of a stop that have no timeout, such as the last disk sync and the exit.
+    /// Extra seconds for the shutdown steps that have no timeout, such as the last disk sync.
     private static let stopMarginSeconds = 10
 
-    /// The longest time that a stop takes after the event loops have ended.
+    /// The maximum seconds that shutdown takes after the event loops have ended.
     fileprivate var preservingSeconds: Int {
         let loading = memoryFile != nil || saveFile != nil ? saveSeconds : 0
         return loading + (saveFile != nil ? saveSeconds : 0) + Self.stopMarginSeconds
     }
 
-    /// The longest time that a stop takes: hand-offs, clients' last replies and preserving items.
+    /// The maximum seconds for the whole shutdown: hand-offs, final replies and saving items.
     var stopSeconds: Int {
         (cluster?.drainSeconds ?? 0) + Int(DataLoop.drainSeconds) + preservingSeconds
     }
@@ -132,8 +132,8 @@ extension NodeConfiguration {
 extension ClusterShared {
     /// Returns true if the routing table lists this node with the given boot ID.
     ///
-    /// In that case no other node has taken over the keys. The boot ID is a previous process's if
-    /// this process has not been admitted yet.
+    /// In that case no other node has taken over the keys. Until this process is admitted, the
+    /// table has the previous process's boot ID.
     fileprivate func knows(_ bootID: UInt64) -> Bool {
         let members = table.withLock { $0 }?.topology.members ?? []
         return members.contains { $0.id == member.id && $0.bootID == bootID }

@@ -124,7 +124,7 @@ final class NodeShared: Sendable {
         registerUsagePrefixes()
         if prefixes.isEnabled { applyWatching() }
         flushDue.store(shards.pool.flushDue, ordering: .relaxed)
-        // In a cluster, an overdue flush must go through consensus instead.
+        // In a cluster, a delayed flush that is due must go through consensus instead.
         if cluster == nil, takeDueFlush(at: clock.reading) { flush(at: clock.reading) }
     }
 

@@ -58,7 +58,7 @@ struct ShardAccess: @unchecked Sendable {
         kiln_prefetch_write(cells + number &* Self.cellBytes)
     }
 
-    /// Returns a key's shard, using bits of the mixed hash that the index and the tag barely use.
+    /// Returns a key's shard, chosen from hash bits that the index and the tag barely depend on.
     @inline(__always)
     func shard(of hash: KeyHash) -> Int {
         Int(truncatingIfNeeded: hash.mixed(with: secret) &>> 40) & (count &- 1)
@@ -88,7 +88,7 @@ struct ShardTable: Sendable {
     let segmentBytes: Int
     private let shape: MemoryShape
     private let indexes: IndexRanges
-    /// The address ranges that all shards share: the segments and their infos.
+    /// The address ranges that all shards share: the segments and their metadata.
     private let ranges: [AddressRange]
     let file: MemoryFile?
 
@@ -159,7 +159,7 @@ struct ShardTable: Sendable {
             secret: secret)
     }
 
-    /// Returns the address ranges for the segments and their infos.
+    /// Returns the address ranges for the segments and their metadata.
     private static func ranges(
         _ shape: MemoryShape, _ file: MemoryFile?
     ) throws(NodeError) -> (segments: AddressRange, infos: AddressRange) {
@@ -242,7 +242,7 @@ struct ShardTable: Sendable {
 
     var count: Int { access.count }
 
-    /// The address of the table of segment infos.
+    /// The address of the segment metadata table.
     var infos: UInt { ranges[1].start }
 
     func withShard<R: ~Copyable>(_ number: Int, _ body: (inout ShardInstance) -> sending R)

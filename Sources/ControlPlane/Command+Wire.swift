@@ -18,8 +18,8 @@ extension Command {
             writer.message(field: 4) { _ in }
             for address in addresses { writer.part(address, field: 14) }
         case .flushPrefixes(let prefixes, let number):
-            // Older releases read this as unpinning an invalid key, which is a no-op. No prefix is
-            // flushed while one of them is a member.
+            // Older releases decode this as unpinning an invalid key, which does nothing. That is
+            // safe because prefix flushes are refused while a member runs such a release.
             writer.presentBytes([], field: 51)
             writer.part(Flush(prefixes: prefixes, sweptThrough: number), field: 15)
         case .split(let mark): writer.part(mark, field: 5)
@@ -171,7 +171,7 @@ private struct Removal: ProtobufMessage {
         try fields.varint(3, &departure)
     }
 
-    /// The command; an unknown departure reason from a newer release still removes the member.
+    /// The decoded command; a removal takes effect even if this release does not know its reason.
     var command: Command {
         let known = UInt8(exactly: departure).flatMap { Departure(rawValue: $0) }
         return .remove(id, bootID: bootID, known ?? .died)

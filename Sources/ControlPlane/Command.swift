@@ -13,8 +13,8 @@ public enum Command: Equatable, Sendable {
     case remove(NodeID, bootID: UInt64, Departure)
     /// Invalidates all items stored so far.
     case flush
-    /// Invalidates the items under these prefixes, without a new epoch. All members have swept the
-    /// flushes up to log index `sweptThrough`.
+    /// Invalidates the items under these prefixes, without a new epoch. All members have removed
+    /// the items of earlier flushes up to log index `sweptThrough`.
     case flushPrefixes([[UInt8]], sweptThrough: UInt64)
     /// Starts a new epoch, because a node is running out of item versions.
     case renew
@@ -28,13 +28,13 @@ public enum Command: Equatable, Sendable {
     case replicate(ArcMark, [NodeID])
     /// Starts moving arcs and their items from one member to another.
     case beginHandOff([Arc], from: NodeID, to: NodeID, HandOffReason = .balance)
-    /// Makes the target, which has nearly all items, the owner.
+    /// Makes the hand-off's target the owner, once it has nearly all the items.
     case switchHandOff(UInt64)
     /// Completes a hand-off whose target has the final updates.
     case endHandOff(UInt64)
     /// Aborts a hand-off; the source keeps its arcs.
     case abortHandOff(UInt64)
-    /// Makes the target start empty, because it will never get the final updates.
+    /// Makes a hand-off's target start without items, because the final updates will never arrive.
     case beginCold(UInt64)
     /// Pins a key, without a new epoch.
     case pin(Pin)

@@ -17,8 +17,8 @@ extension ControlPlaneInstance {
 
     /// Returns a command to update the members' addresses, if they differ from the table's.
     ///
-    /// They are committed again after each membership change, because a node that ran an older
-    /// release until then has not kept them.
+    /// The addresses are committed again after each membership change, because a node that has just
+    /// been upgraded from an older release has not stored them.
     func newAddresses(_ topology: Topology) -> Command? {
         guard
             !topology.reportedAddresses.isEmpty || swim.myself.tellsAddress

@@ -9,9 +9,9 @@
 // 3. Once its disk has everything that was committed at the time of that confirmation, its log
 //    shows its true role.
 //
-// The void is recorded in the identity on disk, because storing a term makes the disk look used.
-// The end of the void is written before any other node learns of it: a voter that others count on,
-// and that is void again after a restart, could leave them without a leader forever.
+// The identity file records that the vote is void, because the disk no longer looks empty once a
+// term is stored. The flag is cleared on disk before any other node is told. Otherwise a restart
+// could void a vote that others count on, and leave them without a leader forever.
 
 import Primitives
 import Raft
@@ -23,7 +23,7 @@ extension ControlPlaneInstance {
         catchesUpTo = commitIndex
     }
 
-    /// Starts ending the void once the log on disk has caught up.
+    /// Starts restoring this node's right to vote once the log on disk has caught up.
     ///
     /// It checks the applied index, because entries are applied only after they are written. The
     /// commit index may be far ahead of a slow disk, and a restarted node would vote based on the
@@ -41,7 +41,7 @@ extension ControlPlaneInstance {
         effects.append(.persist(RaftInstance.Persistence(hardState: raft.hardState)))
     }
 
-    /// Counts a completed write, and ends the void if it was the last one needed.
+    /// Counts a completed write, and restores the right to vote if it was the last write needed.
     mutating func noteWriteForTrust(at now: Instant) {
         guard let writes = writesUntilTrust else { return }
         writesUntilTrust = writes > 1 ? writes - 1 : nil
@@ -58,7 +58,7 @@ extension ControlPlaneInstance {
         return stored
     }
 
-    /// Returns true if a message may be sent while the vote is void.
+    /// Returns true if a message may be sent while this node is barred from voting.
     func isFitForVoid(_ message: RaftInstance.Message) -> Bool {
         guard catchesUpTo != nil else { return false }
         switch message.body {

@@ -1,6 +1,6 @@
 // The step from one voter to three. With two voters the loss of either stops the cluster, so the
-// only voter promotes two learners in one entry. The third node enters the table after that entry:
-// a cluster whose table lists three nodes with disks survives the loss of any one of them.
+// only voter promotes two learners in one entry. The third node enters the table only after that
+// entry. So once the table lists three nodes with disks, the cluster survives the loss of any one.
 
 import Placement
 import Primitives
@@ -34,7 +34,7 @@ extension ControlPlaneInstance {
             $0.id != id && leaderState.entry($0.id)?.hasDisk == true
                 && swim.member($0.id)?.status == .alive && !isDraining($0.id)
         }
-        // Its first request for a lease says whether it has a disk.
+        // The node's first lease request says whether it has a disk.
         let entry = leaderState.entry(known.id).flatMap { $0.bootID == known.bootID ? $0 : nil }
         let deadline = (entry?.bootIDSince ?? known.since).advanced(
             by: .milliseconds(settings.thirdVoterMilliseconds))

@@ -44,7 +44,7 @@ extension ControlPlaneInstance {
         proposeFlushes(at: now, &effects)
     }
 
-    /// Returns the reason why some member might not apply prefix flushes; nil if all do.
+    /// Returns the reason to refuse prefix flushes; nil if every member supports them.
     ///
     /// An older release would keep serving flushed items. A member that has just restarted may run
     /// a different release than the process in the table.
@@ -116,7 +116,7 @@ extension ControlPlaneInstance {
             state.flushes.flushes, newest: state.flushes.newest, gaps: flushGaps)
     }
 
-    /// Counts a gap if `next` may lack flushes that this node's shards have not seen.
+    /// Increments `flushGaps` if `next` may have dropped flushes that this node's shards never saw.
     ///
     /// That can happen if an older release, which does not track flushes, has led the cluster, or
     /// if too many flushes occurred while this node was down.
@@ -127,12 +127,14 @@ extension ControlPlaneInstance {
         if (state.topology != nil || member.heirOf != 0) && hasGap { flushGaps += 1 }
     }
 
-    /// Records that the shards have swept all prefix flushes up to this number.
+    /// Records that the shards have removed the items of all prefix flushes up to this number.
     mutating func flushesSwept(through number: UInt64) { sweptFlush = max(sweptFlush, number) }
 
-    /// Returns a command that forgets swept flushes, once no new flush has come for a while.
+    /// Returns a command that drops fully applied flushes from the state, if no new flush has
+    /// arrived for a while.
     ///
-    /// Only the leader calls this. While flushes keep coming, their own commands do the forgetting.
+    /// Only the leader calls this. While flushes keep coming, each flush command drops the older
+    /// ones.
     mutating func sweptFlushes(_ topology: Topology, at now: Instant) -> Command? {
         guard !state.flushes.flushes.isEmpty, let leaderState else { return nil }
         guard leaderState.lastFlush?.number == state.flushes.latest else {

@@ -28,8 +28,8 @@ extension ControlPlaneInstance {
     /// because its disk says that it is the only voter, so it would lead again.
     ///
     /// There are two exceptions. A server that starts with a full disk still adds itself to the
-    /// table if no other node serves. And a server with a void vote is only replaying a time when
-    /// it was the only voter, and must apply all of it.
+    /// table if no other node serves. And a server with a void vote must apply the whole log, even
+    /// the part in which it was the only voter.
     var decidesNothing: Bool {
         guard gaveUpVoteAt != nil, !identity.isVoteVoid, raft.configuration.voters == [id],
             let topology = state.topology
@@ -58,11 +58,11 @@ extension ControlPlaneInstance {
             && raft.configuration != outdatedConfiguration
     }
 
-    /// Records the leader's confirmation, for a request sent at `clock`, that this server is no
+    /// Records that the leader, answering a request sent at `clock`, said this server is not a
     /// voter.
     ///
-    /// Its own log may not show that yet, and while it stays silent a new leader would never send
-    /// it the entry that does.
+    /// This server's own log may not show the demotion yet, and a new leader would never send that
+    /// entry to a server that stays silent.
     mutating func confirmDemotion(asOf clock: Int64) {
         guard let gaveUpVoteAt, clock >= gaveUpVoteAt.nanoseconds else { return }
         outdatedConfiguration = raft.configuration

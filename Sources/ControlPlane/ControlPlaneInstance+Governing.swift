@@ -42,10 +42,10 @@ extension ControlPlaneInstance {
         stepRaft(.propose(.change(change), ticket: ticket), at: now, &effects)
     }
 
-    /// Proposes the changes of voters that go before any change of the table.
+    /// Proposes the voter changes that take priority over changes to the routing table.
     ///
-    /// One is the step from one voter to three. The other is the step away from two voters: if the
-    /// second voter dies, that step is still possible, but no change of the table would commit.
+    /// There are two: going from one voter to three, and moving away from exactly two voters. If
+    /// one of two voters dies, that change is still possible, but no table change would commit.
     private mutating func changeVotersIfUrgent(
         _ topology: Topology, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -115,8 +115,8 @@ extension ControlPlaneInstance {
                 if known.status == .left { return .left }
                 if known.status == .dead { return .died }
             }
-            // The table's boot ID came from a wrong clock, and the running process has a lower one.
-            // No process requests leases for the table's boot ID any more.
+            // The running process has a lower boot ID than the table's, which came from a wrong
+            // clock. No process will ever request a lease for the table's boot ID.
             if known.bootID < member.bootID, known.status == .alive {
                 let last = leaderState.leaseless(since: member.id)
                 let patience: Duration = .milliseconds(settings.leaseMilliseconds)
@@ -168,10 +168,10 @@ extension ControlPlaneInstance {
 
     /// Returns the boot ID whose items a member has inherited, for the routing table.
     ///
-    /// It is 0 if there is none, or if some member would not understand it, because all must
-    /// compute the same table. It is fixed when the process is admitted: a member of an older
-    /// release that joins later would not see clearing it as a change, and its epochs would
-    /// diverge.
+    /// The result is 0 if nothing was inherited, or if a member's release does not support
+    /// inheritance, because all members must compute the same table. The value never changes after
+    /// admission: an older release that joins later would not notice the change, and its epochs
+    /// would diverge.
     private func heritage(of member: Member, _ topology: Topology) -> UInt64 {
         if let present = topology.members.first(where: { $0.id == member.id }),
             present.bootID == member.bootID
@@ -206,7 +206,8 @@ extension ControlPlaneInstance {
         return follower.match > 0 && follower.match + lag >= raft.lastIndex
     }
 
-    /// Returns true if no other node owns keys, so none could cover for it during probation.
+    /// Returns true if no other node owns keys, so none could take over while this node is on
+    /// probation.
     private func isLastOwner(_ node: NodeID) -> Bool {
         let owners = (state.topology?.members ?? []).filter { $0.weight > 0 }
         return owners.map(\.id) == [node]

@@ -26,8 +26,8 @@ extension ControlPlaneInstance {
             handOffs.delivered = max(handOffs.delivered, report.id)
             continueDelivery(at: now, &effects)
         case .caughtUp:
-            // Wait until this node's own claim is settled: the hand-off would not stop a previous
-            // owner that may still serve the arcs.
+            // Wait until this node's own ownership of the arcs is settled. Until then a previous
+            // owner may still serve them, and the hand-off would not stop it.
             guard handOff.phase == .copying,
                 topology.ownershipEpoch(of: handOff) <= servableEpoch
             else { return }
@@ -40,8 +40,8 @@ extension ControlPlaneInstance {
         }
     }
 
-    /// Serves delivered arcs once all event loops know the new owner, and reports once that is
-    /// settled.
+    /// Starts serving received arcs once all event loops know the new owner, and reports the
+    /// delivery once the ownership change is settled.
     mutating func continueDelivery(at now: Instant, _ effects: inout [Effect]) {
         guard handOffs.delivered > 0, let topology = state.topology,
             let handOff = topology.handOffs.first(where: { $0.id == handOffs.delivered }),

@@ -13,7 +13,8 @@ struct History: Sendable {
 }
 
 extension ControlPlaneInstance {
-    /// Extends the history to the commit index in the first append received from a leader.
+    /// Marks all entries up to the commit index of the first leader's append as predating this
+    /// process.
     mutating func extendHistory(by message: RaftInstance.Message) {
         guard var history, !history.isComplete, case .append(let append) = message.body else {
             return
@@ -23,7 +24,7 @@ extension ControlPlaneInstance {
         self.history = history
     }
 
-    /// Returns the time of an entry; ends the history if the entry comes after it.
+    /// Returns the time of an entry, and ends the replay of old entries if this one is new.
     mutating func time(
         of entry: RaftInstance.Entry, _ effects: inout [Effect]
     ) -> EventTime {
@@ -59,7 +60,7 @@ extension ControlPlaneInstance {
         history?.end = max(end, index)
     }
 
-    /// Ends the history, and reports once that this node has caught up.
+    /// Ends the replay of old entries, and reports once that this node has caught up.
     mutating func endHistory(_ effects: inout [Effect]) {
         guard let history else { return }
         self.history = nil

@@ -18,7 +18,8 @@ extension ControlPlaneInstance {
     mutating func askForLeaseIfDue(at now: Instant, _ effects: inout [Effect]) {
         guard now >= askAt else { return }
         askAt = now.advanced(by: settings.leaseAsk)
-        // A node with a void vote has no table, but still asks, to learn that it is not a voter.
+        // A node that may not vote yet has no table, but it asks anyway, so that the leader can
+        // confirm that it is not a voter.
         guard state.topology != nil || identity.isVoteVoid, let leader = raft.leader else { return }
         // Newly gained arcs are unavailable until the ownership change is settled, so ask more
         // often. The interval grows with the cluster, to limit the total rate.
@@ -26,9 +27,9 @@ extension ControlPlaneInstance {
             let hurry = settings.unsettledAskMilliseconds * max(4, topology.members.count) / 4
             askAt = now.advanced(by: .milliseconds(min(hurry, settings.leaseAskMilliseconds)))
         }
-        // Never report a flush as swept before reporting it as known. Shards may sweep before
-        // copies are recalled, and if the cluster forgot the flush by then, it would count as
-        // missed.
+        // Never report a flush as swept before reporting it as known. Shards may remove its items
+        // before the copies are recalled. If the cluster dropped the flush at that point, this node
+        // would appear to have missed it.
         let request = LeaseRequest(
             clock: now.nanoseconds, bootID: identity.bootID, installedEpoch: installedEpoch,
             settledEpoch: settled.epoch, mayVote: hasDisk && !identity.isVoteVoid,
@@ -94,7 +95,7 @@ extension ControlPlaneInstance {
         redeemLease(at: now, &effects)
     }
 
-    /// Records a lease for a node that had none, to take effect once it knows all flushes.
+    /// Records a newly granted lease, which takes effect once this node knows all earlier flushes.
     ///
     /// A prefix flush completes when all lease holders know it, and is not part of any table. So
     /// this node must first learn the flushes that it missed.
@@ -105,7 +106,8 @@ extension ControlPlaneInstance {
             self.promisedLease?.end = max(promisedLease.end, end)
             return
         }
-        // An older leader reports no flush number. A node that has never served has no stale items.
+        // A leader of an older release reports no flush number. A node that has never served has no
+        // stale items, so it need not wait.
         let index = response.latestFlush ?? (hasServed ? response.commitIndex : 0)
         promisedLease = PromisedLease(end: end, index: index)
     }

@@ -43,8 +43,8 @@ extension ControlPlaneInstance {
                 deadline: now.advanced(by: .milliseconds(settings.leaveMilliseconds)), tryAt: now)
             return leaveTable(at: now, &effects)
         }
-        // The whole cluster is shutting down. No node is left to take the items, and each must find
-        // the table and the voters unchanged when it restarts.
+        // The whole cluster is shutting down, so no node can take the items. Leave the table and
+        // the voters unchanged for the restart.
         let others = topology.members.filter { $0.id != id && $0.weight > 0 }
         if others.allSatisfy({ state.operatorOverrides.isDraining($0.id, bootID: $0.bootID) }),
             state.operatorOverrides.isDraining(id, bootID: identity.bootID)

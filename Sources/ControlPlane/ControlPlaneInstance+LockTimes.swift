@@ -44,7 +44,8 @@ extension ControlPlaneInstance {
         if grants.contains(where: { $0.name == name }) { lockClock?.restart(lock, at: now) }
     }
 
-    /// Proposes expiring overdue locks, and logging the remaining time of silent ones.
+    /// Proposes expiring overdue locks, and recording the time left on locks whose holders are
+    /// silent.
     mutating func endLocks(at now: Instant, _ effects: inout [Effect]) {
         // A just-deposed leader may still have its timers. It must not forward expiries to its
         // successor, which may know of later renewals.

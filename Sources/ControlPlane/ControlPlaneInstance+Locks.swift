@@ -208,7 +208,7 @@ extension ControlPlaneInstance {
             return deliverGrant(token, of: name, to: caller, at: now, &effects)
         }
         guard let job = pendingLocks[caller.request] else {
-            // The client has gone or was already answered, because a request may be proposed twice.
+            // The client has disconnected, or this is a duplicate of a request already answered.
             guard case .acquire(let name, _, _) = command, outcome == .queued else { return }
             return takeBack(name, caller, at: now, &effects)
         }
@@ -237,7 +237,8 @@ extension ControlPlaneInstance {
         }
     }
 
-    /// Acts on the leader's verdict about a lock that a client of this node holds, or should hold.
+    /// Acts on the leader's verdict about a lock that one of this node's clients holds or was
+    /// granted.
     mutating func follow(
         _ finding: LockVerdict.Finding, _ job: LockJob, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -271,7 +272,7 @@ extension ControlPlaneInstance {
             return takeBack(name, caller, at: now, &effects)
         }
         // After a partition or a disk stall, the grant may have expired long ago, so confirm it
-        // with the leader. Otherwise, a node with a lease has heard from the leader recently.
+        // with the leader. A node with a valid lease and no stall can skip that.
         guard appliesLate || now >= lease.end else {
             return finish(job, .lock(.held(token: token)), &effects)
         }

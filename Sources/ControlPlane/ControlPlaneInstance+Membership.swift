@@ -37,14 +37,15 @@ extension ControlPlaneInstance {
     mutating func found(
         _ ring: RingSettings, at now: Instant, _ effects: inout [Effect]
     ) {
-        // Make the ID even, which gives the cluster its own ``Topology/clientListNumber``.
+        // Make the ID even. An odd ID marks an older cluster, which uses its epoch in place of
+        // ``Topology/clientListNumber``.
         let cluster = max(2, random.next() & ~1)
         var founder = member
         founder.bootID = identity.bootID
         guard let state = try? CoordinatorState(founding: cluster, founder, ring) else { return }
         let persisted = RaftInstance.PersistedState.founding(
             voters: [id], data: state.protobuf)
-        // A founder may vote even without a disk: as the only voter, it cannot mislead another.
+        // A founder may vote even without a disk, which is safe while it is the only voter.
         var raftSettings = settings.raft
         raftSettings.mayVote = true
         guard
@@ -102,8 +103,8 @@ extension ControlPlaneInstance {
         return recalled
     }
 
-    /// Founds the cluster if this node has the lowest ID and has seen the expected nodes for a
-    /// while.
+    /// Founds the cluster once the expected nodes have been up for a while, if this node has the
+    /// lowest ID among them.
     ///
     /// The delay matters if more nodes start than expected: some may have just founded a cluster,
     /// and this node must learn of it first.
@@ -154,12 +155,13 @@ extension ControlPlaneInstance {
 
     /// Drops the lease if others have declared this process dead.
     ///
-    /// They may already serve its keys, whatever its clock says: a paused virtual machine's clock
-    /// stops.
+    /// Other nodes may already serve its keys. The local clock cannot be trusted to show that,
+    /// because it stops while a virtual machine is paused.
     private mutating func dropLeaseIfDeclaredDead(
         in message: SWIMInstance.Message, at now: Instant, _ effects: inout [Effect]
     ) {
-        // Another cluster may have seen this node before it joined, and keep declaring it dead.
+        // Ignore other clusters: one that saw this node before it joined may keep declaring it
+        // dead.
         guard message.cluster == identity.cluster else { return }
         let isDeclaredDead = message.updates.contains {
             $0.id == id && $0.bootID == identity.bootID && $0.status == .dead

@@ -1,5 +1,5 @@
-// The inputs of rebalancing: the nodes' load and their weights. A weight is the member's own or an
-// operator's override, which enters the table once that loses no items.
+// The inputs of rebalancing: the nodes' load and their weights. An operator can override a member's
+// weight; the override enters the table once it can do so without losing items.
 
 import Placement
 import Primitives
@@ -35,7 +35,7 @@ extension ControlPlaneInstance {
         guard wanted == 0, settings.movesItems, let index = topology.memberIndex(of: member.id),
             case let present = topology.members[index], present.weight > 0,
             present.bootID == member.bootID,
-            // Arcs being handed to it would otherwise go to a member that has none of their items.
+            // With weight 0, its incoming arcs would go to a member that has none of their items.
             topology.owns(present.id)
                 || topology.handOffs.contains(where: { $0.target == present.id })
         else { return wanted }

@@ -29,15 +29,14 @@ extension ControlPlaneInstance {
             }
         }
         drain(at: now, &effects)
-        // A quorum's confirmation does not depend on this disk, so a slow disk costs no node its
-        // lease.
+        // Leadership checks do not wait for this disk, so a slow disk does not delay leases.
         for effect in confirmed { carryOut(effect, at: now, &effects) }
     }
 
     /// Returns true if a confirmed read may be answered ahead of entries that wait for the disk.
     ///
-    /// A lease may be, once all entries of earlier leaders are applied: this leader knows its own
-    /// proposals, and which leases conflict with them.
+    /// A lease request may be answered early once all entries of earlier leaders are applied,
+    /// because this leader knows its own proposals and which leases conflict with them.
     private func mayAnswer(_ ticket: UInt64, asOf index: RaftInstance.LogIndex) -> Bool {
         if index <= appliedIndex { return true }
         return ticket & Self.renewalTicket == 0 && raft.role == .leader
@@ -47,8 +46,8 @@ extension ControlPlaneInstance {
     /// Returns true if this leader should go silent, because its disk is stalled and others could
     /// take over.
     ///
-    /// A recently elected leader continues: its disk was fast enough to win, so the others' may be
-    /// slow too. Leases need a leader, but no disk.
+    /// A recently elected leader continues: its disk was fast enough to win, so the other disks may
+    /// be just as slow. Granting leases requires a leader but no disk writes.
     private func shouldFallSilent(at now: Instant) -> Bool {
         let patience: Duration = .milliseconds(settings.diskStallMilliseconds)
         let trial: Duration = .milliseconds(settings.diskTrialMilliseconds)
@@ -64,8 +63,7 @@ extension ControlPlaneInstance {
         return raft.configuration.isQuorum(heirs)
     }
 
-    /// Carries out queued effects in order until one must wait for the disk; new effects queue
-    /// behind.
+    /// Carries out queued effects in order, stopping at the first one that must wait for the disk.
     mutating func drain(at now: Instant, _ effects: inout [Effect]) {
         guard !isDraining else { return }
         isDraining = true
@@ -181,7 +179,8 @@ extension ControlPlaneInstance {
 
     // MARK: Messages
 
-    /// Sends a Raft message, unless this server may be a voter and has lost its disk.
+    /// Sends a Raft message, but withholds most messages if this server is a voter that lost its
+    /// disk.
     private mutating func sendRaft(
         _ message: RaftInstance.Message, to peer: NodeID, _ effects: inout [Effect]
     ) {
@@ -199,7 +198,7 @@ extension ControlPlaneInstance {
         send(.raft(bare), to: peer, &effects)
     }
 
-    /// Reduces a message to the entries that are on disk; nil if nothing is left.
+    /// Returns the message with only the entries that are on disk; nil if there is nothing to send.
     private func written(_ message: RaftInstance.Message, for peer: NodeID) -> RaftInstance.Message?
     {
         switch message.body {

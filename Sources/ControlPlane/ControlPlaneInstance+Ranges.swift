@@ -29,14 +29,14 @@ extension ControlPlaneInstance {
     /// Returns the item count of each range, which only the leader knows.
     public func rangeCounts(at now: Instant) -> [RangeCount] { ranges.latest(at: now) }
 
-    /// The next change of ranges, if an owner has one that is too large.
+    /// Returns the next change to the key ranges, if any range has grown too large.
     mutating func arrangement(_ topology: Topology, at now: Instant) -> Command? {
         guard topology.ring.kind == .range, let counts = ranges.counts(topology, at: now),
             counts.contains(where: { !$0.cuts.isEmpty }),
             let (change, expected) = try? topology.arrangement(
                 counts, moves: !settings.movesItems)
         else { return nil }
-        // A range moved by a hand-off is full from the start.
+        // A range moved by a hand-off arrives with its items, so no estimate is needed.
         ranges.expect(settings.movesItems ? [] : expected, at: now)
         return .arrange(change)
     }

@@ -1,4 +1,4 @@
-// Operators' requests, and the outcome of all that this node proposes.
+// Operators' requests, and the outcomes of this node's proposals.
 
 import Placement
 import Primitives
@@ -113,7 +113,8 @@ extension ControlPlaneInstance {
         }
     }
 
-    /// The number of outcomes remembered; an answer is rarely more entries late than this.
+    /// The number of recent entries whose outcomes are kept, for answers that arrive after their
+    /// entry was applied.
     private static let recentLimit = 64
 
     /// Fails the proposals whose entries a snapshot replaced, because their outcome is unknown.
@@ -142,7 +143,7 @@ extension ControlPlaneInstance {
 
     // MARK: Requests that must reach every owner
 
-    /// Defers a flush's answer until every owner has installed its epoch or knows its number.
+    /// Defers the answer to a flush until every owner has learned of the flush.
     mutating func spread(
         _ ticket: UInt64, _ epoch: UInt64, flush: UInt64? = nil, at now: Instant
     ) {

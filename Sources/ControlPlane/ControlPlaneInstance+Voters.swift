@@ -6,7 +6,7 @@ import Raft
 import SWIM
 
 extension ControlPlaneInstance {
-    /// The next change of Raft's members, if one is due.
+    /// Returns the next change to the Raft configuration, if one is needed.
     func change(
         _ topology: Topology, at now: Instant
     ) -> RaftInstance.MembershipChange? {
@@ -16,8 +16,8 @@ extension ControlPlaneInstance {
         let wanted = settings.voters(size: present.members.count)
         let fit = candidates(topology, present, at: now)
         if let stranger = stranger(present, topology, at: now) {
-            // One of three voters that leaves while all answer is replaced first: four voters
-            // survive a failure, two do not.
+            // If one of three healthy voters is leaving, add its replacement first: four voters
+            // survive a failure, but two do not.
             if wanted > 2, present.voters.count == 3, present.voters.contains(stranger),
                 !present.voters.contains(where: { isSilent($0, at: now) })
             {
@@ -35,9 +35,9 @@ extension ControlPlaneInstance {
             return safeRemoval(to: unfit, .demote(unfit), present, at: now)
         }
         if present.voters.count < wanted || (unfit != nil && present.voters.count <= wanted) {
-            // An even number of voters tolerates no more failures than one fewer, so it is only an
-            // intermediate step. A single voter skips it (``firstVoters(_:at:)``), unless it has to
-            // hand over its vote.
+            // An even number of voters adds no fault tolerance, so it is only an intermediate step.
+            // A single voter goes straight to three (``firstVoters(_:at:)``), unless it is being
+            // replaced.
             let hasNext = fit.count > 1 && !needsTwoMoreVoters
             let isStep =
                 unfit != nil || hasNext || present.voters.count % 2 == 0
@@ -57,17 +57,17 @@ extension ControlPlaneInstance {
             // The next change demotes a voter from the zone that has the most.
             return .promote(candidate)
         }
-        // Do not stay at two voters, where losing either stops the cluster. Keep the one that could
-        // survive a restart.
+        // Do not stay at two voters, where losing either one stops the cluster. Keep the voter that
+        // could survive a restart.
         let isStuck =
             (unfit == nil || unfit == id) && present.voters.count == 2 && wanted > 2
             && !present.learners.contains { mayBecomeVoter($0) }
         if isStuck, let other = unfit ?? present.voters.first(where: { $0 != id }) {
             return safeRemoval(to: other, .demote(other), present, at: now)
         }
-        // Demote a voter that is leaving or has lost its disk even without a replacement. The first
-        // can still vote for its demotion; the second is silent, and cannot serve, until it is
-        // demoted.
+        // Demote a voter that is leaving or has lost its disk, even if there is no replacement. A
+        // leaving voter can still vote for its own demotion, and one without a disk cannot serve
+        // until it is demoted.
         guard let unfit, unfit != id else { return nil }
         let isUseless =
             hasDeparted(unfit) || hasForgotten(unfit) || leaderState.entry(unfit)?.mayVote == false
@@ -100,7 +100,7 @@ extension ControlPlaneInstance {
         if answers, !isSilent(member, at: now), silent.count * 2 >= rest.count {
             return silent.first.map { .demote($0) }
         }
-        // A voter that lags or has missed a heartbeat may have just died, so do not count it yet.
+        // A voter that lags or has missed a heartbeat may have just died, so do not rely on it.
         let heartbeats: Duration = .milliseconds(2 * settings.raft.heartbeatMilliseconds)
         let present = rest.filter { voter in
             voter == id
@@ -234,7 +234,7 @@ extension ControlPlaneInstance {
         let patience: Duration = .milliseconds(settings.voterReplacementMilliseconds)
         return present.voters.first { voter in
             if voter == id { return !hasDisk || topology.memberIndex(of: id) == nil }
-            // A voter that "has forgotten" has lost entries that it acknowledged.
+            // `hasForgotten` means that the voter has lost entries that it acknowledged.
             if hasDeparted(voter) || hasForgotten(voter) { return true }
             if leaderState.absentVoters.contains(where: {
                 $0.id == voter && now >= $0.since.advanced(by: patience)

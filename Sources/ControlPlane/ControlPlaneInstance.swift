@@ -37,15 +37,15 @@ public struct ControlPlaneInstance: Sendable {
         case linkClosed(NodeID)
         /// False while the node's event loops hang, which makes the node count as dead.
         case serving(Bool)
-        /// The shards have swept all prefix flushes up to this number.
+        /// The shards have removed the items of all prefix flushes up to this number.
         case flushesSwept(through: UInt64)
         /// The bytes that this node stores.
         case stored(bytes: Int)
         /// The IP address of the name that this node advertises to clients.
         case resolved(clientIP: String)
-        /// The items in the ranges that this node owns by the table of `epoch`.
+        /// The item counts of the ranges that this node owns in the table of `epoch`.
         case rangesCounted([RangeSample], epoch: UInt64)
-        /// This node's recent operations a second, and its heaviest arcs.
+        /// This node's recent operations per second, and its busiest arcs.
         case heatCounted(operations: UInt64, arcs: [HeatReport.Arc])
         /// The progress of a hand-off on this node; to be repeated every 200 ms until the table has
         /// changed.
@@ -92,7 +92,7 @@ public struct ControlPlaneInstance: Sendable {
     public let settings: Settings
     /// The node's name and boot ID.
     public internal(set) var identity: Identity
-    /// True if it has a disk for term, vote and log.
+    /// True if the node has a disk to store its term, vote and log.
     public internal(set) var hasDisk: Bool
     /// Membership.
     public internal(set) var swim: SWIMInstance
@@ -129,13 +129,13 @@ public struct ControlPlaneInstance: Sendable {
     var isDraining = false
     /// The time at which this process's disk failed.
     var gaveUpVoteAt: Instant?
-    /// A configuration that lists this server as a voter, but that the leader has said is outdated.
+    /// A configuration that lists this server as a voter, although the leader says it no longer is.
     var outdatedConfiguration: RaftInstance.Configuration?
-    /// The log index to reach before the vote is valid; nil until a leader confirms that this
-    /// server is not a voter.
+    /// The log index that this server must reach before it may vote; nil until a leader confirms
+    /// that it is not a voter.
     var catchesUpTo: UInt64?
-    /// The number of writes in flight before the end of the void is on disk; nil if it is not
-    /// queued.
+    /// The number of disk writes that must finish before this server may vote again; nil if it is
+    /// not waiting for any.
     var writesUntilTrust: Int?
     /// The last entry that ``state`` contains.
     var appliedIndex: UInt64
@@ -155,7 +155,7 @@ public struct ControlPlaneInstance: Sendable {
     var leaderState: LeaderState?
     /// Range owners' reports, used while this node is the leader.
     var ranges = RangeReports()
-    /// Reports on hand-offs, of this node and, while it leads, of others.
+    /// Hand-off reports from this node and, while it is the leader, from other nodes.
     var handOffs = HandOffScheduler()
     /// The load of all nodes, used while this node is the leader.
     var heat = LoadBalancer()
@@ -170,13 +170,13 @@ public struct ControlPlaneInstance: Sendable {
     var pending: [PendingProposal] = []
     /// The outcomes of the newest entries.
     var recentOutcomes: [(term: UInt64, index: UInt64, outcome: Outcome)] = []
-    /// Requests that have been applied and wait until every owner knows.
+    /// Applied requests whose answers wait until every owner has learned of them.
     var spreading: [SpreadingRequest] = []
     /// Prefix flushes queued behind the batch in flight.
     var flushes = FlushQueue()
-    /// The latest prefix flush swept by this node, and the latest swept by all members.
+    /// The latest prefix flush whose items this node has removed, and the same for all members.
     var (sweptFlush, sweptEverywhere): (UInt64, UInt64) = (0, 0)
-    /// All shards know the flushes of prefixes up to this number.
+    /// All of this node's shards know the prefix flushes up to this number.
     var knownFlush: UInt64
     /// See ``ClusterFlushes/gaps``.
     var flushGaps: UInt64 = 0
@@ -185,11 +185,14 @@ public struct ControlPlaneInstance: Sendable {
     var removedMembers: [(id: NodeID, bootID: UInt64, departure: Departure)] = []
     /// Members removed by `kiln forget`.
     var forgotten: [NodeID] = []
-    /// The cluster that this node has founded, until it is on disk.
+    /// The ID of the cluster that this node has just founded; nil once the cluster is stored on
+    /// disk.
     var unannounced: UInt64?
-    /// The time since which this node has seen all expected nodes and been the one to found.
+    /// The time since which all expected nodes have been up, with this node as the designated
+    /// founder.
     var completeSince: Instant?
-    /// The nodes that this node expects; nil unless it has founded the cluster together with them.
+    /// The state of a `--bootstrap-expect` founding; nil unless this node founded the cluster that
+    /// way.
     var founding: Founding?
 
     /// Starts a node.
@@ -318,7 +321,7 @@ struct ToldMember: Equatable, Sendable {
     var bootID: UInt64
 }
 
-// State for shells, invariants and operators.
+// State exposed to the caller, to invariant checks and to operators.
 extension ControlPlaneInstance {
     /// This node.
     public var id: NodeID { identity.id }
@@ -326,7 +329,7 @@ extension ControlPlaneInstance {
     /// True while this node leads the cluster.
     public var isLeader: Bool { raft.role == .leader }
 
-    /// The next time at which a tick has work to do; immediately while anything is in flight.
+    /// The next time at which a tick has work to do, which is immediately if anything is in flight.
     ///
     /// A leader's periodic checks need no deadline, because each heartbeat causes a tick.
     public var nextDeadline: Instant {
@@ -342,6 +345,6 @@ extension ControlPlaneInstance {
         return next
     }
 
-    /// The table that is applied here; nil before the node has joined a cluster.
+    /// The latest routing table applied on this node; nil until it has joined a cluster.
     public var topology: Topology? { state.topology }
 }

@@ -5,7 +5,8 @@ import Primitives
 
 /// The state that all nodes agree on.
 ///
-/// Equal logs give equal states: what is applied is a pure function of state and command.
+/// Applying a command is a pure function of the state and the command, so equal logs give equal
+/// states.
 public struct CoordinatorState: Equatable, Sendable {
     /// The cluster's ID; 0 for a node that has not joined one.
     public private(set) var cluster: UInt64 = 0

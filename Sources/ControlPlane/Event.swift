@@ -9,7 +9,7 @@ public import SWIM
 public enum Event: Equatable, Sendable {
     /// The node has founded a cluster.
     case founded(cluster: UInt64)
-    /// The node has learnt which cluster it belongs to.
+    /// The node has learned which cluster it belongs to.
     case clusterLearnt(UInt64)
     /// The command produced a new routing table.
     case tableChanged(epoch: UInt64, Command)
@@ -23,7 +23,7 @@ public enum Event: Equatable, Sendable {
     case leaderChanged(NodeID?, term: UInt64)
     /// The members that vote have changed.
     case votersChanged([NodeID])
-    /// The table has no room for a member of that weight, so it was not added or updated.
+    /// The member's weight does not fit in the table, so the member was not added or updated.
     case memberRefused(Member)
     /// A member's SWIM status has changed.
     case memberChanged(name: String, SWIMInstance.Status)

@@ -21,7 +21,7 @@ public struct FlushMemory: Equatable, Sendable {
     /// The number of the latest remembered flush; 0 if there is none.
     var latest: UInt64 { flushes.last?.number ?? 0 }
 
-    /// The highest number that any flush may have had.
+    /// An upper bound on the numbers of all flushes so far, including forgotten ones.
     var newest: UInt64 { max(latest, forgotten) }
 
     /// Adds a flush of some prefixes, and forgets flushes that are no longer needed.
@@ -56,7 +56,7 @@ public struct FlushMemory: Equatable, Sendable {
         return true
     }
 
-    /// Returns true if any flush could be forgotten, given what all members have swept.
+    /// Returns true if some flush is no longer needed because all members have removed its items.
     func hasSwept(through swept: UInt64, _ topology: Topology) -> Bool {
         var next = self
         next.forget(sweptThrough: swept, topology)
@@ -64,12 +64,13 @@ public struct FlushMemory: Equatable, Sendable {
     }
 
     private mutating func forget(sweptThrough swept: UInt64, _ topology: Topology) {
-        // A removed member may return with its items, so keep flushes for it. If the list fills up,
-        // its items are discarded instead (``hasGap(after:known:applied:)``).
+        // A removed member may return with its items, so keep the flushes that it missed. If too
+        // many accumulate, drop them; it then discards its items
+        // (``hasGap(after:known:applied:)``).
         guard topology.previousOwners.isEmpty || flushes.count > PrefixFlush.limit / 2 else {
             return
         }
-        // Items that the source of a hand-off had sent before the flush may still arrive.
+        // A running hand-off may still deliver items from before a flush, so keep that flush.
         let oldest = topology.handOffs.map(\.id).min() ?? .max
         let rest = flushes.drop { $0.number <= swept && $0.epoch < oldest }
         guard rest.count < flushes.count else { return }
@@ -96,7 +97,8 @@ public struct FlushMemory: Equatable, Sendable {
 extension FlushMemory: ProtobufMessage {
     package static var blank: Self { Self() }
 
-    /// Creates the list for an older release's snapshot, which records no flushes up to `number`.
+    /// Creates an empty list for an older release's snapshot; flushes up to `number` count as
+    /// forgotten.
     init(forgottenThrough number: UInt64) { forgotten = number }
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {

@@ -4,7 +4,7 @@ import Placement
 import Primitives
 import SWIM
 
-/// A founder's record of the nodes that it expects, from the founding until all have joined.
+/// The founder's record of the expected nodes, kept until all of them have joined.
 ///
 /// They get their shares at once: the cluster holds nothing yet that is worth a hand-off, and a
 /// single first owner would have to give the shares away one after the other.
@@ -23,8 +23,9 @@ struct Founding: Sendable {
     /// Returns true if `node` is the one to found a cluster of `count` nodes, given the `members`
     /// that it sees.
     ///
-    /// It is if it sees enough nodes and has the lowest ID of those that can found a cluster. Near
-    /// nodes do not count: there may be any number of them, on both sides of a partition.
+    /// A node founds the cluster if it sees enough nodes and has the lowest ID of those that can
+    /// found a cluster. Near nodes do not count: there may be any number of them, on both sides of
+    /// a partition.
     static func isDue(at node: NodeID, expecting count: Int, members: [SWIMInstance.Member]) -> Bool
     {
         let present = members.count { $0.status == .alive && !$0.metadata.isNear }
@@ -40,7 +41,7 @@ struct Founding: Sendable {
         }
     }
 
-    /// Returns true if `node` gets its share at once, without the items in it.
+    /// Returns true if `node` gets its share of the keys immediately, without a hand-off.
     func givesShareAtOnce(to node: NodeID, at now: Instant) -> Bool {
         now < deadline && arrived.count < expectedCount && !arrived.contains(node)
     }

@@ -8,7 +8,7 @@ public import Primitives
 public struct HandOffPace: Sendable {
     /// Seconds that a hand-off without items takes.
     private static let emptySeconds = 0.3
-    /// The initial guess, counted like an observed hand-off.
+    /// The initial estimate, which has the same weight as one observed hand-off.
     private static let guess = (bytes: 64e6, seconds: 0.5)
     /// The initial guess for the seconds from the switch to the end.
     private static let gapSeconds = 0.1
@@ -25,7 +25,7 @@ public struct HandOffPace: Sendable {
 
     /// Records the start of a hand-off of about `bytes`.
     public mutating func begin(_ id: UInt64, bytes: Double, at now: Instant) {
-        // A snapshot can hide a hand-off's end, so limit the list.
+        // A hand-off whose end was skipped by a snapshot would stay forever, so limit the list.
         if running.count >= Self.memory { running.removeFirst() }
         running.append((id, now, bytes, nil))
     }

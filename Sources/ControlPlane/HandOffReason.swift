@@ -2,7 +2,7 @@
 
 /// The purpose of a hand-off.
 public enum HandOffReason: Hashable, Sendable {
-    /// The target owns less than its part of the keys, or the source more.
+    /// The target owns less than its fair share of the keys, or the source owns more.
     case balance
     /// The source is being drained.
     case drain
@@ -20,7 +20,7 @@ public enum HandOffReason: Hashable, Sendable {
     }
 }
 
-// As two numbers; the schema is HandOffBeginning in proto/control.proto.
+// The wire encoding, as two numbers; the schema is HandOffBeginning in proto/control.proto.
 extension HandOffReason {
     /// The number on the wire; `balance` is 0, which takes no byte.
     var code: UInt64 {

@@ -45,11 +45,11 @@ struct HandOffScheduler: Sendable {
     private var failures: [Pair] = []
     private static let failureLimit = 256
 
-    /// The initial, minimum and maximum share of the ring per hand-off, aiming at a second or more.
+    /// The initial, minimum and maximum share of the ring that one hand-off moves.
     ///
-    /// That is small enough to make a failure cheap, and large enough to amortize the fixed cost.
-    /// Each hand-off scans all items of its source, so on a full node smaller ones are hardly
-    /// faster.
+    /// A hand-off should take about a second or more: short enough to make a failure cheap, and
+    /// long enough to amortize the fixed cost. Each hand-off scans all items of its source, so on a
+    /// full node smaller ones are hardly faster.
     private static let parts = (first: 0.1, least: 0.05, most: 0.25)
     private static let quick: Duration = .seconds(1)
     private static let slow: Duration = .seconds(10)
@@ -65,7 +65,7 @@ struct HandOffScheduler: Sendable {
         }
     }
 
-    /// Returns the transfers that the ring still needs, for these counts of ranges.
+    /// Returns the transfers that are still needed, given the item count of each range.
     mutating func rebalancing(
         _ topology: Topology, _ operatorOverrides: OperatorOverrides, _ counts: [RangeCount] = []
     ) -> Rebalancing {
@@ -126,8 +126,8 @@ struct HandOffScheduler: Sendable {
         failures.removeAll { $0 == Pair(source: handOff.source, target: handOff.target) }
     }
 
-    /// Ranks a pair's last failure: higher if more recent, and 0 if it has none or has succeeded
-    /// since.
+    /// Returns a rank for the pair's last failure, higher if more recent; 0 if its last hand-off
+    /// did not fail.
     ///
     /// Without this, two members that cannot reach each other would be retried forever, starving
     /// others.

@@ -12,7 +12,7 @@ public struct Identity: Equatable, Sendable {
     public var cluster: UInt64
     /// The boot ID, which is higher than that of every earlier process with this name.
     public var bootID: UInt64
-    /// The incarnation that the node last claimed in SWIM, or a higher one.
+    /// The node's last SWIM incarnation, or an upper bound on it.
     public var incarnation: UInt64
     /// True if a previous process may have voted or acknowledged entries that this disk lacks.
     ///

@@ -15,14 +15,14 @@ struct LeaderState: Sendable {
         var end: Instant
         /// The epoch that the node reported as installed.
         var installedEpoch: UInt64
-        /// The latest epoch that the node was told is installed everywhere.
+        /// The latest epoch that the leader has told this node is installed on all nodes.
         var toldEpoch: UInt64 = 0
         var mayVote: Bool
-        /// The time since which this process has continuously reported the same `mayVote`.
+        /// The time at which this process first reported the current value of `mayVote`.
         var mayVoteSince: Instant
         var lastHeard: Instant
-        /// The latest prefix flush that the node knows, was told that all nodes know, and has
-        /// swept.
+        /// The latest prefix flush that the node knows; `toldFlush` is the latest that the leader
+        /// has told it all nodes know, and `sweptFlush` the latest whose items it has removed.
         var knownFlush: UInt64
         var toldFlush: UInt64 = 0
         var sweptFlush: UInt64
@@ -55,13 +55,12 @@ struct LeaderState: Sendable {
     var refused: [Member] = []
     /// Each learner's latest boot ID, and the time at which it was first seen.
     private var bootIDs: [(id: NodeID, bootID: UInt64, since: Instant)] = []
-    /// The next time to check for needed changes, unless an entry after ``governedIndex`` is
-    /// applied.
+    /// The time of the next check for needed changes; applying a new entry triggers one sooner.
     var nextLook: Instant
     var governedIndex: UInt64 = 0
     /// The latest remembered prefix flush, and the time at which it was first seen.
     var lastFlush: (number: UInt64, since: Instant)?
-    /// The flush number required for a lease, and the next one with the time at which it applies.
+    /// The flush that a node must know to get a lease, and the next such flush with its start time.
     private var (dueFlush, nextFlush): (UInt64?, (number: UInt64, due: Instant)?) = (nil, nil)
     /// The earliest time for the next member removal.
     var nextRemoval: Instant
@@ -94,14 +93,14 @@ struct LeaderState: Sendable {
             Quarantine(id: id, until: now.advanced(by: .milliseconds(wait)), milliseconds: wait))
     }
 
-    /// The sender's process, compared with the one heard before.
+    /// The age of the sender's process, relative to the last process heard from on that node.
     enum Hearing {
         case same, restarted
         /// An older process, whose acknowledgements may have been lost in the restart.
         case outdated
     }
 
-    /// The time for which an older process's messages may still arrive after a newer one's.
+    /// The time for which messages from a node's older process may still arrive after a restart.
     ///
     /// If they continue beyond that, the older process is alive, and the newer one was another node
     /// that tried to use its name.
@@ -143,11 +142,12 @@ struct LeaderState: Sendable {
     /// - request: The node's request.
     /// - id: The node.
     /// - isNamed: True if a table lists this boot ID, or did.
-    /// - now: The leader's clock.
+    /// If no table lists the process, its progress counts only after the node's last lease has
+    /// expired. That lease belongs to another process, whose copies may be served until then.
     mutating func note(_ request: LeaseRequest, from id: NodeID, isNamed: Bool, at now: Instant) {
         if let position = position(id) {
-            // As in ``hear(_:bootID:learners:at:)``: a rival for the node's name must not make the
-            // leader ignore the real node.
+            // As in ``hear(_:bootID:learners:at:)``: another process that claims the node's name
+            // must not make the leader ignore the real node.
             guard
                 request.bootID >= entries[position].bootID
                     || now >= entries[position].bootIDSince.advanced(by: Self.echo)
@@ -179,7 +179,7 @@ struct LeaderState: Sendable {
             return
         }
         let next = entries.firstIndex { $0.id > id } ?? entries.count
-        // It may have a lease from an earlier leader.
+        // The node may still hold a lease from an earlier leader.
         let counts = isNamed || now >= earlierLeasesEnd
         let entry = Entry(
             id: id, bootID: request.bootID, bootIDSince: now, end: earlierLeasesEnd,
@@ -224,7 +224,7 @@ struct LeaderState: Sendable {
         _ known: UInt64, latest: UInt64, patience: Duration, at now: Instant
     ) -> Bool {
         // A stalled previous leader may report its flushes as complete once its leases expire. So a
-        // new leader extends no lease for a node that lacks any of them.
+        // new leader renews a lease only if the node knows all of those flushes.
         var due = dueFlush ?? latest
         if let next = nextFlush, now >= next.due { (due, nextFlush) = (next.number, nil) }
         if nextFlush == nil, latest > due { nextFlush = (latest, now.advanced(by: patience)) }
@@ -234,7 +234,8 @@ struct LeaderState: Sendable {
         return known >= due
     }
 
-    /// Records the epoch and the flush number that a node was told have reached all nodes.
+    /// Records the epoch and flush number that the leader has announced to a node as known
+    /// everywhere.
     mutating func tell(_ id: NodeID, spreadEpoch: UInt64, spreadFlush: UInt64) {
         guard let position = position(id) else { return }
         entries[position].toldEpoch = spreadEpoch
@@ -260,8 +261,8 @@ struct LeaderState: Sendable {
         entry(id)?.end ?? earlierLeasesEnd
     }
 
-    /// Returns true while a node (any node, for nil) may still serve under a table older than
-    /// `epoch`.
+    /// Returns true if node `id` may still serve under a table older than `epoch`; nil means any
+    /// node.
     func mayServePast(_ id: NodeID?, _ epoch: UInt64, at now: Instant) -> Bool {
         guard let id else {
             return now < earlierLeasesEnd

@@ -45,8 +45,9 @@ struct LoadBalancePlan {
 
     /// The target: no node has more than this multiple of its fair share.
     static let goal = 1.15
-    /// The multiple of their fair share to which receivers are filled in a second pass, because in
-    /// a large cluster one member's surplus leaves each of the others little room.
+    /// The second pass fills receivers up to this multiple of their fair share.
+    ///
+    /// In a large cluster, the first pass leaves each receiver little room.
     private static let brim = 1.1
     /// The smallest useful move, as a fraction of the receiver's fair load; less is just noise.
     private static let least = 0.05
@@ -99,7 +100,8 @@ struct LoadBalancePlan {
         let busy = busiest(gap, room + swap, of: from, for: to)
         let idle = idlest(busy.share - room, of: to, for: from)
         guard let idle, busy.load - idle.load >= least else { return }
-        // A move is free if its share of the load is at least ten times its share of the keys.
+        // A move costs no budget if its share of the load is at least ten times its share of the
+        // keys.
         let price = max(0, busy.share + idle.share - 0.1 * (busy.load - idle.load) / total)
         guard cost + price <= budget else { return }
         cost += price
@@ -113,7 +115,7 @@ struct LoadBalancePlan {
         nodes[receiver].take(busy, instead: idle)
     }
 
-    /// Returns the busiest pieces that add up to `load`, within `room` of the ring.
+    /// Returns the busiest pieces that add up to `load` and cover at most `room` of the ring.
     private func busiest(_ load: Double, _ room: Double, of node: Node, for other: Node) -> Part {
         var part = Part()
         for piece in node.pieces {
@@ -155,7 +157,7 @@ extension LoadBalancePlan {
 
         var arcs: [Arc] { taken.map(\.arc) }
 
-        /// Takes that fraction of a piece, from its beginning.
+        /// Adds the first `fraction` of a piece to the pieces that move.
         mutating func add(_ piece: Piece, _ fraction: Double) {
             guard fraction > 0 else { return left.append(piece) }
             var first = piece

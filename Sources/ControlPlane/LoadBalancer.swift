@@ -29,8 +29,8 @@ struct LoadBalancer: Sendable {
     private static let reportLifetime: Duration = .seconds(7)
     /// The time after which a plan is dropped as outdated.
     private static let planLifetime: Duration = .seconds(60)
-    /// The margin that ring shares keep from the bounds of ``Rebalancing/trigger``, in percent of
-    /// the fair share, so that rounding cannot cross them.
+    /// The safety margin inside the bounds of ``Rebalancing/trigger``, in percent of the fair
+    /// share, so that rounding cannot trigger a rebalancing.
     private static let margin = 0.5
     private static let entryLimit = 1_024
 
@@ -59,7 +59,7 @@ struct LoadBalancer: Sendable {
         entries.append(Entry(id: id, report: report, at: now))
     }
 
-    /// Records a command's moves; every node does, in case it becomes the leader.
+    /// Records the moves in a command; all nodes do so, because any of them may become the leader.
     mutating func note(_ command: Command, epoch: UInt64, at now: Instant) {
         memory.note(command, epoch: epoch, at: now)
     }
@@ -123,7 +123,7 @@ struct LoadBalancer: Sendable {
     }
 }
 
-// The nodes' counts, matched with the arcs that they own.
+// Matches the nodes' load reports with the arcs that they own.
 extension LoadBalancer {
     /// Returns the busiest member's load as a multiple of its fair share; 0 if the total load is
     /// low.
@@ -175,8 +175,8 @@ extension LoadBalancer {
         }
     }
 
-    /// Returns each member's arcs with their load; unreported arcs share the rest in proportion to
-    /// size.
+    /// Returns each member's arcs with their load, dividing the unattributed load among the
+    /// unreported arcs by size.
     private func pieces(_ table: RoutingTable, _ reports: [HeatReport]) -> [[LoadBalancePlan.Piece]]
     {
         let counts = reports.map { report in
@@ -206,8 +206,9 @@ extension LoadBalancer {
         return pieces
     }
 
-    /// Returns the range of ring shares that a member may have without triggering rebalancing,
-    /// which would undo a load-balancing move.
+    /// Returns the minimum and maximum share of the ring that a member may own.
+    ///
+    /// Outside this range, ordinary rebalancing would start and undo the moves made for load.
     private static func bounds(_ part: Double, margin: Double = 0) -> ClosedRange<Double> {
         let least = (Double(Rebalancing.trigger.floorPercent) + margin) / 100
         let most = (Double(Rebalancing.trigger.capPercent) - margin) / 100

@@ -23,7 +23,7 @@ public struct LockClaim: Equatable, Sendable {
     public static let secondsRange = 1...86_400
     /// The maximum length of a client's opaque token, as in the meta protocol.
     public static let opaqueBytes = 31
-    /// The length from which an opaque token is assumed to be globally unique.
+    /// The minimum length of an opaque token that is assumed to be globally unique.
     ///
     /// Such a token identifies a retry over another connection. A shorter one, such as a counter,
     /// is only matched within its connection.

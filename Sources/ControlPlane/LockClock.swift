@@ -34,10 +34,11 @@ struct LockClock: Sendable {
     private static let patience: Duration = .seconds(1)
     /// The minimum interval between scans of all locks.
     private static let pause: Duration = .milliseconds(20)
-    /// The interval between aging entries, and the time that a new leader first waits for renewals.
+    /// The interval between log entries that record locks' remaining time; a new leader also waits
+    /// this long for renewals before writing the first.
     private static let agingPause: Duration = .seconds(1)
-    /// The bounds, in milliseconds, on the step between two agings of a lock (a sixteenth of its
-    /// TTL).
+    /// The minimum and maximum milliseconds between two records of a lock's remaining time, which
+    /// are normally a sixteenth of its TTL apart.
     private static let agingSteps = 1_000...60_000
 
     /// This leader's term.
@@ -72,7 +73,7 @@ struct LockClock: Sendable {
         ends[name] = nil
     }
 
-    /// Shortens a timer when the previous leader's aging entry is applied late.
+    /// Shortens a lock's timer to the remaining time that the previous leader logged.
     mutating func shorten(_ lock: Lock) {
         guard let end = ends[lock.name], end.stamp == lock.stamp, !end.isHeard,
             end.proposedAt == nil, end.told == nil
@@ -88,8 +89,8 @@ struct LockClock: Sendable {
         return end.proposedAt != nil
     }
 
-    /// Returns true if this leader has proposed aging the lock, so that a renewal needs a log
-    /// entry.
+    /// Returns true if this leader has proposed logging the lock's remaining time, after which a
+    /// renewal needs a log entry.
     func hasAged(_ lock: Lock) -> Bool {
         guard let end = ends[lock.name], end.stamp == lock.stamp else { return false }
         return end.told != nil
@@ -130,7 +131,8 @@ struct LockClock: Sendable {
         guard !end.isHeard, end.proposedAt == nil else { return nil }
         let left = Int(now.duration(to: end.at).wholeNanoseconds / 1_000_000) + 1
         guard let told = end.told else {
-            // Repeat the previous leader's aging at once, or the next leader would not trust it.
+            // If the previous leader logged a remaining time, log it again at once, because the
+            // next leader trusts only its direct predecessor.
             let isKnown = lock.left?.term == formerTerm
             return isKnown || now >= beganAt.advanced(by: Self.agingPause) ? left : nil
         }

@@ -14,7 +14,7 @@ public struct Lock: Equatable, Sendable {
     public var name: [UInt8]
     /// The holder's fencing token: the index of the entry that made it the holder.
     public var token: UInt64
-    /// The index of the last entry that granted or renewed the lock, which voids earlier expiries.
+    /// The index of the last entry that granted or renewed the lock; an expiry must match it.
     public var stamp: UInt64
     /// The remaining time last logged by a leader; nil if none was logged since ``stamp``.
     public var left: Remainder?
@@ -120,7 +120,7 @@ public struct LockTable: Equatable, Sendable {
             guard isPresent(claim.caller) else { return .stranger }
             return acquire(name, claim, waits: waits, at: index)
         case .withdraw(let name, let caller):
-            // Match the caller, not the token, which stays the same if a client retries via another
+            // Compare callers, not tokens: the token stays the same if a client retries via another
             // node.
             if let lock = lock(name), lock.holder.caller == caller {
                 return end(name, lock.token, at: index, isPresent, &grants)
@@ -168,8 +168,8 @@ public struct LockTable: Equatable, Sendable {
             return .repeated(token: locks[place].token)
         }
         if claim.repeats(locks[place].holder) {
-            // The client may have received either answer, and nodes that it left may withdraw their
-            // requests late. Make sure that no withdrawal matches; the lock can still expire.
+            // The client has retried and may have received either answer. A late withdrawal of one
+            // of its requests must not release the lock, so match none; the lock can still expire.
             locks[place].holder = claim
             locks[place].holder.caller.request = LockCaller.anyRequest
             locks[place].hear(at: index)

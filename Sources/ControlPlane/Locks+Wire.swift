@@ -84,7 +84,7 @@ struct WrittenLockCommand: ProtobufMessage {
             self.init(as: .expire)
             self.ended = ended
         case .age(let aged, let term):
-            // Releases without aging read this as an expiry of no locks.
+            // Older releases decode this as an expiry with an empty list of locks.
             self.init(as: .expire)
             (self.aged, self.term) = (aged, term)
         case .seize(let name, let caller): self.init(as: .seize, name, caller)

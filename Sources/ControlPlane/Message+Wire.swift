@@ -89,7 +89,8 @@ extension LeaseResponse: ProtobufMessage {
     /// The longest lease accepted from the wire.
     static let millisecondsLimit = 600_000
 
-    /// The defaults; `isNoVoter` is false, so a silent node resumes only if the leader says so.
+    /// The default values; `isNoVoter` is false, so only an explicit true lets a silenced voter
+    /// resume.
     package static var blank: Self {
         Self(
             clock: 0, bootID: 0, milliseconds: 0, settledEpoch: 0, spreadEpoch: 0, isNoVoter: false,

@@ -85,7 +85,7 @@ public struct LeaseRequest: Equatable, Sendable {
     public var mayVote: Bool
     /// The latest prefix flush that all of the node's shards know; `.max` for an older release.
     public var knownFlush: UInt64 = 0
-    /// The latest prefix flush that the node has swept.
+    /// The latest prefix flush whose items the node has removed.
     public var sweptFlush: UInt64 = 0
     /// True if the node has a disk and may vote once it has caught up; older releases omit it.
     public var willVote = false
@@ -99,7 +99,7 @@ public struct LeaseResponse: Equatable, Sendable {
     public var bootID: UInt64
     /// The lease's length from `clock`, in milliseconds; 0 if it is refused.
     public var milliseconds: Int
-    /// Changes up to this epoch are settled.
+    /// All ownership changes up to this epoch are settled, so the new owners may serve.
     public var settledEpoch: UInt64
     /// Every node that may serve has installed the table of this epoch.
     public var spreadEpoch: UInt64
@@ -109,7 +109,7 @@ public struct LeaseResponse: Equatable, Sendable {
     public var commitIndex: UInt64
     /// Every node that may serve knows the flushes of prefixes up to this number.
     public var spreadFlush: UInt64 = 0
-    /// The latest prefix flush that all members have swept.
+    /// The latest prefix flush whose items all members have removed.
     public var sweptFlush: UInt64 = 0
     /// An upper bound on the numbers of completed flushes; nil from a leader of an older release.
     public var latestFlush: UInt64?
@@ -121,6 +121,6 @@ public struct RangeReport: Equatable, Sendable {
     public var bootID: UInt64
     /// The epoch of the table used for counting.
     public var epoch: UInt64
-    /// The ranges it owns.
+    /// The item counts of the sender's ranges.
     public var ranges: [RangeCount]
 }

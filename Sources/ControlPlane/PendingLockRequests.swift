@@ -20,7 +20,7 @@ struct LockJob: Sendable {
     var phase: Phase
     /// The deadline for a decision from the leader.
     var decisionDeadline: Instant
-    /// A token granted while this node may have been out of date, which the leader must confirm.
+    /// The token of a grant that may have expired already, and that the leader must confirm first.
     var unconfirmed: UInt64?
     /// True if the renewal must go through the log.
     var needsEntry = false
@@ -54,9 +54,10 @@ struct PendingLockRequests: Sendable {
         let caller: LockCaller
     }
 
-    /// The maximum number of orphans tracked; a dropped one expires with its TTL.
+    /// The maximum number of orphaned locks tracked; any others expire after their TTL.
     private static let orphanLimit = 4_096
-    /// The number of grants remembered; a disconnect is noticed quickly, or else the lock expires.
+    /// The number of recent grants remembered, so that a lock is released if its client disconnects
+    /// just then.
     private static let grantLimit = 256
 
     /// In ascending order of their callers' request numbers.

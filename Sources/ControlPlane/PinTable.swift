@@ -24,7 +24,7 @@ public struct Pin: Equatable, Sendable {
 
 /// The pins of a cluster.
 public struct PinTable: Equatable, Sendable {
-    /// The pin limit; each costs its owner some work four times a second, and 250 snapshot bytes.
+    /// The maximum number of pins; each takes 250 bytes in a snapshot and work four times a second.
     public static let limit = 256
 
     /// The pins, sorted by key.

@@ -20,7 +20,7 @@ struct RangeReports: Sendable {
     /// Its new owner starts empty, and would otherwise be given more and more ranges until they
     /// refill.
     private static let expectationLifetime: Duration = .seconds(30)
-    /// The time for which counts stay usable across table changes, since ranges move with their
+    /// The time for which item counts stay valid after a table change; ranges move with their
     /// items.
     private static let countLifetime: Duration = .seconds(10)
 

@@ -32,9 +32,11 @@ public struct Rebalancing: Equatable, Sendable {
     /// The tighter bounds that a rebalancing aims for, so that rounding or a split does not restart
     /// it.
     static let goal = LoadBounds(capPercent: 103, floorPercent: 97)
-    /// Above this many overrides, arcs first return to their ring owners, to keep the table small.
+    /// With more overrides than this, arcs first return to their default owners, to keep the table
+    /// small.
     static let overrideLimit = Topology.overrideLimit / 2
-    /// A transfer is a sliver if it is below this fraction of another transfer's next hand-off.
+    /// A transfer counts as a sliver if it is smaller than this fraction of another transfer's
+    /// hand-off.
     private static let sliver = 0.05
 
     /// The transfers, most urgent first; empty if the cluster is balanced.
@@ -125,7 +127,7 @@ public struct Rebalancing: Equatable, Sendable {
         }
     }
 
-    /// Drops each transfer that is a sliver compared with a more urgent one from the same source.
+    /// Drops tiny transfers (slivers) whose source also has a much larger, more urgent transfer.
     ///
     /// Rounding can add slivers to every plan, and a large transfer that failed once would wait
     /// behind them for thousands of hand-offs. If it keeps failing, slivers still run during its
@@ -178,8 +180,9 @@ public struct Rebalancing: Equatable, Sendable {
                 rest -= own
                 continue
             }
-            // Split an arc that does not fit, unless half of the share is already used; slivers
-            // alone would take hundreds of hand-offs. An oversized range moves whole, by itself.
+            // Split an arc that does not fit, unless half of `share` is already used. Moving only
+            // the arcs that fit could take hundreds of hand-offs. An oversized range moves whole,
+            // alone.
             if case .keys = arc, !part.isEmpty { return part }
             return part.isEmpty || rest > share / 2 ? part + [arc.first(rest / own)] : part
         }
@@ -188,8 +191,8 @@ public struct Rebalancing: Equatable, Sendable {
 }
 
 extension Topology {
-    /// Returns the topology with the operators' weights but unchanged owners; `self` if that is
-    /// invalid.
+    /// Returns the topology with the operators' weights and unchanged owners, or `self` if the
+    /// result would be invalid.
     ///
     /// Members whose target weight is 0 keep their current weight.
     public func weighed(_ operatorOverrides: OperatorOverrides) -> Topology {

@@ -23,7 +23,7 @@ public struct RebalancingCost: Equatable, Sendable {
             (self.id, self.share, self.fairShare, self.bytes) = (id, share, fairShare, bytes)
         }
 
-        /// Bytes in the whole ring, if all of it were as full as this member's part.
+        /// The bytes that the whole ring would hold if it were as full as this member's share.
         fileprivate var density: Double { share > 0 ? Double(bytes) / share : 0 }
     }
 
@@ -74,8 +74,10 @@ public struct RebalancingCost: Equatable, Sendable {
         return Part(bytes: bytes, seconds: pace.seconds(moving: bytes, share: share))
     }
 
-    /// Computes the lower bound: members above their share must shed the excess, and those below
-    /// must receive their deficit, at best from the emptiest member.
+    /// Returns the minimum bytes that any plan must move.
+    ///
+    /// Members above their share must shed the excess, and those below it must receive their
+    /// deficit, at best from the emptiest member.
     private static func least(_ holdings: [Holding]) -> UInt64 {
         let bounds = Rebalancing.trigger
         let (cap, floor) = (Double(bounds.capPercent) / 100, Double(bounds.floorPercent) / 100)

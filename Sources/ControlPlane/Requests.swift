@@ -57,7 +57,7 @@ public enum Answer: Equatable, Sendable {
         case noCluster
         /// A member runs an older release that does not support the request.
         case formerRelease
-        /// A member has restarted, or this node has, and its release is not known yet.
+        /// This node or another member has just restarted, so a member's release is not known yet.
         case memberReturning
     }
 }
@@ -84,7 +84,7 @@ struct Ticket: Sendable {
     let number: UInt64
     let kind: Kind
 
-    /// True for a proposal; a read needs no extra ticks, because Raft's own deadlines end it.
+    /// True for a proposal, which needs ticks to time out; Raft times out reads itself.
     var isProposal: Bool { if case .proposal = kind { true } else { false } }
 }
 
@@ -96,7 +96,7 @@ struct PendingProposal: Sendable {
     let deadline: Instant
 }
 
-/// A request that is applied and has to reach every owner.
+/// An applied request whose answer waits until every owner has learned of it.
 struct SpreadingRequest: Sendable {
     let ticket: UInt64
     let epoch: UInt64

@@ -4,7 +4,7 @@ public import Raft
 public import SWIM
 
 extension ControlPlaneInstance {
-    /// Times and limits; all nodes of a cluster should use the same.
+    /// Timeouts and limits, which should be the same on all nodes of a cluster.
     public struct Settings: Equatable, Sendable {
         /// The SWIM settings.
         public var swim = SWIMInstance.Settings()
@@ -21,8 +21,8 @@ extension ControlPlaneInstance {
         public var unsettledAskMilliseconds = 40
         /// Milliseconds that a lease lasts.
         public var leaseMilliseconds = 1_800
-        /// The clock drift that leases tolerate, in thousandths; nodes subtract it and the leader
-        /// adds it.
+        /// The clock drift that leases tolerate, in thousandths; a node shortens its lease by this
+        /// much, and the leader waits this much longer.
         public var driftPerMille = 10
         /// Milliseconds without a lease after which a node is removed even if it answers pings.
         public var leaselessMilliseconds = 5_000
@@ -33,8 +33,10 @@ extension ControlPlaneInstance {
         public var comebackLimitMilliseconds = 300_000
         /// Milliseconds that a voter must be dead before another one takes its place.
         public var voterReplacementMilliseconds = 30_000
-        /// The longest time that the third node with a disk is kept out of the table while it
-        /// becomes a voter, which takes about 0.2 s unless a disk is slow.
+        /// The longest time that the third node with a disk waits to become a voter before it is
+        /// added to the table anyway.
+        ///
+        /// Becoming a voter takes about 0.2 s unless a disk is slow.
         public var thirdVoterMilliseconds = 2_000
         /// Milliseconds that a leader's disk may stall before another server should take over.
         public var diskStallMilliseconds = 1_000
@@ -58,8 +60,9 @@ extension ControlPlaneInstance {
         public var handOffPauseLimitMilliseconds = 60_000
         /// Milliseconds that rebalancing waits for a lost member, which may return with its items.
         public var returnMilliseconds = 30_000
-        /// The time that a node has to acknowledge a prefix flush before the leader stops renewing
-        /// its lease; it must exceed the time needed to invalidate copies.
+        /// The time that a node has to acknowledge a prefix flush before it is denied a new lease.
+        ///
+        /// This must be longer than it takes to invalidate copies.
         public var flushTimeoutMilliseconds = 600
         /// The minimum time for which the latest prefix flushes are remembered.
         public var flushMemoryMilliseconds = 10_000
@@ -90,7 +93,7 @@ extension ControlPlaneInstance {
 
         var leaseAsk: Duration { .milliseconds(leaseAskMilliseconds) }
 
-        /// The lease length that the leader assumes from its answer, and a new leader from its
+        /// The lease duration as the leader counts it, starting from its answer or from its
         /// election.
         var leaseOfLeader: Duration {
             .microseconds(leaseMilliseconds * (1_000 + driftPerMille))

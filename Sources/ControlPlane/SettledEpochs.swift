@@ -16,7 +16,7 @@ struct SettledEpochs: Equatable, Sendable {
         var losers: [NodeID]?
     }
 
-    /// The maximum number of changes; beyond it the oldest two merge, which only delays settling.
+    /// The maximum number of changes tracked; beyond it, the oldest two are merged, which is safe.
     static let limit = 1_024
 
     /// All changes up to this epoch are settled.
@@ -53,8 +53,8 @@ struct SettledEpochs: Equatable, Sendable {
 
     /// Advances the settled epoch, on the leader.
     ///
-    /// - Parameter mayServePast: Returns true if a node (any node, for nil) may still serve under a
-    ///   table older than an epoch.
+    /// - Parameter mayServePast: Returns true if the given node may still serve under a table older
+    ///   than the given epoch; nil means any node.
     mutating func settle(_ mayServePast: (NodeID?, UInt64) -> Bool) {
         while let next = changes.first {
             let isOpen =

@@ -11,9 +11,9 @@ public import Primitives
 
 /// Installs tables on a node's event loops, one at a time and never out of order.
 ///
-/// Of the tables that arrive meanwhile, only the latest is kept. It starts as soon as the previous
-/// one finishes, because reporting that can synchronously produce yet another if the leader is the
-/// only voter.
+/// Of the tables that arrive meanwhile, only the latest is kept. Its installation starts before the
+/// previous one is reported as finished, because that report can immediately produce another table
+/// if the leader is the only voter.
 public struct TableInstaller: Sendable {
     /// An installation step.
     public enum State: Sendable {

@@ -10,10 +10,10 @@ internal import Routing
 internal import SWIM
 internal import TLS
 
-/// The cluster's view of the items saved by this node's previous process.
+/// The items saved by this node's previous process, as far as cluster startup needs to know them.
 package protocol InheritedItems {
-    /// Returns the boot ID that saved the items, or discards them and returns 0 if the cluster
-    /// cannot know that process.
+    /// Returns the boot ID of the process that saved the items; if the cluster cannot know that
+    /// process, discards the items and returns 0.
     func heritage(in cluster: UInt64, _ logger: Logger) -> UInt64
     /// The latest cluster flush applied to the saved items; 0 if there are no items.
     var knownFlush: UInt64 { get }
@@ -158,7 +158,8 @@ package final class ClusterStart {
             ? .expect(told.bootstrapExpect, seeds, told.ring) : .join(seeds)
     }
 
-    /// Rejects settings early that the cluster would otherwise reject later without an error.
+    /// Rejects invalid settings at startup, because the cluster would reject them later without
+    /// saying why.
     private static func check(
         _ member: Member, _ start: Start, _ identity: Identity
     ) throws(NodeError) {

@@ -28,7 +28,8 @@ package protocol ControlledNode: Sendable {
     func wake(loop: Int)
     /// Returns a key's display name.
     func shownName(_ key: [UInt8]) -> String
-    /// Returns the nodes that are to hold copies of a hot key, of this node or another.
+    /// Returns the nodes that should hold copies of a hot key; `isOwn` is true if this node owns
+    /// it.
     func holders(of hash: UInt64, isOwn: Bool) -> [NodeID]
     /// Starts invalidating all copies of this node's keys.
     func recallCopies()
@@ -44,12 +45,12 @@ package protocol ControlledNode: Sendable {
 
 /// The combined status of a node's event loops.
 package struct LoopUpkeep {
-    /// An event loop that finishes no turn for this long is considered hung.
+    /// An event loop that finishes no iteration for this long is considered hung.
     package static let hangNanoseconds: Int64 = 1_000_000_000
 
-    /// The oldest of the event loops' last turn times; nil until one has reported.
+    /// The earliest time at which any event loop last finished an iteration; nil until one has.
     package var oldestTurn: Instant?
-    /// Bytes of items.
+    /// The total size of the stored items, in bytes.
     package var storedBytes: Int
     /// The latest flush whose items have all been removed; nil if not known yet.
     package var sweptFlush: UInt64?
@@ -67,7 +68,7 @@ package enum LoopOrder: Sendable {
     case adoptPeer(GreetedPeer)
     /// Use this table from now on.
     case install(ClusterTable)
-    /// Mint versions in this epoch from now on.
+    /// Issue item versions in this epoch from now on.
     case adoptEpoch(UInt64)
     /// Stop (true) or resume (false) sending requests to a member.
     case suspect(NodeID, Bool)

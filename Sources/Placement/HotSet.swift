@@ -21,7 +21,7 @@ public struct HotSet: Equatable, Sendable {
         }
     }
 
-    /// The maximum number of hot keys; if each has a heat of 0.05, there are at most 20 per node.
+    /// The maximum number of hot keys; at a heat of 0.05 each, a node has at most 20.
     public static let limit = 1 << 14
     /// The number of slots per key; the table stays at most half full, so a search for an absent
     /// key quickly reaches an empty slot.

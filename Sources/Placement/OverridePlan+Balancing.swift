@@ -123,7 +123,8 @@ extension OverridePlan {
         rest -= amount
     }
 
-    /// Returns the first member clockwise from a piece among those that need load most urgently.
+    /// Returns the nearest member clockwise from a piece, among the members that most need more
+    /// load.
     private func nextWithRoom(from index: Int, _ accounts: LoadLedger) -> Int? {
         guard accounts.hasRoom else { return nil }
         let position = ArcLayout.position(of: pieces[index].mark, topology.ring)

@@ -38,7 +38,8 @@ public struct PreviousOwner: Hashable, Sendable {
         (self.epoch, self.id, self.bootID, self.holdings) = (epoch, id, bootID, holdings)
     }
 
-    /// The lowest valid version in the arcs that restarted empty when this member was removed.
+    /// The lowest valid item version in this member's arcs, which started empty on their new
+    /// owners.
     fileprivate var bound: Version { Version(epoch: epoch, counter: 0) }
 
     /// Returns true if the arc of `record` has had no change of owner and no flush since this

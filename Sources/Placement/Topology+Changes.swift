@@ -34,8 +34,8 @@ extension Topology {
         let (before, after) = (layout, unfinished.layout)
         let kept = handOffs.filter { unfinished.allows($0, after) }
         let broken = handOffs.filter { $0.phase == .switched && !kept.contains($0) }.flatMap(\.arcs)
-        // Adding the ends of these arcs to the marks ensures that no resulting arc is only partly
-        // inside one of them.
+        // Cut at the ends of these arcs, so that each resulting arc is fully inside or outside
+        // them.
         let ends = (arrived + broken).flatMap(\.marks).sorted()
         let marks = ArcLayout.union(before.marks, after.marks, ends)
         let (past, owners) = (records.indices(covering: marks), owners(of: marks, in: unfinished))

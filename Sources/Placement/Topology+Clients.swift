@@ -120,15 +120,17 @@ extension Topology {
         clientListNumber = min(max(former.clientListNumber + 1, latestStart), Self.clientListLimit)
     }
 
-    /// The highest list number, since many clients parse it as a signed 32-bit integer.
+    /// The highest node list version, since many clients parse it as a signed 32-bit integer.
     static let clientListLimit = UInt64(Int32.max)
 
-    /// The time of the latest member start, as a list number; a boot ID is a start time.
+    /// The start time of the most recently started member, converted to a node list version.
+    ///
+    /// A member's boot ID is its start time.
     private var latestStart: UInt64 {
         Self.listNumber(atUnixMilliseconds: members.map(\.bootID).max() ?? 0)
     }
 
-    /// Converts a time to a list number, which counts half seconds since the start of 2026.
+    /// Converts a time to a node list version, which counts half seconds since the start of 2026.
     ///
     /// Nodes that start together change the list several times a second, and a cluster that is
     /// recreated soon afterwards must still get a higher number. Whole seconds would be too coarse

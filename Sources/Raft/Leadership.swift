@@ -20,13 +20,14 @@ extension RaftInstance {
         var round: UInt64 = 0
         /// The start times of the newest rounds; the last one is that of ``round``.
         var roundStarts: [Instant] = []
-        /// The number of rounds remembered, which covers a lease unless reads start one every 4 ms.
+        /// The number of heartbeat rounds remembered, enough for a lease if they are at least 4 ms
+        /// apart.
         ///
         /// Forgetting a round only shortens the lease.
         static let roundLimit = 64
         var heartbeatDue: Instant
 
-        /// Reads that wait for a round begun after them.
+        /// Reads that wait for a heartbeat round that started after they arrived.
         var reads: [PendingRead] = []
 
         /// The leadership transfer in progress.
@@ -97,7 +98,7 @@ extension RaftInstance {
         let id: NodeID
         /// The last index up to which the member's log is known to match (`matchIndex`).
         var match: LogIndex = 0
-        /// The number of consecutive times the member has denied having entries that it
+        /// The number of consecutive replies in which the member lacked entries it had
         /// acknowledged.
         ///
         /// A reordered message can look the same, so only ``lapseLimit`` in a row are conclusive.
@@ -124,7 +125,7 @@ extension RaftInstance {
             nextLapse = now
         }
 
-        /// Records that the member denied having entries that it had acknowledged.
+        /// Records a reply in which the member lacked entries that it had acknowledged.
         mutating func denies(at now: Instant, _ settings: Settings) {
             guard now >= nextLapse else { return }
             nextLapse = now.advanced(by: .milliseconds(settings.heartbeatMilliseconds))

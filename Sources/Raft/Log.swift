@@ -1,4 +1,4 @@
-// The log in memory: the newest snapshot, a few entries before its end, and all after it.
+// The in-memory log: the newest snapshot, all entries after it, and a few of those that it covers.
 
 import Primitives
 
@@ -15,7 +15,7 @@ extension RaftInstance {
         private var entries: [Entry]
         /// Configurations by the index at which they take effect, starting with that of the base.
         private var configurations: [(index: LogIndex, members: Configuration)]
-        /// ``Entry/weight`` of the entries after the snapshot.
+        /// The total ``Entry/weight`` of the entries after the snapshot.
         private(set) var bytesSinceSnapshot: Int
 
         init(_ state: PersistedState) throws(RaftError) {
@@ -59,8 +59,8 @@ extension RaftInstance {
             index == baseIndex ? baseTerm : entry(at: index)?.term
         }
 
-        /// Returns the first entries of `range`: at most `count` with `bytes` in all, but at least
-        /// one.
+        /// Returns the first entries of `range`, limited to `count` entries and `bytes` bytes, but
+        /// at least one.
         func slice(_ range: ClosedRange<LogIndex>, count: Int, bytes: Int) -> [Entry] {
             assert(range.lowerBound > baseIndex && range.upperBound <= lastIndex, "\(range)")
             let start = Int(range.lowerBound - baseIndex - 1)
@@ -123,7 +123,8 @@ extension RaftInstance {
             configurations.removeAll { $0.index >= index }
         }
 
-        /// Replaces this log's prefix by a snapshot, and keeps some entries before its end.
+        /// Replaces this log's prefix with a snapshot, but keeps the last few entries that it
+        /// covers.
         mutating func compact(to snapshot: Snapshot, keepingCount: Int, keepingBytes: Int) {
             precondition(
                 snapshot.index > self.snapshot.index && term(at: snapshot.index) == snapshot.term,

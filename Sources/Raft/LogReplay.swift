@@ -5,10 +5,10 @@ public import Primitives
 extension RaftInstance {
     /// One record of a log segment.
     public enum LogRecord: Equatable, Sendable {
-        /// The start of a segment, after a log that ended at `previousIndex`. With `resets`, all
-        /// earlier segments are void.
+        /// The start of a segment, where the log so far ends at `previousIndex`. If `resets` is
+        /// true, all earlier segments are obsolete.
         case start(previousIndex: LogIndex, resets: Bool)
-        /// Entries that were written together; they replace those from the first one's index on.
+        /// Entries written together, which overwrite the log from the first entry's index on.
         case batch([Entry])
     }
 
@@ -16,9 +16,9 @@ extension RaftInstance {
     public struct LogReplay: Sendable {
         /// The log so far, without gaps.
         public private(set) var entries: [Entry] = []
-        /// The index of the log's last entry, or of the one before its first if it has none.
+        /// The index of the log's last entry; for an empty log, the index before its start.
         public private(set) var lastIndex: LogIndex?
-        /// The highest index that the log had while the segment read last was written.
+        /// The highest index that the log reached in the most recently read segment.
         public private(set) var highestIndexOfSegment: LogIndex = 0
 
         /// Creates an empty replay.

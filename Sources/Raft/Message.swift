@@ -63,7 +63,8 @@ extension RaftInstance {
         public var lastIndex: LogIndex
         /// The term of the candidate's last entry.
         public var lastTerm: Term
-        /// True if the leader asked for this election, so voters may vote despite hearing from it.
+        /// True if the leader requested this election, so voters may vote although the leader is
+        /// alive.
         public var isTransfer: Bool
 
         /// Creates the request of a candidate whose log ends with this entry.
@@ -80,7 +81,7 @@ extension RaftInstance {
         public var previousIndex: LogIndex
         /// That entry's term.
         public var previousTerm: Term
-        /// The entries, consecutive; none to ask whether the logs agree.
+        /// Consecutive entries; empty if the leader only checks whether the logs agree.
         public var entries: [Entry]
         /// The leader's commit index.
         public var commitIndex: LogIndex
@@ -100,7 +101,7 @@ extension RaftInstance {
     public enum AppendResponse: Equatable, Sendable {
         /// The follower's log matches the leader's through this index, and is on disk.
         case accepted(match: LogIndex)
-        /// Its log has no entry `previous` of the term that the leader named.
+        /// The follower's log has no entry at `previous` with the term that the leader named.
         ///
         /// If its log has an entry of `conflictTerm` there, `conflictIndex` is the first entry of
         /// that term. If its log is too short, the term is 0 and the index is the first that it
@@ -186,10 +187,10 @@ extension RaftInstance {
         case tooLarge = 5
         /// Another change of members is not committed yet.
         case changePending = 6
-        /// The leader has not committed an entry of its own term yet (Ongaro, raft-dev 2015: until
-        /// then a change by an earlier leader may still be revived).
+        /// The leader has not committed an entry of its own term yet, so an earlier leader's change
+        /// may still take effect (Ongaro, raft-dev 2015).
         case changeTooEarly = 7
-        /// The change does not fit the members: nothing would change, or no voter would be left.
+        /// The membership change would have no effect, or would leave no voter.
         case changeInvalid = 8
         /// The learner to promote is too far behind.
         case learnerBehind = 9

@@ -18,7 +18,8 @@ extension RaftInstance {
         }
     }
 
-    /// The state machine's state after an entry, in place of the log up to there (section 7).
+    /// The state machine's state as of an entry, which replaces the log up to that entry (section
+    /// 7).
     public struct Snapshot: Equatable, Sendable {
         /// The last entry that the snapshot contains.
         public var index: LogIndex
@@ -101,8 +102,8 @@ extension RaftInstance {
             return Array(entries[(offset + 1)...])
         }
 
-        /// True if a crash came after a leader's snapshot was written and before the log was reset
-        /// to it.
+        /// True if the server crashed after writing a leader's snapshot but before resetting its
+        /// log.
         ///
         /// The log on disk must then be reset before anything is appended.
         var logMissesItsSnapshot: Bool {
@@ -129,7 +130,7 @@ extension RaftInstance {
         public var hardState: HardState?
         /// A newer snapshot.
         ///
-        /// Its file is replaced atomically; then the entries that it contains may go.
+        /// Its file is replaced atomically; the entries that it covers can then be deleted.
         public var snapshot: Snapshot?
         /// True if ``snapshot`` came from the leader and replaces the log: all entries on disk are
         /// void.

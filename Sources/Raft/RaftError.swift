@@ -36,7 +36,7 @@ extension RaftError: CustomStringConvertible {
                 + " \(allowed.upperBound)"
         }
     }
-    /// The remedy for a lost log or vote: such a server cannot keep its promises under its old ID.
+    /// The remedy for a lost log or vote, after which the server cannot safely keep its old ID.
     public static let remedy =
         "remove this node's data directory and let it join again under a new name"
 }

@@ -6,8 +6,8 @@ extension RaftInstance {
     /// "If there exists an N such that N > commitIndex, a majority of matchIndex[i] >= N, and
     /// log[N].term == currentTerm: set commitIndex = N" (Figure 2).
     ///
-    /// The leader counts itself for entries that are not on its disk yet: no follower can have one
-    /// before the leader's disk has, because sends wait for it.
+    /// The leader counts itself even for entries that are not on its disk yet. That is safe because
+    /// entries are sent to followers only after the leader has written them.
     mutating func advanceCommit(at now: Instant, _ effects: inout [Effect]) {
         guard let leading = leadership else { return }
         let own = log.lastIndex

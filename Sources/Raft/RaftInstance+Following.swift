@@ -7,7 +7,7 @@ extension RaftInstance {
         _ append: Append, from leader: NodeID, _ effects: inout [Effect]
     ) {
         guard isWellFormed(append) else { return }
-        // Committed entries agree with every leader's log.
+        // Committed entries always match the leader's log, so they need no check.
         guard append.previousIndex >= commitIndex else {
             return send(.appendResponse(.accepted(match: commitIndex)), to: leader, &effects)
         }
@@ -76,8 +76,8 @@ extension RaftInstance {
         _ commit: LogIndex, _ round: UInt64, from leader: NodeID, _ effects: inout [Effect]
     ) {
         commitIndex = max(commitIndex, min(commit, agreedIndex))
-        // The answer claims nothing about this server's disk, so a slow disk does not cost the
-        // leader its majority.
+        // The reply promises nothing about this server's disk, so send it without waiting for
+        // writes. A slow disk then cannot cost the leader its majority.
         sendAtOnce(
             .heartbeatResponse(round: round, agreedIndex: agreedIndex), to: leader, &effects)
     }

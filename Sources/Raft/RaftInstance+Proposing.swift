@@ -19,7 +19,7 @@ extension RaftInstance {
         guard let request = addForward(.proposal, ticket, at: now) else {
             return effects.append(.proposalAnswered(ticket: ticket, .rejected(.busy)))
         }
-        // A forwarded proposal claims nothing about this server's disk.
+        // Forwarding a proposal does not depend on this server's disk, so send it at once.
         sendAtOnce(.proposal(request, proposal), to: leader, &effects)
     }
 
@@ -28,7 +28,7 @@ extension RaftInstance {
         return bytes.count > settings.payloadLimitBytes
     }
 
-    /// Decides about a proposal, as the leader.
+    /// Accepts or rejects a proposal, on the leader.
     private mutating func accept(
         _ proposal: Proposal, at now: Instant, _ effects: inout [Effect]
     ) -> ProposalOutcome {
@@ -52,8 +52,8 @@ extension RaftInstance {
         return .appended(term: ownTerm, index: appendToLog(payload, at: now, &effects))
     }
 
-    /// Handles forwarded requests and their replies regardless of term, so that a lagging server
-    /// can ask.
+    /// Handles forwarded requests and their replies in any term, so that a lagging server can use
+    /// them.
     mutating func receiveRequest(
         _ body: Message.Body, from sender: NodeID, at now: Instant, _ effects: inout [Effect]
     ) {

@@ -24,7 +24,7 @@ extension RaftInstance {
         _ asker: PendingRead.Asker, isPatient: Bool = false, at now: Instant,
         _ effects: inout [Effect]
     ) {
-        // Reads single fields: copying the leadership would copy the list of reads, too.
+        // Read individual fields, because copying `leadership` would also copy its list of reads.
         guard let round = leadership?.round, let waiting = leadership?.reads.count,
             let firstIndex = leadership?.firstIndex
         else { return refuse(asker, .notLeader, &effects) }

@@ -86,7 +86,7 @@ extension RaftInstance {
     private mutating func follow(_ sender: NodeID, at now: Instant) -> Bool {
         guard role != .leader, leader == nil || leader == sender else { return false }
         role = .follower(leader: sender)
-        // This term's election is decided: a late vote must not count with a later set of voters.
+        // This term has a leader, so discard the votes; a late one must not complete a majority.
         ballots = []
         loyalUntil = now.advanced(by: settings.loyalty)
         drawElectionDeadline(at: now)

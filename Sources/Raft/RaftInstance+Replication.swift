@@ -42,7 +42,7 @@ extension RaftInstance {
         case .installing, .probing(isWaiting: true): return
         case .probing(isWaiting: false), .streaming: break
         }
-        // Entries before the log's beginning are only in the snapshot.
+        // Entries before the start of the log were compacted, so send the snapshot instead.
         guard log.term(at: peer.next - 1) != nil else {
             return beginSnapshot(to: &peer, at: now, &effects)
         }
@@ -156,8 +156,8 @@ extension RaftInstance {
             guard previous == peer.next - 1 else { return }
             var next = min(conflictIndex, previous)
             if conflictTerm > 0 {
-                // If this log has the follower's term, too, the two may agree up to the end of that
-                // term here.
+                // If this log also has the follower's conflicting term, the logs may agree up to
+                // its last entry here.
                 let last = log.lastIndex(ofTermAtMost: conflictTerm, upTo: previous - 1)
                 if last >= next, log.term(at: last) == conflictTerm { next = last + 1 }
             }
@@ -166,7 +166,7 @@ extension RaftInstance {
         leadership?.peers[position] = peer
     }
 
-    /// Restarts replication to a learner that has lost its log, and returns true if it had.
+    /// Restarts replication to a learner if it has lost its log, and returns true in that case.
     ///
     /// A diskless learner may lose its log, because no commit depends on it. A voter must not, so
     /// it is only reported (``FollowerStatus/hasForgotten``). The leader must therefore detect the
@@ -195,7 +195,8 @@ extension RaftInstance {
 }
 
 extension RaftInstance.Progress {
-    /// Returns this peer's progress reset to an unknown log, probing at the entry before `next`.
+    /// Returns this peer's progress, reset so that the leader probes its log at the entry before
+    /// `next`.
     fileprivate func reset(from next: RaftInstance.LogIndex, at now: Instant) -> Self {
         var fresh = Self(id: id, next: next, at: now)
         fresh.round = round

@@ -83,8 +83,7 @@ extension RaftInstance {
         sendAgain(transfer, toPeerAt: position, at: now, &effects)
     }
 
-    /// Sends the chunk at the transfer's offset; a transfer at offset 0 starts again with the
-    /// newest snapshot.
+    /// Resends the current chunk; at offset 0, switches to the newest snapshot.
     private mutating func sendAgain(
         _ transfer: SnapshotTransfer, toPeerAt position: Int, at now: Instant,
         _ effects: inout [Effect]

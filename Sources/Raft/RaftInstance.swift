@@ -119,8 +119,7 @@ public struct RaftInstance: Sendable {
     var random: SeededGenerator
     /// Term and vote (Figure 2, "Persistent state").
     public internal(set) var hardState: HardState
-    /// The servers that have voted for this one in the term of ``hardState``, since it became a
-    /// candidate.
+    /// The servers that have voted for this server in the term of ``hardState``.
     ///
     /// With slow disks, votes may arrive after the pre-vote for the next term has begun. They still
     /// count.
@@ -292,7 +291,7 @@ extension RaftInstance {
     /// Term, role and leader.
     public var status: Status { Status(term: term, role: role.kind, leader: leader) }
 
-    /// The members by the newest configuration in the log, committed or not (section 6).
+    /// The members according to the log's newest configuration, committed or not (section 6).
     public var configuration: Configuration { log.configuration }
 
     /// The newest snapshot.

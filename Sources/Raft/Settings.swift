@@ -4,7 +4,7 @@
 import Primitives
 
 extension RaftInstance {
-    /// Times and limits of one server; all servers of a cluster should use the same.
+    /// One server's timeouts and limits, which should be the same throughout a cluster.
     public struct Settings: Equatable, Sendable {
         /// Milliseconds between heartbeats; six fit in the minimum election timeout, so a few may
         /// be lost.

@@ -77,8 +77,9 @@ extension SWIMInstance {
             Precedence(incarnation: incarnation, status: status, bootID: bootID)
         }
 
-        /// The members whose probes of this member failed, up to the number that shortens the
-        /// timeout; empty unless the member is suspect.
+        /// The members whose probes of this member failed; empty unless it is suspect.
+        ///
+        /// Accusers beyond the number that shortens the timeout are not kept.
         public var accusers: [NodeID] { suspicion?.accusers ?? [] }
 
         /// True if requests should avoid the member, because it is dead or has left, does not

@@ -40,7 +40,8 @@ extension SWIMInstance {
         ///
         /// Older releases neither send nor forward this field.
         public var heirOf: UInt64 = 0
-        /// True if the member never founds a cluster, so that no other member waits for it to.
+        /// True if the member never founds a cluster, so other members must not wait for it to do
+        /// so.
         ///
         /// Members of previous releases neither send nor forward it.
         public var onlyJoins = false

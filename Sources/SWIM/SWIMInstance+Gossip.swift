@@ -173,8 +173,8 @@ extension SWIMInstance {
     /// Push-pulls are rarer because opening a stream to an unreachable host is more expensive.
     private static var pingsPerStream: Int { 10 }
 
-    /// Contacts a seed that is not the address of any live member, backing off while the membership
-    /// is unchanged.
+    /// Contacts a seed whose address matches no live member, with backoff while membership is
+    /// stable.
     ///
     /// Members that started during a partition know only their own side, so they have no dead
     /// members to ping. Only their seeds can reunite the two sides. Every live member runs this
@@ -189,8 +189,7 @@ extension SWIMInstance {
         guard !strangers.isEmpty else { return }
         strangersAt = now.advanced(by: strangersWait)
         strangersWait = min(strangersWait * 2, .seconds(settings.strangerSeconds))
-        // The wait has doubled even if the draw fails, because it applies to the cluster as a
-        // whole.
+        // The backoff doubles even if this member is not picked, since another member probably is.
         guard Int.random(in: 0..<clusterSize, using: &random) < settings.caretakers else { return }
         let seed = strangers[Int.random(in: 0..<strangers.count, using: &random)]
         sendPushPull(.pushPullRequest, to: seed, &effects)

@@ -86,7 +86,7 @@ extension SWIMInstance {
     public var isIsolated: Bool { unheardProbes >= Self.isolationThreshold }
 
     /// Returns true if an accusation must not be gossiped, because this member is the only accuser
-    /// and is getting no answers from any member.
+    /// and is itself isolated.
     ///
     /// Otherwise a member that cannot send, for example because DNS fails or a firewall drops its
     /// packets, would accuse all the others again and again. This does not apply with only two

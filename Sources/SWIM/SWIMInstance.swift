@@ -64,7 +64,7 @@ public struct SWIMInstance: Sendable {
         case incarnationRaised(UInt64)
         /// The member answers only over streams (true), or answers datagrams again (false).
         case datagramsBlocked(Member, Bool)
-        /// No member answers this one (true), or answers have resumed (false); see ``isDeaf``.
+        /// No member answers this one (true), or answers have resumed (false); see ``isIsolated``.
         case deaf(Bool)
         /// Declaring members dead is suspended because more than half are suspect or recently dead
         /// (true), or has resumed (false); see ``Settings/freezesRemovals``.
@@ -145,7 +145,7 @@ public struct SWIMInstance: Sendable {
     /// The earliest time to send the next `nameTaken` message.
     var nameTakenAt: Instant
     var housekeepingAt: Instant
-    /// The deadline for the next step; a later step means that this process was stalled.
+    /// The time by which the next step is expected; a later step means that this process stalled.
     var awakeBy: Instant
     var lastInstant: Instant
 

@@ -16,8 +16,9 @@ extension SWIMInstance {
         /// the probe ends.
         public var nackPercent = 80
 
-        /// The time that a fully confirmed suspect has to refute, which takes a ping and a few
-        /// rounds of gossip.
+        /// The time that a suspect has to refute once enough members have confirmed the suspicion.
+        ///
+        /// Refuting takes a ping and a few rounds of gossip.
         public var suspicionMinimumMilliseconds = 1_000
         /// The time that a suspect has to refute if it has only one accuser, which may itself be at
         /// fault.
@@ -76,8 +77,8 @@ extension SWIMInstance {
 
         /// The time for which dead and departed members are remembered.
         public var deadMemoryMinutes = 60
-        /// True if no member is declared dead while more than half of the members are suspect or
-        /// died within ``freezeSeconds``.
+        /// True to suspend declaring members dead while more than half of them are suspect or died
+        /// within ``freezeSeconds``.
         ///
         /// A member that cannot reach most of the cluster has probably lost its own link.
         public var freezesRemovals = true

@@ -77,7 +77,7 @@ extension ServerAnswer {
                 listing, ticket, under: visiblePrefix, limit: includesItems ? .max : 0))
     }
 
-    /// Returns true if the list includes the class that holds all items, or nil if the list is
+    /// Returns true if a list of slab classes includes Kiln's only class; nil if the list is
     /// invalid.
     private static func includesItems(_ classes: String) -> Bool? {
         if classes == "all" || classes == "hash" { return true }

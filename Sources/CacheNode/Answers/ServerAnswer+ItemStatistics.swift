@@ -93,7 +93,7 @@ extension ServerAnswer {
         let hosts = port == 0 ? "" : settings.listen.map(\.host).joined(separator: ",")
         text.appendStatistic("inter", text: hosts.isEmpty ? "NULL" : hosts)
         text.appendStatistic("verbosity", shared.verbosity.value)
-        // memcached's age cutoff for items, which Kiln does not use.
+        // memcached reports the cutoff of its last flush here; Kiln has no such value.
         text.appendStatistic("oldest", 0)
         text.appendStatistic("evictions", text: settings.evicts ? "on" : "off")
         text.appendStatistic("domain_socket", text: settings.unixSocketPath ?? "NULL")

@@ -51,7 +51,7 @@ extension ServerAnswer {
     }
 
     private mutating func answerDetail() {
-        // Prefixes reveal parts of keys, so the dump setting applies.
+        // Prefixes reveal parts of keys, so refuse them if key dumps are disabled.
         guard shared.live.dumpEnabled.load(ordering: .relaxed) else {
             return text.append(ReplyText.detailNotAllowed)
         }

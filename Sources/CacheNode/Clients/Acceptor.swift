@@ -8,7 +8,7 @@ internal import Synchronization
 
 /// Accepts connections and distributes them round-robin to the loops; only loop 0 uses it.
 struct Acceptor {
-    /// Connections accepted per listener and turn.
+    /// The maximum number of connections accepted per listener in one event loop iteration.
     private static let limitPerTurn = 64
 
     private let shared: NodeShared

@@ -7,7 +7,8 @@ struct ClientMemory {
     private static let leastInputBytes = 1 << 20
     /// The minimum of ``unreadLimit``, so that even the smallest node can send a few large values.
     private static let leastUnreadBytes = 16 << 20
-    /// Consecutive seconds of refused stores after which even clients that still read are closed.
+    /// The seconds for which writes may fail for lack of memory before the loop also closes clients
+    /// that are still reading their replies.
     private static let shortageGraceSeconds: UInt32 = 2
 
     /// The loop's share of the node's memory, in bytes.
@@ -18,13 +19,13 @@ struct ClientMemory {
     /// The bytes held by partial commands, and their limit.
     var inputBytes = 0
     let inputLimit: Int
-    /// The bytes of unread replies, and the limit above which clients that stopped reading are
-    /// closed.
+    /// The total size of unread replies, and the limit above which stalled clients are closed.
     var unreadBytes = 0
     let unreadLimit: Int
     /// The bytes that cannot be evicted because they are being sent to clients.
     var pinnedBytes = 0
-    /// The refused-store count at the last check, and the consecutive seconds in which it rose.
+    /// The number of writes refused for lack of memory as of the last check, and the number of
+    /// consecutive seconds in which it has risen.
     private var refusedStores: UInt64 = 0
     private var shortSeconds: UInt32 = 0
 
@@ -53,13 +54,15 @@ struct ClientMemory {
     /// True if unread replies take more than their share.
     var isOverUnreadLimit: Bool { unreadBytes > unreadLimit }
 
-    /// True if unread replies use so much memory that even clients that still read must be closed.
+    /// True if unread replies use so much memory that slow readers must be closed, not just stalled
+    /// ones.
     var isExhausted: Bool {
         unreadBytes > min(ReplyOrder.replyLimit, max(2 * unreadLimit, share))
     }
 
-    /// Records the refused-store count once a second; returns true if it rose although eviction is
-    /// enabled.
+    /// Records the number of writes refused for lack of memory; call it once per second.
+    ///
+    /// - Returns: True if the number has risen and eviction is enabled.
     mutating func noteRefusedStores(_ count: UInt64, evicts: Bool) -> Bool {
         let isShort = count > refusedStores && evicts
         refusedStores = count
@@ -67,6 +70,6 @@ struct ClientMemory {
         return isShort
     }
 
-    /// True if the memory shortage is too recent to close clients that still read.
+    /// True early in a memory shortage, when clients that are still reading replies are not closed.
     var sparesReaders: Bool { shortSeconds <= Self.shortageGraceSeconds }
 }

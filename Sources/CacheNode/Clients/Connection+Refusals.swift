@@ -2,15 +2,16 @@
 internal import MemcacheProtocol
 
 extension Connection {
-    /// The maximum number of consecutive non-command lines; the count drops by one each second.
+    /// The number of consecutive unknown commands or empty lines that a client may send; one is
+    /// forgiven each second.
     private static let errorLimit = 32
 
     /// Decides how to handle a line that the parser rejected.
     ///
-    /// - Returns: The error to report. It closes the connection after too many non-command lines.
-    ///   Commands with bad arguments do not count, since applications may retry them. An oversized
-    ///   value deletes the old item, so a client without write access gets a permission error
-    ///   instead.
+    /// - Returns: The error to report. After too many unknown commands, the error closes the
+    ///   connection. Commands with bad arguments do not count, since applications may retry them.
+    ///   An oversized value deletes the old item, so a client without write access gets a
+    ///   permission error instead.
     mutating func handleParseError(
         _ error: ProtocolError, _ command: Command, in bytes: UnsafeRawBufferPointer,
         at second: UInt32
@@ -26,7 +27,7 @@ extension Connection {
         }
     }
 
-    /// Counts a non-command line and returns the number of consecutive ones.
+    /// Counts an unknown command or empty line, and returns how many have arrived in a row.
     private mutating func countError(at second: UInt32) -> Int {
         let forgiven = Int(second &- errorSecond)
         errorSecond = second

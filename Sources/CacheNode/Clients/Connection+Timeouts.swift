@@ -7,8 +7,8 @@ extension Connection {
     /// Seconds without progress after which a client that stopped reading replies or sending a
     /// value is closed to free its memory.
     private static let stallSeconds: UInt32 = 30
-    /// Seconds allowed to finish a command, plus the time its value takes at ``leastRate``, so that
-    /// a trickle of bytes cannot hold a buffer forever.
+    /// The seconds allowed for sending a command, so that a slow client cannot hold a buffer
+    /// forever; a value gets extra time based on ``leastRate``.
     private static let commandSeconds: UInt32 = 10
     /// The minimum upload rate for a value, in bytes per second.
     private static let leastRate = 16 << 10

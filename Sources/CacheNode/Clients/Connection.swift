@@ -23,7 +23,7 @@ enum ConnectionPhase: UInt8 {
     case login
     /// Closing as soon as the pending replies are sent.
     case closing
-    /// Closed; the memory is freed when the turn's commands are done.
+    /// Closed; the memory is freed once the current event loop iteration has run its commands.
     case closed
 }
 
@@ -62,11 +62,11 @@ struct Connection: ~Copyable {
     var detectedProtocol = DetectedProtocol.text
     /// The events that epoll watches for.
     var interest: UInt32
-    /// True if the connection already has an input window in this turn.
+    /// True if the connection's input is already part of this event loop iteration's batch.
     var isBatched = false
-    /// True while complete commands wait in ``input`` for the next turn, which suspends receiving.
+    /// True while commands in ``input`` wait for the next iteration; nothing is received meanwhile.
     var hasYielded = false
-    /// The retrieval line in progress, if it is longer than the buffer and still needs its `END`.
+    /// The state of a retrieval line that is too long for the buffer and is only partly answered.
     var continuing: LongRetrieval?
     var input = InputBuffer()
     /// The total size of the partial command in bytes, if known from its command line.
@@ -86,7 +86,7 @@ struct Connection: ~Copyable {
     var tls: TLSStream?
     /// The client's account, if that account has restrictions.
     var limits: Account? { didSet { needsPermissionCheck = limits != nil } }
-    /// True if the next valid command must pass `review` before it is executed.
+    /// True if the next valid command must pass `checkPermission` before it is executed.
     var needsPermissionCheck = false
     /// The router's number for this connection, assigned on first use.
     var routed: ConnectionNumber?
@@ -95,13 +95,13 @@ struct Connection: ~Copyable {
     var isPaused = false
     /// The flush that the next command waits for, and the deadline of that wait.
     var awaitedFlush: (number: UInt64, end: Instant)?
-    /// True if the next command has finished waiting, even if a later flush is in flight.
+    /// True if the next command has already waited for a flush and must not wait for another.
     var hasAwaitedFlush = false
     /// The time of the last received bytes, in seconds of the node's clock.
     var lastActiveSecond: UInt32
     /// The second in which the current partial command began; 0 if there is none.
     var partialSecond: UInt32 = 0
-    /// The time of the last non-command line, and the decaying count of consecutive ones.
+    /// The time of the last unknown command or empty line, and the number of those in a row.
     var errorSecond: UInt32 = 0
     var errorCount: UInt8 = 0
     /// The close reason reported to watchers, unless the caller of `close` gives another.
@@ -113,8 +113,8 @@ struct Connection: ~Copyable {
     /// Setting it clears the cached region, so that an idle connection cannot keep a closed region
     /// in memory.
     var account: Account? { didSet { (region, regionGeneration) = (nil, -1) } }
-    /// The account's cached region, the generation it was looked up in, and whether the client has
-    /// received its descriptors.
+    /// The account's cached shared-memory region, the region list's generation when it was cached,
+    /// and whether the client has received the region's file descriptors.
     var region: SharedRegion?
     var regionGeneration = -1
     var hasRegion = false
@@ -159,7 +159,7 @@ struct PendingOutput: ~Copyable {
     /// Bytes and spliced values, as in ``ReplyBuffer``.
     var bytes: [UInt8]
     var splices: [Splice]
-    /// Bytes already sent, spliced ones included.
+    /// The number of bytes already sent, including those of spliced values.
     var sent = 0
     /// The bytes that cannot be evicted until this output is fully sent.
     var pinnedBytes = 0

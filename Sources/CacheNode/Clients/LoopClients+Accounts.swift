@@ -26,7 +26,8 @@ extension LoopClients {
         return .commands
     }
 
-    /// Counts a refused login and logs it, without the user name: that may be a mistyped password.
+    /// Counts and logs a failed login, omitting the user name because it may be a mistyped
+    /// password.
     func recordFailedLogin(
         _ connection: ConnectionPointer, _ reason: String = "wrong user name or password"
     ) {
@@ -73,7 +74,7 @@ extension LoopClients {
         connection.pointee.hasRegion = true
     }
 
-    /// Returns the region of a connection's account.
+    /// Returns the shared-memory region of a connection's account.
     @inline(__always)
     func region(of connection: ConnectionPointer) -> SharedRegion? {
         guard let regions = shared.regions else { return nil }

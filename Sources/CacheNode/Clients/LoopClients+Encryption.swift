@@ -13,9 +13,9 @@ struct LoopEncryption {
     let workspace: TLSWorkspace?
     /// Connections with input left in their TLS session, which epoll will not report.
     var waiting: [ConnectionPointer] = []
-    /// The number of handshakes in this turn.
+    /// The number of handshakes in this iteration.
     var handshakes = 0
-    /// The generation of the accounts that the loop's clients were last checked against.
+    /// The version of the account list that this loop's clients were last checked against.
     var accountGeneration = 0
 
     init(_ shared: NodeShared) {
@@ -56,7 +56,7 @@ extension LoopClients {
         let wasReady = stream.isReady
         if !wasReady {
             guard encryption.handshakes < PeerHandshake.limitPerTurn else {
-                // The socket stays readable, so a later turn retries.
+                // The socket stays readable, so a later iteration retries.
                 errno = EAGAIN
                 return -1
             }
@@ -101,7 +101,7 @@ extension LoopClients {
     /// True if some connection is ready to process input buffered in its TLS session.
     var canDecrypt: Bool { encryption.waiting.contains { !$0.pointee.isBusy } }
 
-    /// Removes and returns the connections with buffered TLS input; called once per turn.
+    /// Removes and returns the connections with buffered TLS input; called once per iteration.
     mutating func takeUnread() -> [ConnectionPointer] {
         encryption.handshakes = 0
         guard !encryption.waiting.isEmpty else { return [] }

@@ -9,7 +9,7 @@ internal import Storage
 extension LoopClients {
     /// Seconds without progress after which a client counts as stalled when memory is short.
     private static let pauseSeconds: UInt32 = 2
-    /// The minimum upload rate, in bytes per second, while other stores fail for lack of memory.
+    /// The minimum upload rate, in bytes per second, while other writes fail for lack of memory.
     private static let shortageRate = 256 << 10
 
     /// A kind of memory that a connection holds.
@@ -67,14 +67,15 @@ extension LoopClients {
 
     // MARK: Pinned memory
 
-    /// Closes slow clients if stores were refused for lack of memory, because large values cannot
-    /// be evicted while they are being sent or received.
+    /// Closes slow clients if writes were refused for lack of memory.
+    ///
+    /// A large value cannot be evicted while it is being sent or received.
     mutating func closeClientsPinningMemory() {
         let refused = (0..<shards.count).reduce(into: UInt64(0)) { sum, shard in
             sum += shards.withShard(shard) { $0.store.statistics.outOfMemory }
         }
         guard memory.noteRefusedStores(refused, evicts: shared.configuration.evicts) else { return }
-        // Clients that still read are closed only if closing the stalled ones did not help.
+        // Close clients that are still reading only if closing the stalled ones did not help.
         while memory.pinnedBytes > memory.share / 4,
             closeLargest(.pins, sparesReaders: memory.sparesReaders)
         {}
@@ -99,8 +100,8 @@ extension LoopClients {
         if !connection.pointee.isPeer { memory.inputBytes += growth }
     }
 
-    /// Returns true if a connection may keep its partial command, after closing those with larger
-    /// buffers if the input limit is exceeded.
+    /// Returns true if there is memory for a connection's partial command, first closing
+    /// connections with larger buffers if necessary.
     ///
     /// Other nodes are exempt, because the item size limit bounds their requests.
     mutating func hasInputRoom(for connection: ConnectionPointer) -> Bool {

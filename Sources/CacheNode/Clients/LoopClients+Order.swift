@@ -97,7 +97,7 @@ extension LoopClients {
         close(connection)
     }
 
-    /// Closes the connections on which a forwarded silent command has failed.
+    /// Closes the connections on which a forwarded `noreply` command has failed.
     ///
     /// The loop calls this before it executes anything, so no command runs after a known failure.
     @inline(__always)
@@ -117,8 +117,9 @@ extension LoopClients {
 
     // MARK: Waiting commands
 
-    /// Ends a client's wait for a fill if it has closed its sending side, since it is probably gone
-    /// and its slot is needed.
+    /// Stops waiting for another client's fill if this client has closed its sending side.
+    ///
+    /// The client is probably gone, and its slot is needed.
     mutating func endWaitIfGone(_ connection: ConnectionPointer) {
         // Keep waiting if the client sent more commands after the read.
         guard let queue = connection.pointee.routed, router.awaitsFill(queue),
@@ -136,7 +137,7 @@ extension LoopClients {
         }
     }
 
-    /// Unpauses a connection and schedules its buffered commands for the next turn.
+    /// Unpauses a connection and schedules its buffered commands for the next iteration.
     mutating func resumeReads(_ connection: ConnectionPointer) {
         connection.pointee.isPaused = false
         connection.pointee.lastActiveSecond = now.second

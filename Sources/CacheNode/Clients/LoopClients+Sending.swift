@@ -76,7 +76,7 @@ extension LoopClients {
 
     // MARK: Clients that do not read
 
-    /// Saves the buffered replies from byte `sent` on and blocks the connection until they are
+    /// Saves the unsent replies, starting at byte `sent`, and blocks the connection until they are
     /// sent.
     private mutating func keep(_ connection: ConnectionPointer, from sent: Int) {
         if let output = connection.pointee.output {
@@ -90,7 +90,8 @@ extension LoopClients {
                     bytes: Array(reply.bytes.unsafeBytes), splices: reply.splices, sent: sent,
                     progressSecond: now.second))
             connection.pointee.output = output
-            // Keep receiving a partial line: the client may not read until it has sent it all.
+            // Keep receiving a partial line: the client may not read replies until it has sent the
+            // line.
             let isInLine = connection.pointee.continuing != nil
             setInterest(connection, EPOLLOUT.rawValue | (isInLine ? EPOLLIN.rawValue : 0))
             counters.add(.blockedConnections, 1)

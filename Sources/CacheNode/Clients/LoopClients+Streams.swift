@@ -22,8 +22,9 @@ extension LoopClients {
         }
     }
 
-    /// Sends a request to the control thread once earlier commands finish, and replies with its
-    /// answer, or with `success` if given and the request succeeded.
+    /// Sends a request to the control thread once earlier commands finish, and relays the answer.
+    ///
+    /// If `success` is given, it replaces the answer to a successful request.
     mutating func ask(
         _ question: ControlQuery, _ connection: ConnectionPointer,
         isSilent: Bool = false, success: [UInt8]? = nil
@@ -91,7 +92,7 @@ extension LoopClients {
     /// Handles input or a disconnect on a connection that is being sent a stream.
     mutating func receiveInStream(_ connection: ConnectionPointer, _ events: UInt32) {
         if events & (EPOLLHUP.rawValue | EPOLLERR.rawValue) != 0 {
-            // Still run the last command: it may release a lock.
+            // The client is gone, but run its last command anyway, since it may release a lock.
             if connection.pointee.stream?.watchesClient == false
                 && !hasOutstanding(connection)
             {
@@ -137,7 +138,7 @@ extension LoopClients {
 
     // MARK: Watchers
 
-    /// Publishes this turn's events to the watchers.
+    /// Publishes this iteration's events to the watchers.
     mutating func publishEvents() {
         shared.watchers.publish(tap, waking: shared.inboxes)
         tap.removeAll()

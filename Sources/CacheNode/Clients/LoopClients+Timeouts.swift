@@ -37,8 +37,10 @@ extension LoopClients {
         }
     }
 
-    /// Records progress for slow readers by checking the kernel's send queue, since a socket
-    /// becomes writable only when a third of its buffer (a megabyte or more) is free.
+    /// Detects the progress of slow readers by checking the kernel's send queue.
+    ///
+    /// epoll reports a socket as writable only once a third of its buffer (a megabyte or more) is
+    /// free.
     private func noteReaders(_ second: UInt32) {
         guard memory.unreadBytes > 0 || memory.pinnedBytes > 0 else { return }
         for connection in all {
@@ -68,8 +70,8 @@ extension LoopClients {
             && connection.pointee.phase != .streaming
     }
 
-    /// Closes the unauthenticated connections older than the current second, for the host that has
-    /// the most of them.
+    /// Finds the host with the most unauthenticated connections and closes them, except those
+    /// opened in the current second.
     mutating func makeRoom() {
         var strangers: [PeerAddress.Host?: [ConnectionPointer]] = [:]
         for connection in all {

@@ -24,13 +24,13 @@ struct LoopClients: ~Copyable {
     let number: Int
     let counters: LoopCounters
     let epoll: Int32
-    /// The clock reading for the current turn.
+    /// The clock reading for the current iteration.
     var now: ClockReading
     /// The newest connection, which is the head of the linked list of all connections.
     private(set) var latest: ConnectionPointer?
     /// Closed connections whose memory has not been freed yet.
     private(set) var closed: [ConnectionPointer] = []
-    /// Connections with buffered commands to run in this turn or the next.
+    /// Connections with buffered commands to run in this iteration or the next.
     private(set) var yielded: [ConnectionPointer] = []
     /// Connections that are being sent a stream.
     var streams: [ConnectionPointer] = []
@@ -44,11 +44,11 @@ struct LoopClients: ~Copyable {
     /// Forwards requests to other nodes and keeps each connection's replies in order.
     var router: ClusterRouter
     let host: LoopHost
-    /// True if the router runs each turn, which on a standalone node starts when a client needs it.
+    /// True if the router runs in every iteration; a standalone node starts it only on demand.
     var isRouting: Bool
     var memory: ClientMemory
     var encryption: LoopEncryption
-    /// The events of this turn for watchers.
+    /// The events collected for `watch` clients in this event loop iteration.
     var tap: WatchTap
     var lastIdleCheckSecond: UInt32 = 0
     /// True once the loop is stopping and rejects new connections.
@@ -95,7 +95,7 @@ struct LoopClients: ~Copyable {
         yielded.append(connection)
     }
 
-    /// Defers a connection's remaining commands to the next turn, so that others get served.
+    /// Defers a connection's remaining commands to the next iteration, so that others get served.
     mutating func yieldTurn(_ connection: ConnectionPointer) {
         counters.add(.connectionYields, 1)
         connection.pointee.hasYielded = true
@@ -176,8 +176,8 @@ struct LoopClients: ~Copyable {
 
     // MARK: Closing
 
-    /// Closes a connection, but frees it only after the turn's commands, since events and windows
-    /// may still point to it.
+    /// Closes a connection without freeing it, because this iteration's epoll events and input
+    /// windows may still point to it.
     mutating func close(_ connection: ConnectionPointer, _ reason: CloseReason? = nil) {
         guard connection.pointee.phase != .closed else { return }
         tap.noteClosed(
@@ -208,7 +208,7 @@ struct LoopClients: ~Copyable {
         closed.append(connection)
     }
 
-    /// Releases a client's slot in the connection limits, which do not count other nodes.
+    /// Stops counting a client toward the connection limits; peer links are never counted.
     private func leave(_ peer: PeerAddress) {
         shared.addresses.leave(peer)
         shared.connections.wrappingSubtract(1, ordering: .relaxed)
@@ -217,7 +217,7 @@ struct LoopClients: ~Copyable {
     /// Frees the memory of closed connections.
     mutating func freeClosed() {
         for connection in closed {
-            // Released only now, because a window of this turn could still point into the buffer.
+            // Release the buffer only now, because an input window may have pointed into it.
             connection.pointee.input.release()
             noteInput(connection)
             connection.pointee.tls?.drop()

@@ -16,8 +16,7 @@ enum StreamStep {
     static let pieceBytes = 64 << 10
 }
 
-/// A reply too long to build at once, such as a key dump, which continues whenever the client has
-/// read the previous chunk.
+/// A reply too long to build at once, such as a key dump, produced in chunks as the client reads.
 protocol ReplyStream {
     /// True if client input during the stream is discarded instead of kept as later commands.
     var discardsInput: Bool { get }
@@ -32,7 +31,7 @@ protocol ReplyStream {
     /// Cleans up after the connection closed before the stream ended.
     func abandon(_ shared: NodeShared)
 
-    /// Drops the command without running it, because a silent command before it has failed.
+    /// Drops the command without running it, because an earlier `noreply` command has failed.
     func cancel(_ shared: NodeShared)
 }
 

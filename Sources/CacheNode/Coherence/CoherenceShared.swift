@@ -4,7 +4,7 @@ internal import NodeTransport
 internal import Primitives
 internal import Synchronization
 
-/// Sessions and leases of one node, and the hot keys of all others.
+/// A node's read sessions and read leases, and the hot keys of all other nodes.
 final class CoherenceShared: Sendable {
     /// The sessions with the nodes that hold copies of this node's keys.
     ///
@@ -16,8 +16,8 @@ final class CoherenceShared: Sendable {
     private let hotKeys = Mutex<HotDirectory>([])
 
     init(bootID: UInt64) {
-        // No startup wait is needed: the leader counts this process's table installs only after the
-        // previous process's leases have expired.
+        // There is no need to wait for the previous process's leases here. The leader ignores this
+        // process's table acknowledgements until those leases have expired.
         let longAgo = Instant(nanoseconds: -ReadSessions.longestLease * 2)
         sessions = Mutex(
             ReadSessions(bootID: bootID, at: longAgo, bans: UnsafeSwitches.active.bans))

@@ -9,7 +9,8 @@ internal import Synchronization
 ///
 /// `@unchecked Sendable`: the cells never move, live as long as the process and are atomic.
 final class ReadLeases: @unchecked Sendable {
-    /// The maximum number of owners with a lease; copies are never fetched from further owners.
+    /// The maximum number of owners that this node holds leases from; it fetches no copies from
+    /// others.
     static let ownerLimit = 4_096
 
     private struct Owners {

@@ -97,7 +97,7 @@ struct KeyBytes {
     }
 }
 
-// The field order keeps each struct below within 24 bytes, and an entry within 48.
+// The field order keeps each struct below at most 24 bytes, and an entry at most 48 bytes.
 
 /// One key of a retrieval that this node answers.
 struct LocalKey {

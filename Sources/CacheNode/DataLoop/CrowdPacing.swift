@@ -2,24 +2,28 @@
 internal import Glibc
 internal import Primitives
 
-/// Detects when a loop forwards for many clients (a crowd), then batches frames across turns and
-/// stops the thread from preempting others on wakeup.
+/// Reduces sends and wakeups while a loop forwards requests for many clients (a crowd).
 ///
-/// A send and the wakeup it causes cost more than the rest of a request. Nothing here sleeps:
-/// frames are held only while the loop has other work ready.
+/// It batches frames across iterations and stops the thread from preempting others when it wakes. A
+/// send and the wakeup it causes cost more than the rest of a request. Nothing here sleeps: frames
+/// are held only while the loop has other work ready.
 struct CrowdPacing {
-    /// The number of active connections in one turn that counts as a crowd.
+    /// The number of active connections in one iteration that counts as a crowd.
     static let crowdConnections = 6
-    /// The number of active connections at which a turn's sends are full enough without holding.
+    /// With this many active connections, sends are already large, so frames are not held back.
     static let fullConnections = 32
-    /// The maximum turns to hold a frame; at four, owners ran out of work and throughput fell.
+    /// The maximum number of iterations for which a frame is held back.
+    ///
+    /// With four, the keys' owners ran out of work and throughput fell.
     static let heldTurnLimit = 2
     /// The measurement period, which matches the usual cgroup CPU quota period.
     static let period: Duration = .milliseconds(100)
-    /// The minimum turns per period; with fewer, a non-preempting thread is probably waiting behind
-    /// a busy one that yields only every 2 to 4 ms.
+    /// The minimum number of iterations per period for the thread to stay non-preempting.
+    ///
+    /// With fewer, it is probably waiting behind a busy thread that yields only every 2 to 4 ms.
     static let briskTurns = 60
-    /// The delay before non-preempting mode is retried, so that retries cost one period in fifty.
+    /// The delay before retrying non-preempting mode, so that at most one period in fifty is
+    /// wasted.
     static let pause: Duration = .seconds(5)
 
     /// True if the thread should wake up without preempting another.
@@ -33,16 +37,16 @@ struct CrowdPacing {
 
     init(ownsPolicy: Bool = false) { self.ownsPolicy = ownsPolicy }
 
-    /// True if frames are being held, so the next turn must not block in epoll.
+    /// True if frames are being held, so the next iteration must not block in epoll.
     var isHolding: Bool { heldTurns > 0 }
 
-    /// Records the end of a turn.
+    /// Records the end of an iteration.
     ///
     /// - Parameters:
-    ///   - connections: The number of connections that had commands in the turn.
+    ///   - connections: The number of connections that had commands in the iteration.
     ///   - hasFrames: True if frames are waiting to be sent to another node.
-    ///   - mayHold: False if the turn was idle or the loop has other work.
-    ///   - now: The time of the turn.
+    ///   - mayHold: False if the iteration was idle or the loop has other work.
+    ///   - now: The time of the iteration.
     mutating func endTurn(connections: Int, hasFrames: Bool, mayHold: Bool, at now: Instant) {
         if hasFrames && connections >= Self.crowdConnections { hasSeenCrowd = true }
         if now >= periodEnd {
@@ -59,8 +63,8 @@ struct CrowdPacing {
 
     /// Sets the calling thread's scheduling policy to match ``isGentle``, ignoring failure.
     ///
-    /// A sender that is not preempted can send all its requests, and one turn then handles them
-    /// all.
+    /// A sender that is not preempted can send all its requests, and one iteration then handles
+    /// them all.
     mutating func updateSchedulingPolicy() {
         guard ownsPolicy, isGentle != wasGentle else { return }
         wasGentle = isGentle

@@ -14,7 +14,7 @@ extension DataLoop {
             counters.add(.protocolErrors, 1)
             if refusal == .tooLarge {
                 var command = batch.commands[slot]
-                // Only a rejected `set` deletes the old value.
+                // A rejected `set` deletes the old value; other rejected writes leave it.
                 command.verb = head.opcode == .set ? .set : .add
                 refuseLargeValue(command, window: window, slot: slot)
             }

@@ -44,7 +44,7 @@ extension DataLoop {
             return true
         case .refused, .complete:
             if isInside == .login { return parseLoginRequest(window, slot) }
-            // Check oversized requests too, because they delete the old value.
+            // Check permissions for oversized writes too, because they delete the old value.
             let isForbidden = connection.pointee.limits?.forbids(
                 batch.heads[slot], batch.commands[slot], in: windows[window].bytes)
             if isForbidden == true { batch.heads[slot].refusal = .authenticationError }
@@ -124,7 +124,7 @@ extension DataLoop {
         UnsafeRawBufferPointer(start: windows[window].base + key.lowerBound, count: key.count)
     }
 
-    /// Adds a request on one key, counted as the equivalent classic command.
+    /// Adds a single-key request to the batch, and counts it as the equivalent text command.
     private mutating func appendKeyedRequest(
         _ window: Int, _ slot: Int, bytes: Int, verb: Verb
     ) {

@@ -116,7 +116,7 @@ extension DataLoop {
 
     /// Makes a meta get wait for another client's fill; returns false if it does not wait.
     ///
-    /// If this node has already written a "lease lost" reply, `start` is that reply's offset.
+    /// If a "lease lost" reply has already been written, `start` is its offset in the reply buffer.
     @inline(never)
     mutating func awaitFill(
         _ command: UnsafePointer<Command>, _ text: [UInt8], lostFrom start: Int?,
@@ -127,8 +127,8 @@ extension DataLoop {
             behind: &clients.reply)
     }
 
-    /// Makes a classic get that missed wait for a fill if a ``FillRule`` covers its key; returns
-    /// false if the miss should be reported.
+    /// Makes a classic get that missed wait for another client's fill, if a ``FillRule`` covers its
+    /// key; returns false if the miss should be reported now.
     ///
     /// A client that has already sent more input does not wait, because that input might be the
     /// value itself.

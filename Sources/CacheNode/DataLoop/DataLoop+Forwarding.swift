@@ -137,7 +137,7 @@ extension DataLoop {
                 hash: hash, window: Int32(window), shard: Int16(shard), verb: verb, step: step))
     }
 
-    /// Counts a forwarded read, so that the batch runs before the client exceeds its limit of them.
+    /// Counts a forwarded read, so that the batch runs before the client has too many in flight.
     mutating func limitReads(_ window: Int) {
         let routed = windows[window].connection.pointee.routed
         batch.noteForwardedRead(of: window) {

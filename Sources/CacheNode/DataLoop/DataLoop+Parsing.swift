@@ -9,8 +9,8 @@ extension DataLoop {
     /// The command size, including the value, above which the value is received directly into
     /// storage.
     static let uploadThresholdBytes = 64 << 10
-    /// The bytes that must arrive before storage is reserved, so a command line alone reserves
-    /// none.
+    /// The bytes that must arrive before storage is reserved, so that a client cannot reserve
+    /// memory just by sending a command line.
     static let uploadStartBytes = 16 << 10
 
     /// Turns a window's bytes into entries, running the batch whenever it is full.

@@ -6,8 +6,8 @@ internal import NodeTransport
 internal import Primitives
 
 extension DataLoop {
-    /// The minimum growth of a connection's own buffer, and the longest partial command that is
-    /// copied from that buffer to the arena.
+    /// The minimum step by which a connection's own buffer grows; also the size limit for copying a
+    /// partial command from that buffer to the arena.
     private static let privateReceiveBytes = 4 << 10
 
     /// Reads the available input from a connection.
@@ -43,7 +43,7 @@ extension DataLoop {
         addWindow(connection, start, have + count, isPrivate: false)
     }
 
-    /// The maximum buffered remainder of a line, limited because it is moved after each partial
+    /// The maximum buffered bytes of a long retrieval line, which are moved after each partial
     /// reply.
     private static let restBytes = 4 << 20
 
@@ -93,7 +93,8 @@ extension DataLoop {
             let rest = UnsafeMutableRawPointer(tail) + upload.pointee.tailReceived
             let value = destination.baseAddress.map { $0 + upload.pointee.received }
             if connection.pointee.tls != nil {
-                // Read value and terminator separately: a second TLS read needs no system call.
+                // Read the value and its terminator separately; with TLS, the second read is
+                // usually served from the session's buffer.
                 guard left > 0, let value else {
                     return clients.receive(connection, rest, 2 - upload.pointee.tailReceived)
                 }
@@ -116,7 +117,7 @@ extension DataLoop {
             readClock()
             processWindows()
         }
-        // Add an empty window, so that the upload completes in order with the turn's other
+        // Add an empty window, so that the upload completes in order with the iteration's other
         // requests.
         addWindow(connection, arena, 0, isPrivate: false)
     }
@@ -175,7 +176,7 @@ extension DataLoop {
         counters.raise(.longestTurn, to: elapsed)
     }
 
-    /// Keeps a window's unused bytes for the next turn.
+    /// Keeps a window's unused bytes for the next iteration.
     private mutating func finish(_ window: Int) {
         let connection = windows[window].connection
         connection.pointee.isBatched = false

@@ -128,7 +128,8 @@ extension DataLoop {
             isUnordered: frame.kind == .unorderedRead)
         appendStep(.requestStart(request), window, .get)
         while windows[window].parsed < windows[window].count {
-            // A frame holds one command or only reads, as a refusal retracts its whole reply.
+            // A frame may hold several commands only if all are reads, because refusing the frame
+            // discards its whole reply.
             guard
                 windows[window].parsed == start || connection.pointee.continuing != nil
                     || isOfReads && windows[window].isAtRead

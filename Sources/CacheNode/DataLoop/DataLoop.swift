@@ -1,7 +1,7 @@
 // One thread's event loop: receive from all ready connections, execute as one batch, send.
 //
-// The loop uses level-triggered epoll with one `recv` and one `send` per connection and turn. It
-// does not read until EAGAIN, because epoll reports any remaining input in the next turn.
+// The loop uses level-triggered epoll with one `recv` and one `send` per connection and iteration.
+// It does not read until EAGAIN, because epoll reports any remaining input in the next iteration.
 internal import CLinux
 internal import DataPlane
 internal import Glibc
@@ -17,13 +17,13 @@ internal import Storage
 /// The loop receives and parses commands and executes those for this node's keys. ``clients`` sends
 /// the replies, and ``traffic`` communicates with other nodes.
 struct DataLoop: ~Copyable {
-    /// Events taken from the kernel per turn.
+    /// The maximum number of epoll events handled per iteration.
     static let eventLimit = 128
     /// Bytes asked for per `recv`.
     static let receiveBytes = 32 << 10
     /// The maximum of ``arenaBytes``; a node with little memory uses less.
     private static let largestArenaBytes = 1 << 20
-    /// Replies of one connection are sent when they exceed this, even in the middle of a batch.
+    /// A connection's buffered replies are sent once they exceed this size, even in mid-batch.
     static let deliverBytes = 256 << 10
     /// Milliseconds between two rounds of housekeeping.
     private static let tickMilliseconds: Int64 = 100
@@ -53,7 +53,8 @@ struct DataLoop: ~Copyable {
     var sampling: LoopSampling
     private var acceptor: Acceptor
 
-    /// The size of the receive buffer shared by a turn's windows; a full buffer is processed early.
+    /// The size of the receive buffer that all connections share; when it fills up, its commands
+    /// are executed early.
     let arenaBytes: Int
     let arena: UnsafeMutableRawPointer
     var arenaUsed = 0
@@ -73,7 +74,7 @@ struct DataLoop: ~Copyable {
 
     var number: Int { clients.number }
 
-    /// The clock reading for the current turn.
+    /// The clock reading for the current iteration.
     @inline(__always)
     var now: ClockReading { clients.now }
 
@@ -121,7 +122,7 @@ struct DataLoop: ~Copyable {
         return epoll
     }
 
-    // MARK: Turns
+    // MARK: Iterations
 
     /// Serves until the node stops and all connections are gone.
     mutating func run() {
@@ -134,8 +135,8 @@ struct DataLoop: ~Copyable {
     }
 
     private mutating func turn(_ events: UnsafeMutablePointer<epoll_event>) {
-        // Let other threads on this CPU, such as a local client, run first, so that this turn finds
-        // more connections ready and forms a larger batch. The call is cheap if no thread is
+        // Let other threads on this CPU, such as a local client, run first, so that this iteration
+        // finds more connections ready and forms a larger batch. The call is cheap if no thread is
         // waiting.
         if shared.configuration.threads > 1 { sched_yield() }
         let wait = hasPendingWork || pacing.isHolding ? 0 : waitMilliseconds
@@ -145,8 +146,8 @@ struct DataLoop: ~Copyable {
             handle(kiln_epoll_data(events + position), kiln_epoll_events(events + position))
         }
         if clients.encryption.workspace != nil { continueDecrypting() }
-        // Read the clock after the turn's last `recv`, so that no request is checked against a time
-        // before its arrival.
+        // Read the clock after the iteration's last `recv`, so that no request is checked against a
+        // time before its arrival.
         clients.now = shared.clock.reading
         if clients.isRouting { traffic.beginTurn(&clients) }
         if clients.hasRunnableStream { clients.runStreams() }
@@ -165,7 +166,7 @@ struct DataLoop: ~Copyable {
         counters.add(.turns, 1)
     }
 
-    /// Ends the router's turn, possibly holding its frames until the next turn.
+    /// Ends the router's iteration, possibly holding its frames until the next iteration.
     private mutating func finishRouting(_ connections: Int, isQuiet: Bool) {
         pacing.endTurn(
             connections: connections, hasFrames: traffic.hasFrames,
@@ -189,7 +190,7 @@ struct DataLoop: ~Copyable {
                 ? clients.router.waitMilliseconds(longest: wait) : wait)
     }
 
-    /// Refreshes the clock and the serve lease in the middle of a turn.
+    /// Refreshes the clock and the serve lease in the middle of an iteration.
     mutating func readClock() {
         clients.now = shared.clock.reading
         clients.router.readLease(at: now)
@@ -223,7 +224,8 @@ struct DataLoop: ~Copyable {
                     clients.resume(connection)
                 }
             } else if connection.pointee.output == nil {
-                // Unsubscribe from input only now, because most paused clients send nothing.
+                // Stop polling for input only once some arrives, because most paused clients send
+                // nothing.
                 clients.setInterest(connection, 0)
                 clients.endWaitIfGone(connection)
             } else {

@@ -14,7 +14,7 @@ struct IndexGrowth {
         var start: Int64 = 0
     }
 
-    /// The number of turns after an index grows during which commands are timed.
+    /// The number of iterations after an index grows during which commands are timed.
     ///
     /// Reading the thread's CPU clock is a system call, so it is skipped while no index grows. An
     /// index that has just grown usually keeps growing.

@@ -1,4 +1,4 @@
-// The requests of one turn from all ready connections, hashed and prefetched together and then
+// The requests of one iteration from all ready connections, hashed and prefetched together and then
 // executed in order. Most of the data path's speed comes from this: the CPU cache misses of up to
 // 64 requests overlap.
 internal import Glibc
@@ -8,8 +8,10 @@ internal import Routing
 
 /// The entries and commands of a batch; each loop reuses a single instance.
 struct RequestBatch: ~Copyable {
-    /// The maximum number of entries, which is enough to overlap cache misses yet fits in the CPU
-    /// cache; the router must be able to gather this many keys.
+    /// The maximum number of entries, chosen to overlap cache misses and still fit in the CPU
+    /// cache.
+    ///
+    /// The router must be able to gather this many keys.
     static let limit = ClusterRouter.gatheredLimit
 
     let entries: UnsafeMutablePointer<BatchEntry>
@@ -48,10 +50,11 @@ struct RequestBatch: ~Copyable {
     private var room = Self.limit
     /// The number of entries that are forwarded reads.
     private var forwardedReads = 0
-    /// The last window whose allowance of forwarded reads was looked up, and that allowance.
+    /// The last input window checked against the limit on forwarded reads, and its allowance.
     private var roomyWindow: Int?
     private var readRoom = 0
-    /// One bit for each of the first 64 members, set if it was found not to be busy in this batch.
+    /// A bit mask of the first 64 members, marking those found to have no large backlog in this
+    /// batch.
     private var calmMembers: UInt64 = 0
 
     var isFull: Bool { count >= room }
@@ -104,7 +107,7 @@ struct RequestBatch: ~Copyable {
     }
 }
 
-/// A window: the bytes from one connection that are parsed in this turn.
+/// A window: the bytes from one connection that are parsed in this iteration.
 struct InputSlice {
     var connection: ConnectionPointer
     var base: UnsafeMutableRawPointer

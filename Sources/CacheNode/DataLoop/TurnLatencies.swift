@@ -1,6 +1,6 @@
-// Records the latency of a turn's commands.
+// Records the latency of the commands in one event loop iteration.
 
-/// Counts a turn's commands by group until the turn's duration is known.
+/// Counts an iteration's commands by group until the iteration's duration is known.
 struct TurnLatencies {
     private var counts = InlineArray<11, Int>(repeating: 0)
 
@@ -9,7 +9,8 @@ struct TurnLatencies {
         counts[group.rawValue] &+= 1
     }
 
-    /// Records the turn's duration, from last `recv` to last `send`, as each command's latency.
+    /// Records the iteration's duration, from last `recv` to last `send`, as each command's
+    /// latency.
     mutating func flush(to counters: LoopCounters, nanoseconds: UInt64) {
         for group in CommandGroup.allCases where counts[group.rawValue] > 0 {
             counters.record(group, nanoseconds: nanoseconds, count: counts[group.rawValue])

@@ -20,7 +20,8 @@ extension NodeShared {
     /// flushes are in progress.
     func flush(_ prefix: [UInt8]) -> Bool {
         flushLock.withLock { _ in
-            // Check all shards first so the flush is all or nothing. The lock keeps others out.
+            // Check all shards first, so that the flush is all or nothing. The lock keeps other
+            // flushes from starting in between.
             for shard in 0..<shards.access.count {
                 let hasRoom = shards.access.withShard(shard) { $0.hasRoom(forFlushOf: prefix) }
                 guard hasRoom else { return false }

@@ -166,7 +166,7 @@ final class RegionHeat {
 }
 
 extension LoopReport {
-    /// Returns the report scaled up for a loop that saw one request in `factor`.
+    /// Returns the report with its counts multiplied by `factor`, to make up for sampling.
     fileprivate func scaled(by factor: Double) -> LoopReport {
         var report = self
         report.total = total.scaled(by: factor)

@@ -39,7 +39,7 @@ struct LatencyCounts {
             next = end
         }
         for bits in Self.boundBits {
-            // Above 16 ns each doubling has its own buckets.
+            // Above 16 ns, each power of two has its own set of buckets.
             add(upTo: (bits - 3) * LoopCounters.subBuckets)
             let bound = Self.seconds(nanoseconds: 1 << bits)
             samples.append(

@@ -13,7 +13,7 @@ internal import Synchronization
 extension NodeView {
     func askForOverview(_ then: @escaping @Sendable (@escaping UnspokenAnswer) -> Void) {
         guard shared.hotKeys.isOn else {
-            // Rates come from the loops' hot-key reports, so none are available.
+            // Rates are derived from hot-key reports, so they are unavailable with hot keys off.
             return then { .json(overview(nil).closed) }
         }
         var question = HotKeyQuestion()

@@ -17,8 +17,7 @@ public enum NodeAnswer: Equatable, Sendable {
     case unavailable(String)
 }
 
-/// A closure that formats an answer, so that the caller does this work instead of the node's
-/// threads.
+/// A closure that formats an answer, so that formatting runs on the caller's thread.
 public typealias UnspokenAnswer = @Sendable () -> NodeAnswer
 
 /// A thread-safe view of a running node.
@@ -30,8 +29,8 @@ public struct NodeView: Sendable {
     /// True if the node takes part in a cluster.
     public var isClustered: Bool { shared.cluster != nil }
 
-    /// The numbers of the loops that have not finished a turn for a second; empty on a healthy
-    /// node.
+    /// The numbers of the loops that have not finished an iteration for a second; empty on a
+    /// healthy node.
     public var hangingLoops: [Int] {
         let now = shared.clock.now.nanoseconds
         return shared.counters.indices.filter { number in

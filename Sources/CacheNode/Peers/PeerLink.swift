@@ -7,7 +7,7 @@ internal import Placement
 
 /// An outgoing connection from a loop to another node, reopened after every failure.
 final class PeerLink: PeerConnection {
-    /// The longest gap allowed within an answer, shorter than the membership probe timeout.
+    /// The longest pause allowed while receiving an answer; shorter than the SWIM probe timeout.
     private static let pause: Duration = .milliseconds(200)
 
     let id: NodeID
@@ -26,8 +26,8 @@ final class PeerLink: PeerConnection {
         super.init(caller, to: member.peer, number: DataLoop.firstLink + UInt64(slot), output)
     }
 
-    /// Returns true if the link received data recently enough to contradict a probe that just
-    /// failed.
+    /// Returns true if the link received data so recently that the peer is alive despite a failed
+    /// probe.
     func isHeard(at now: Instant) -> Bool {
         state == .open && now < receivedAt.advanced(by: Self.pause)
     }

@@ -1,4 +1,4 @@
-// `flush_all` and prefix flushes, and the waiting of writes for flushes that arrived before them.
+// `flush_all` and prefix flushes, and the delaying of writes until earlier flushes complete.
 internal import DataPlane
 internal import MemcacheProtocol
 internal import NodeControl
@@ -128,7 +128,8 @@ extension PeerTraffic {
         }
         if let answer = flushes.due?.take() {
             flushes.due = nil
-            // An incomplete flush is still committed; repeating it would remove newer items.
+            // Do not retry a flush that is committed but unconfirmed: that would remove newer
+            // items.
             if answer == .flushed || answer == .flushIncomplete { return shared.endDueFlush() }
         } else if !shared.takeDueFlush(at: now) {
             return
@@ -197,8 +198,8 @@ extension PeerTraffic {
             }
             connection.pointee.awaitedFlush = nil
             clients.resumeIfPossible(connection)
-            // Set the flag only for a command parsed in this turn. A later one might find no flush
-            // in flight and leave the flag set for its successor.
+            // Set the flag only if a command is about to be parsed. A command that arrives later
+            // might find no flush in flight, and would then not clear the flag.
             connection.pointee.hasAwaitedFlush =
                 flushes.isInFlight && connection.pointee.hasYielded
         }

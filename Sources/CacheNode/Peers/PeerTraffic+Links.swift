@@ -37,7 +37,7 @@ extension PeerTraffic {
 
     /// Handles a link's epoll events.
     mutating func handleLink(_ slot: Int, _ events: UInt32, _ clients: inout LoopClients) {
-        // The link may have been closed earlier in this turn.
+        // The link may have been closed earlier in this iteration.
         guard slot < links.count, let link = links[slot], link.state != .down else { return }
         use(link, &clients) { traffic, clients throws(PeerFailure) in
             let now = clients.now.instant

@@ -19,8 +19,7 @@ extension PeerTraffic {
         shared.cluster?.acknowledge()
     }
 
-    /// Switches this loop's shards to minting versions in `epoch`, once no loop uses an older
-    /// table.
+    /// Makes this loop's shards issue item versions in `epoch`, once no loop uses an older table.
     func adopt(epoch: UInt64, _ clients: inout LoopClients) {
         guard let cluster = shared.cluster else { return }
         clients.router.adopt(epoch: epoch, counter: UnsafeSwitches.active.firstCounter)
@@ -52,7 +51,7 @@ extension PeerTraffic {
         }
     }
 
-    /// The pause between two range censuses of a loop.
+    /// The pause between two counts of the items in this loop's key ranges.
     private static let censusPauseNanoseconds: Int64 = 200_000_000
 
     /// Advances the count of items in the key ranges that this node owns.

@@ -46,9 +46,9 @@ struct PeerTraffic: ~Copyable {
     /// True if any open link has unsent frames.
     var hasFrames: Bool { links.contains { $0?.state == .open && $0?.unsent != 0 } }
 
-    // MARK: Turns
+    // MARK: Iterations
 
-    /// Begins a turn, after its last `recv`.
+    /// Begins an iteration, after its last `recv`.
     mutating func beginTurn(_ clients: inout LoopClients) {
         clients.router.beginTurn(at: clients.now)
         carryOut(&clients)
@@ -56,7 +56,7 @@ struct PeerTraffic: ~Copyable {
         flushReplies(&clients)
     }
 
-    /// Ends a turn by checking timeouts and sending frames and replies.
+    /// Ends an iteration by checking timeouts and sending frames and replies.
     mutating func finishTurn(holdsFrames: Bool, _ clients: inout LoopClients) {
         clients.router.finishTurn(hasRoom: !clients.memory.isOverUnreadLimit)
         carryOut(&clients)
@@ -74,7 +74,7 @@ struct PeerTraffic: ~Copyable {
         if again > 0 { clients.counters.add(.resentRequests, again) }
     }
 
-    /// Sends the replies that became ready in this turn.
+    /// Sends the replies that became ready in this iteration.
     private mutating func flushReplies(_ clients: inout LoopClients) {
         guard clients.router.flush() else { return }
         carryOut(&clients)

@@ -2,7 +2,8 @@ internal import Primitives
 
 /// The regions in which a requested copy must be published when it arrives.
 struct AwaitedCopies {
-    /// Above this limit the oldest entry is dropped, and the next read publishes its copy.
+    /// The maximum number of entries; if one is dropped, the next read of its key publishes the
+    /// copy.
     static let limit = 256
 
     private var waiting: [(hash: KeyHash, region: SharedRegion)] = []

@@ -2,7 +2,8 @@ internal import NearRegion
 internal import NodeMemory
 internal import Primitives
 
-/// The reply to `kiln region`, which waits for the memory and carries its file descriptors.
+/// The reply to `kiln region`, which waits until the region is allocated and passes its file
+/// descriptors to the client.
 struct RegionStream: ReplyStream {
     let account: Account?
     /// The region, once it exists.
@@ -15,8 +16,8 @@ struct RegionStream: ReplyStream {
     ) -> StreamStep {
         switch shared.regions?.region(for: account) {
         case .region(let region):
-            // Another loop may have loaded a new password for this user and created the region for
-            // that login.
+            // The password may have changed, and another loop may have created this region for a
+            // client that logged in with the new one.
             if let account, shared.accounts?.successor(of: account) == nil { return .failed }
             self.region = region
             let shape = region.files.shape

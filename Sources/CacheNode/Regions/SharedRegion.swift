@@ -7,12 +7,12 @@ internal import NodeTransport
 internal import Primitives
 internal import Synchronization
 
-/// The region of one account, which all loops write.
+/// The shared-memory region of one account, which all loops write to.
 ///
 /// `@unchecked Sendable`: the header is written one word at a time, in the order of the calls from
 /// ``ReadLeases``. Locks protect the parts.
 final class SharedRegion: @unchecked Sendable {
-    /// One part and its lock, which is taken under a shard's.
+    /// One part of the region with its lock, which may be taken while a shard's lock is held.
     private final class Part {
         private let lock = Mutex(())
         private var writer: RegionPart
@@ -57,7 +57,7 @@ final class SharedRegion: @unchecked Sendable {
         counts = RegionCounts(writing: UInt(bitPattern: files.counts))
     }
 
-    /// True if its readers have been told to ask for another one.
+    /// True once the region is closed and its readers have been told to request a new one.
     var isClosed: Bool { closed.load(ordering: .acquiring) }
 
     private func part(of hash: KeyHash) -> Part {

@@ -112,13 +112,13 @@ final class SharedRegions: Sendable {
                 leases.endMirroring(in: region)
                 region.close()
             }
-            // Remove them only after closing: invalidations reach only the regions in the list.
+            // Close regions before removing them: a removed region receives no invalidations.
             state.regions.removeAll { $0.isClosed }
             generation.wrappingAdd(1, ordering: .releasing)
         }
     }
 
-    /// Invalidates a copy for all readers, so that the invalidation may be acknowledged.
+    /// Invalidates a copy in all regions; the invalidation may be acknowledged once this returns.
     func forget(_ hash: KeyHash) {
         for region in all { region.forget(hash) }
         RegionHeader.settle()

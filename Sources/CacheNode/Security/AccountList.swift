@@ -54,7 +54,7 @@ struct AccountList: Sendable {
         self.hasHashes = hasHashes
     }
 
-    /// Returns a line's accounts, one for each possible reading of a plain password.
+    /// Parses a line into accounts, one for each way in which a plain password can be interpreted.
     private static func accounts(
         _ line: TextFile.Line, _ key: [UInt8]
     ) throws(TextProblem) -> [Account] {

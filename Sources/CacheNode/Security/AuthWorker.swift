@@ -62,8 +62,10 @@ final class AuthWorker: Sendable {
     ///
     /// This many password checks take about 3 s. Cached logins skip the queue.
     private static let waitingLimit = 64
-    /// The maximum number of logins that share another's result, as when all of an application's
-    /// connections log in with the same password after a restart.
+    /// The maximum number of logins that wait for an identical login's result.
+    ///
+    /// Many do so when an application's connections all log in with the same password after a
+    /// restart.
     private static let sharingLimit = 16_384
 
     /// A queue that alternates between hosts, so that one host guessing passwords cannot starve
@@ -103,8 +105,8 @@ final class AuthWorker: Sendable {
             return taken
         }
 
-        /// Makes room for a request from `host` by dropping the newest request of the busiest host,
-        /// if that host has at least two more queued.
+        /// Makes room for a request from `host` by dropping the busiest host's newest request,
+        /// provided that it has at least two more requests queued than `host`.
         mutating func makeRoom(for host: PeerAddress.Host?) -> AuthRequest? {
             var counts: [PeerAddress.Host?: Int] = [:]
             for request in requests { counts[request.question.host, default: 0] += 1 }

@@ -32,8 +32,8 @@ extension Rights {
         self = rights == .stats ? Rights(for: command.verb, command.words(in: bytes)) : rights
     }
 
-    /// The rights for a `stats`, `kiln` or dump command, which are lower if the command can be
-    /// limited to the user's own keys.
+    /// The rights that a `stats`, `kiln` or dump command requires; it needs fewer if its output can
+    /// be limited to the user's own keys.
     private init(for verb: Verb, _ words: [String]) {
         switch (verb, words.first) {
         case (.kiln, "flush"): self = .flush
@@ -71,7 +71,7 @@ extension Account {
     /// Returns true if the account does not allow a binary request.
     func forbids(_ head: BinaryHead, _ command: Command, in bytes: UnsafeRawBufferPointer) -> Bool {
         switch head.opcode {
-        // Anyone may log in again, and the key field then holds a mechanism name.
+        // Login requests are always allowed; their key field holds a mechanism name, not a key.
         case .logIn, .continueLogin, .listMechanisms: return false
         default: break
         }

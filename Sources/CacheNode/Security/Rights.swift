@@ -78,7 +78,7 @@ final class Account: Sendable {
         isLimited = hasList || !prefix.isEmpty
     }
 
-    /// The prefix of the keys that the user may see: their own, unless they have ``Rights/stats``.
+    /// The prefix of the keys that the user may list; empty if the user has ``Rights/stats``.
     var visiblePrefix: [UInt8] { rights.contains(.stats) ? [] : prefix }
 
     func mayUse(_ key: UnsafeRawBufferPointer) -> Bool {

@@ -62,7 +62,8 @@ final class PublishedSummary: Sendable {
 }
 
 extension NodeShared {
-    /// Seconds between searches for the oldest item, which may skip thousands of dead ones.
+    /// Seconds between searches for the oldest item, since a search may scan thousands of dead
+    /// items.
     private static let agingSeconds: Int64 = 10
 
     /// Publishes the statistics of the shards that a loop maintains.

@@ -32,7 +32,8 @@ extension NodeShared {
         }
     }
 
-    /// Registers the prefixes to count: those with metrics, then those of accounts.
+    /// Registers the prefixes whose usage is counted: those of `--usage-prefix`, then those of
+    /// accounts.
     func registerUsagePrefixes() {
         let named = measuredPrefixes
         let others = (accounts?.prefixes ?? []).filter { !named.contains($0) }

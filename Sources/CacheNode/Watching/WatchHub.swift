@@ -5,8 +5,8 @@ internal import Synchronization
 
 /// The watchers, with their subscriptions and queued lines.
 ///
-/// Each loop publishes its lines at the end of a turn. Every watcher has a bounded queue that its
-/// own loop drains. A watcher that falls behind misses lines and is told how many.
+/// Each loop publishes its lines at the end of an iteration. Every watcher has a bounded queue that
+/// its own loop drains. A watcher that falls behind misses lines and is told how many.
 final class WatchHub: Sendable {
     /// The maximum number of watchers, as in memcached.
     static let watcherLimit = 20

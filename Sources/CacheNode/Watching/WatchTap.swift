@@ -1,4 +1,4 @@
-// A loop's buffer for one turn's watcher lines.
+// A loop's buffer for the lines that one iteration produces for `watch` clients.
 internal import DataPlane
 internal import MemcacheProtocol
 internal import NodeTransport
@@ -22,7 +22,7 @@ enum CloseReason {
 
 /// Collects shard and connection events while there are watchers.
 struct WatchTap: ~Copyable {
-    /// The maximum bytes of lines per turn; further events are dropped and counted.
+    /// The maximum bytes of lines per iteration; further events are dropped and counted.
     static let limitBytes = 256 << 10
 
     /// The lines' kinds, and where each ends in ``text``.

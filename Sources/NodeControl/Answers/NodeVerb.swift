@@ -5,7 +5,7 @@ internal import MemcacheProtocol
 
 /// A query or command that a node accepts.
 package struct NodeVerb: Equatable {
-    /// Clients that may use a verb.
+    /// The clients that may use a verb.
     package enum Access {
         /// Every client that may read statistics.
         case anybody

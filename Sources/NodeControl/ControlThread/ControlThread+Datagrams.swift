@@ -7,7 +7,7 @@ internal import Primitives
 internal import SWIM
 
 extension ControlThread {
-    /// The maximum datagrams read per turn, so that links and clients are not starved.
+    /// The maximum datagrams read per iteration, so that links and clients are not starved.
     private static let datagramsPerTurn = 256
     /// The maximum datagram size.
     private static let datagramBytes = 2_048

@@ -15,7 +15,7 @@ extension ControlThread {
         learnNames(from: event)
         let date = time.unixMilliseconds.map { $0 / 1_000 }
         let seconds = date ?? node.clock.reading.unixSeconds
-        // Describe first, because `remember` forgets an aborted hand-off.
+        // Build the text first, because `remember` drops the record of an aborted hand-off.
         let text = describe(event)
         if case .tableChanged(let epoch, let command) = event, date != nil || !time.isHistory {
             remember(command, epoch: epoch, unixSeconds: seconds)

@@ -115,7 +115,8 @@ extension ControlThread {
         guard let topology = instance.topology else {
             return complete(request, .unavailable(text(.noCluster)))
         }
-        // Use the target weights: the table adopts a weight only once that moves no keys.
+        // Use the requested weights, because the table gets a new weight only after the keys have
+        // moved.
         let rebalancing = Rebalancing(
             topology.weighed(operatorOverrides), operatorOverrides,
             counts: instance.rangeCounts(at: now))

@@ -17,7 +17,7 @@ extension ControlThread {
         case .renewal: ask(.renew, request)
         case .statistics: complete(request, .statistics(statistics()))
         case .verb(let words, _):
-            // Answer one verb per turn, so that slow verbs do not delay heartbeats and leases.
+            // Answer one verb per iteration, so that slow verbs do not delay heartbeats and leases.
             guard !Self.isPlan(words) || plansWaiting < Self.planLimit else {
                 return complete(request, .unavailable("too many plans are being made"))
             }
@@ -26,7 +26,7 @@ extension ControlThread {
             }
             verbs.append(request)
         case .lock(let wanted):
-            // Refresh the clock, so that the lock's time does not start before the request.
+            // Refresh the clock, so that the lock's TTL does not start before the request arrived.
             now = node.clock.now
             ask(.lock(wanted), request)
         }
@@ -86,7 +86,8 @@ extension ControlThread {
         step(.request(request, ticket: ticket))
     }
 
-    /// Asks the coordinator to replicate an arc; the arc's next evaluation retries a refusal.
+    /// Asks the coordinator to replicate an arc; a refused request is retried at the next
+    /// evaluation.
     func replicate(_ mark: ArcMark, _ replicas: [NodeID]) {
         step(.request(.replicate(mark, replicas), ticket: nextTicket))
         nextTicket += 1

@@ -29,7 +29,8 @@ struct StartReport {
         nextReminder = nextNews
     }
 
-    /// Returns true if a cause should be logged now, with backoff because causes can flap.
+    /// Returns true if the reason for waiting should be logged now; it backs off, as reasons can
+    /// flap.
     mutating func shouldLog(_ cause: String, at now: Instant) -> Bool {
         guard now >= nextNews, cause != lastCause || now >= nextReminder else { return false }
         lastCause = cause
@@ -77,7 +78,7 @@ extension ControlThread {
     }
 }
 
-/// The reason why a node finds no other.
+/// The reason why a starting node cannot find other nodes.
 struct WaitingCause {
     /// A connection to an address of `--join`.
     struct Link {

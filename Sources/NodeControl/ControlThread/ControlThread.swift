@@ -60,7 +60,8 @@ final class ControlThread {
     var refusals: [String] = []
     /// Shared by this thread's encrypted links; nil without TLS.
     let workspace: TLSWorkspace?
-    /// The TLS handshake steps left in this turn, limited because they delay leases and heartbeats.
+    /// The number of TLS handshake steps still allowed in this iteration; the limit keeps
+    /// handshakes from delaying leases and heartbeats.
     var handshakesLeft = 0
 
     /// Tracks the installation of routing tables on the event loops and shards.

@@ -42,10 +42,11 @@ struct IncomingLink {
 extension ControlThread {
     /// The most links one node may open at once: one per event loop and one control link.
     private static let callsOfOneNode = NodeThread.loopLimit + 1
-    /// Limited because accepting delays heartbeats; epoll reports the remaining connections again.
+    /// The maximum connections accepted per iteration, so that accepting does not delay heartbeats.
     private static let acceptsPerTurn = 64
     private static let greetingTime: Duration = .seconds(2)
-    /// The grace periods before a greeting may be evicted: in general, and if no byte has arrived.
+    /// The time before an unfinished greeting may be evicted, and the shorter time if it has sent
+    /// nothing.
     private static let (undisturbedTime, firstByteTime): (Duration, Duration) = (
         .milliseconds(500), .milliseconds(50)
     )
@@ -107,8 +108,10 @@ extension ControlThread {
             }
     }
 
-    /// Evicts the oldest greeting of the host that has the most, preferring silent ones, so that
-    /// idle connections cannot lock out real nodes.
+    /// Closes one unfinished greeting, so that idle connections cannot lock out real nodes.
+    ///
+    /// It picks the oldest from the host that has the most, preferring those that have sent
+    /// nothing.
     private func makeRoom(among greeting: [IncomingLink]) {
         let silent = greeting.filter { if case .new = $0.state { true } else { false } }
         let choices = silent.isEmpty ? greeting : silent
@@ -136,7 +139,7 @@ extension ControlThread {
         if case .new = link.state, !beginGreeting(&link) { return }
         if let stream = link.tls, !stream.isReady {
             guard handshakesLeft > 0 else {
-                // The socket stays readable, so a later turn handles it.
+                // The socket stays readable, so a later iteration handles it.
                 incoming[descriptor] = link
                 return
             }
@@ -322,7 +325,7 @@ extension ControlThread {
     }
 
     private func note(_ reason: String, _ link: IncomingLink) {
-        // Ignore digits: the peer chooses them, and could make every refusal look new.
+        // Ignore digits when comparing reasons, or a peer could vary them to flood the log.
         let kind = "\(link.address) \(reason.filter { !$0.isNumber })"
         guard !refusals.contains(kind) else { return }
         if refusals.count >= Self.refusalLimit { refusals.removeFirst() }
@@ -335,7 +338,7 @@ extension ControlThread {
 
     // MARK: Messages
 
-    /// The time for which a link may carry nothing but messages for another node.
+    /// A link is closed if for this long it carries only messages addressed to another node.
     private static let misdirectedLinkTimeout: Duration = .seconds(3)
 
     /// Processes all complete sealed messages; false if the link was closed.

@@ -75,7 +75,7 @@ extension ControlThread {
 
     func handle(_ link: OutgoingLink, _ events: UInt32) {
         if link.state == .securing {
-            // The socket stays readable, so a later turn handles it.
+            // The socket stays readable, so a later iteration handles it.
             guard handshakesLeft > 0 else { return }
             handshakesLeft -= 1
         }
@@ -108,8 +108,8 @@ extension ControlThread {
 
     /// Returns the names of the nodes that may be at an address.
     ///
-    /// There are two if a dead node is still considered alive and another has replaced it. For a
-    /// `--join` address there may be none, which allows any node.
+    /// There are two names if a node has replaced a dead one that is still considered alive. A
+    /// `--join` address may have no name, in which case any node is accepted.
     private func names(at address: SWIMInstance.Address) -> [String] {
         instance.swim.members.filter { $0.metadata.peer == address && $0.status.isLive }
             .map(\.metadata.name)

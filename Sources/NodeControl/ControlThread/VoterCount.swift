@@ -26,7 +26,7 @@ package struct VoterCount: Equatable, Sendable {
             + remedy
     }
 
-    /// The silent voters, and how many of them have to be started.
+    /// A message that names the unresponsive voters and says how many must be started.
     var remedy: String {
         guard voters > 0 else { return "this node belongs to no cluster yet: see its log" }
         let names = silent.joined(separator: ", ")

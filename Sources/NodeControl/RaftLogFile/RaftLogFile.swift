@@ -1,4 +1,4 @@
-// What a Raft server must not forget, in a directory of its own:
+// A Raft server's persistent state, stored in its own directory:
 //
 //   vote             term and vote; replaced as one
 //   snapshot         the newest snapshot; replaced as one
@@ -144,7 +144,7 @@ public struct RaftLogFile: ~Copyable {
     }
 }
 
-// Opening.
+// Opening and replaying the log.
 extension RaftLogFile {
     private static let voteName = "vote"
     private static let snapshotName = "snapshot"

@@ -12,7 +12,7 @@ package import TLS
 
 /// A routing table as installed on the event loops.
 package final class ClusterTable: Sendable {
-    /// The gate of the table; each loop takes a copy.
+    /// The gate that decides whether to serve a key; each event loop makes its own copy.
     package let gate: ServeGate
     /// The hand-offs in which this node is the source or the target.
     package let handOffs: OwnHandOffs
@@ -100,7 +100,7 @@ package final class ClusterShared: Sendable {
     package let moves = Mutex<[ArcMove]>([])
     /// The event loops' progress on hand-offs.
     package let handOffs = Mutex(HandOffProgress())
-    /// The loops' counts of the node's ranges.
+    /// The event loops' item counts for this node's key ranges.
     package let ranges: RangeStatistics
     /// The latest cluster metrics.
     package let metrics = Mutex(ClusterMetrics())

@@ -37,7 +37,8 @@ package final class InFlightFlushes: Sendable {
         }
     }
 
-    /// The latest flush requested, and the latest up to which all have finished.
+    /// The number of the latest flush requested, and the number up to which all flushes have
+    /// finished.
     package var progress: (asked: UInt64, done: UInt64) {
         let done = done.load(ordering: .acquiring)
         return (asked.load(ordering: .acquiring), done)

@@ -5,7 +5,7 @@ internal import Placement
 internal import Primitives
 internal import Synchronization
 
-/// One loop's count of one range.
+/// One event loop's item count for one key range.
 package struct RangeTally: Sendable {
     /// The estimated number of items.
     package var items = 0.0
@@ -26,7 +26,7 @@ package struct LoopTallies: Sendable {
     package init(epoch: UInt64) { self.epoch = epoch }
 }
 
-/// The loops' last counts of what is in the node's ranges.
+/// The event loops' latest item counts for this node's key ranges.
 package final class RangeStatistics: Sendable {
     private let counts: Mutex<[LoopTallies?]>
 
