@@ -65,7 +65,7 @@ public enum CacheNodeMain {
         warn(ofConnections: limit, configuration, logger)
         if !configuration.ignoredOptions.isEmpty {
             let options = configuration.ignoredOptions.joined(separator: " ")
-            logger.notice("these options are accepted without effect: \(options)")
+            logger.notice("ignoring these options: \(options)")
         }
         if configuration.leavesCoreDumps && !leavesDumps {
             logger.warning("a crash will leave no core dump: the system's limit is 0 (ulimit -Hc)")
@@ -344,7 +344,7 @@ public enum CacheNodeMain {
     ) -> [OwnFile] {
         if let path = configuration.pidFile {
             do throws(NodeError) { try write("\(getpid())\n", to: path) } catch {
-                logger.warning("the node runs without its pid file: \(error)")
+                logger.warning("continuing without a pid file: \(error)")
             }
         }
         return [configuration.pidFile, configuration.unixSocketPath].compactMap { path in

@@ -57,7 +57,7 @@ extension NodeShared {
             if loading.isEmpty { return }
             guard now < end else {
                 return logger.warning(
-                    "the least read items are lost: they were still loading after --save-timeout")
+                    "the least read items are lost: they had not loaded within --save-timeout")
             }
             // The shards are waiting for the reader.
             if steps == 0 { usleep(1_000) }

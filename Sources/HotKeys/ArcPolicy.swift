@@ -247,7 +247,7 @@ public struct ArcPolicy<Mark: Hashable & Sendable>: Sendable {
     private func reason(_ arc: ArcLoad<Mark>, _ excess: Double) -> String {
         let operations = arc.reads + arc.writes
         let writes = operations > 0 ? Int((100 * arc.writes / operations).rounded()) : 0
-        return "above its share by \(Int((100 * excess).rounded())) % of a node's load,"
+        return "exceeds its fair share by \(Int((100 * excess).rounded())) % of a node's load,"
             + " \(Int(operations)) ops/s, writes \(writes) %"
     }
 

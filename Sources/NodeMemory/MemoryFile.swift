@@ -23,9 +23,9 @@ package final class MemoryFile: Sendable {
         var reason: String {
             switch self {
             case .system(let what, let code): "\(what) (\(String(cString: strerror(code))))"
-            case .noManager: "the process was not started by it"
+            case .noManager: "this process was not started by systemd"
             case .noFile: "it is not a regular file"
-            case .foreign: "it holds something else, and is left as it is"
+            case .foreign: "it was not written by Kiln and is left unchanged"
             }
         }
     }
@@ -126,7 +126,7 @@ package final class MemoryFile: Sendable {
             return try MemoryFile(path, descriptor, settings, lock, logger)
         } catch {
             logger.warning(
-                "items won't survive a restart: \(path) can't hold them, \(error.reason)")
+                "items won't survive a restart: cannot use \(path) because \(error.reason)")
             guard descriptor >= 0 else { return nil }
             // The node will serve without the file, so its items would be stale for the next
             // process.
@@ -208,9 +208,9 @@ package final class MemoryFile: Sendable {
             return
         }
         if let refusal {
-            logger.notice("the cache begins empty: \(path) \(refusal.reason)")
+            logger.notice("the cache starts empty: \(path) \(refusal.reason)")
         } else if lock?.followsCrash == true {
-            logger.notice("the cache begins empty: the previous process ended without saving")
+            logger.notice("the cache starts empty: the previous process ended without saving")
         }
         (clock, savedItems) = (NodeClock(), nil)
         header.begin(
@@ -287,7 +287,7 @@ package final class MemoryFile: Sendable {
         // This keeps a standalone node from using the items that will be stored here.
         defer { header.owner = (.max, 0) }
         guard isWarm else { return 0 }
-        logger.notice("the cache begins empty: \(path) is not from this cluster")
+        logger.notice("the cache starts empty: \(path) is not from this cluster")
         warmFlag.store(false, ordering: .relaxed)
         savedItems?.release()
         let (secret, machine) = (header.secret, NodeClock.machine)
@@ -361,8 +361,8 @@ extension LastingRefusal {
     /// The reason as the rest of a sentence that starts with the file's path.
     package var reason: String {
         switch self {
-        case .foreign: "holds something else"
-        case .otherLayout(let layout): "is of another release (layout \(layout))"
+        case .foreign: "was not written by Kiln"
+        case .otherLayout(let layout): "was written by another release (layout \(layout))"
         case .damaged: "is damaged"
         case .otherNode: "was written by a cluster node"
         case .otherShape: "was made with another -m, -t or -I"

@@ -118,7 +118,7 @@ package final class SaveLock: Sendable {
     /// Only an older release, which does not use the lock, can have written such a file.
     private static func discardIfOvertaken(_ savedPath: String, by holder: Record, _ log: Logger) {
         guard let saved = SavedFile.lastUse(savedPath), saved > holder.date else { return }
-        log.warning("\(savedPath) is discarded: it was saved after another process had taken over")
+        log.warning("discarding \(savedPath): it was saved after another process had taken over")
         SavedItems.discard(savedPath, log)
     }
 

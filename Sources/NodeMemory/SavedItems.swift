@@ -66,7 +66,7 @@ package final class SavedItems: Sendable {
             return (SavedItems(path, descriptor, contents, records, shape), contents.origin)
         } catch {
             if descriptor >= 0 { close(descriptor) }
-            logger.notice("the cache begins empty: \(path) \(error.reason)")
+            logger.notice("the cache starts empty: \(path) \(error.reason)")
             return nil
         }
     }
@@ -141,7 +141,7 @@ package final class SavedItems: Sendable {
         end(ending == .damaged ? .damaged : .over, pool)
         if ending == .damaged {
             return logger.notice(
-                "the cache begins empty: \(path) \(LastingRefusal.damaged.reason)")
+                "the cache starts empty: \(path) \(LastingRefusal.damaged.reason)")
         }
         if ending == .memoryFull {
             logger.warning("the least read items were not loaded: the memory is full")
@@ -149,7 +149,7 @@ package final class SavedItems: Sendable {
         let all = contents.segments.reduce(0) { $0 + $1.usedBytes }
         let milliseconds = (clock.now.nanoseconds - began.nanoseconds) / 1_000_000
         let progress = "\(loaded >> 20) of \(all >> 20) MiB"
-        logger.notice("\(progress) of items are back after \(milliseconds) ms")
+        logger.notice("loaded \(progress) of saved items in \(milliseconds) ms")
     }
 
     /// Reads each segment straight into slots of the pool.

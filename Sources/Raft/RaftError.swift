@@ -24,9 +24,9 @@ extension RaftError: CustomStringConvertible {
             "the log has entry \(found) where \(expected) should be: entries are lost;"
                 + " \(Self.remedy)"
         case .termsOutOfOrder(let index, let term):
-            "entry \(index) has term \(term), which its log cannot hold; \(Self.remedy)"
+            "entry \(index) has term \(term), which is out of order; \(Self.remedy)"
         case .damagedRecord(let offset):
-            "the record at byte \(offset) is damaged, though it was safely on disk; check the disk,"
+            "the record at byte \(offset) was corrupted after it was written; check the disk,"
                 + " then \(Self.remedy)"
         case .unreadableRecord(let offset, let error):
             "the record at byte \(offset) is not one this version can read (\(error)); start the"

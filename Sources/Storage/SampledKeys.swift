@@ -14,7 +14,7 @@ public struct SampledKeys: Sendable {
     ///
     /// - Parameter limit: The maximum number of keys kept; it must be even.
     public init(limit: Int) {
-        precondition(limit > 0 && limit % 2 == 0, "every second one must be as many again")
+        precondition(limit > 0 && limit % 2 == 0, "the limit must be positive and even")
         self.limit = limit
     }
 

@@ -46,7 +46,7 @@ public struct SegmentPool: Sendable {
         limitBytes: Int, segmentBytes: Int, slotCount: Int, shardCount: Int,
         largestItemBytes: Int = 0
     ) {
-        precondition(segmentBytes.nonzeroBitCount == 1, "\(segmentBytes) is no power of two")
+        precondition(segmentBytes.nonzeroBitCount == 1, "\(segmentBytes) is not a power of two")
         self.limitBytes = limitBytes
         self.segmentBytes = segmentBytes
         self.slotCount = slotCount

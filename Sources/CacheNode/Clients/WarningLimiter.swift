@@ -53,7 +53,7 @@ extension NodeShared {
         let more = others == 0 ? "" : " (\(others) more since the last such warning)"
         let what =
             error.reason == .httpRequest
-            ? "a client at \(peer.placeText) speaks HTTP on the cache's port"
+            ? "a client at \(peer.placeText) sent an HTTP request to the cache port"
             : "a proxy at \(peer.placeText) sends a PROXY header, which this node does not support:"
                 + " remove send-proxy or proxy_protocol from its configuration"
         logger.warning("\(what); connection closed\(more)")

@@ -60,7 +60,7 @@ enum WhyAnswer {
         guard let tracked else {
             return listed == nil
                 ? "it is not among the busiest keys"
-                : "its heat or its rate is below the thresholds"
+                : "its heat (share of the load) or request rate is below the threshold"
         }
         let last = state.decisions.latest(1, of: tracked.hash).first?.reason
         if let copies = tracked.pinned, tracked.state == .hot {

@@ -38,7 +38,7 @@ extension MetricList {
             [("copying", figures.handOffsCopying), ("switched", figures.handOffsSwitched)])
         add(
             "kiln_handoff_total",
-            "Finished hand-offs in the cluster. Those with outcome=lost have lost items.", .counter,
+            "Finished hand-offs in the cluster; outcome=lost means items were lost.", .counter,
             by: "outcome",
             [
                 ("completed", counts.handOffsCompleted), ("aborted", counts.handOffsAborted),
@@ -85,7 +85,7 @@ extension MetricList {
             counts.datagramsRefused)
         gauge(
             "kiln_gossip_health_multiplier",
-            "Factor by which this node extends its probe timeouts when it seems slow itself.",
+            "Multiplier for this node's probe timeouts; above 1 if the node itself is slow.",
             figures.healthMultiplier)
         gauge("kiln_gossip_rumours", "Membership updates waiting to be gossiped.", figures.rumours)
     }

@@ -74,7 +74,7 @@ extension MetricList {
             ("current_chunks", "Items that fit in the allocated segments.", chunks),
             ("chunks_used", "Items stored now.", store.items),
             (
-                "chunks_free", "Further items that fit in the allocated segments.",
+                "chunks_free", "Additional items that would fit in the allocated segments.",
                 chunks - store.items
             ),
             ("mem_requested_bytes", "Bytes of the items stored now.", store.liveBytes),

@@ -68,7 +68,7 @@ extension MetricList {
             ])
         counter("kiln_merges_total", "Segment merges to free memory.", store.merges)
         counter(
-            "kiln_compactions_total", "Merges that only removed dead bytes.", store.compactions)
+            "kiln_compactions_total", "Merges that evicted no live items.", store.compactions)
     }
 
     private mutating func addHotKeys(_ shared: NodeShared) {
@@ -82,7 +82,7 @@ extension MetricList {
             "kiln_hot_key_decisions_total", "Hot-key decisions about this node's keys.", .counter,
             by: "decision", actions.map { ($0.rawValue, state.decisionCounts[$0] ?? 0) })
         gauge(
-            "kiln_hot_key_sampling_period", "Requests per hot-key sample.",
+            "kiln_hot_key_sampling_period", "One in this many requests is sampled for hot keys.",
             state.latest.samplingPeriod)
     }
 
@@ -141,7 +141,7 @@ extension MetricList {
             totals[.handOffBytes])
         counter(
             "kiln_handoff_kept_items_total",
-            "Items that the node reused when an arc returned to it.",
+            "Items that the node kept and reused after regaining ownership of their keys.",
             totals.keptItems)
     }
 }

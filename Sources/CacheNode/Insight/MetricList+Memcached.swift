@@ -135,7 +135,7 @@ extension MetricList {
             name + "starts_total", "Key dumps started.",
             crawler.starts.load(ordering: .relaxed))
         counter(
-            name + "items_checked_total", "Items seen by dumps.",
+            name + "items_checked_total", "Items scanned by key dumps.",
             crawler.itemsChecked.load(ordering: .relaxed))
         counter(
             name + "reclaimed_total", "Expired items whose memory was reclaimed.",

@@ -97,7 +97,7 @@ final class LoopHost: RouterHost {
         case .handOff(.stuck(let id)):
             let handOff = clustered.cluster.moves.withLock { $0.name(of: id) }
             shared.logger.warning(
-                "\(handOff) is called off: the target is not accepting items, so the keys stay here"
+                "\(handOff) was aborted: the target is not accepting items, so the keys stay here"
             )
         case .sentHandOffBytes(let count): shared.counters[loop].add(.handOffBytes, count)
         case .copyStored(let key, let hash):

@@ -33,7 +33,7 @@ struct AccountList: Sendable {
             // Check the limit before comparing this line with all earlier ones.
             userCount += 1
             guard userCount <= Self.userLimit else {
-                throw line.problem("it names more than \(Self.userLimit) users")
+                throw line.problem("it lists more than \(Self.userLimit) users")
             }
             let found = try Self.accounts(line, key)
             let isHashed = found.contains { $0.secret.isHash }
@@ -44,7 +44,7 @@ struct AccountList: Sendable {
                 !accounts.contains(where: {
                     $0.name == found[0].name && (isHashed || $0.secret.isHash)
                 })
-            else { throw line.problem("this user has a line already") }
+            else { throw line.problem("this user is already listed") }
             accounts += found
         }
         guard !accounts.isEmpty else { throw TextProblem(reason: "it lists no users") }
@@ -75,7 +75,7 @@ struct AccountList: Sendable {
         else { throw line.problem("a line is user:password") }
         let name = Array(text[..<colon])
         guard !name.contains(where: { $0 <= UInt8(ascii: " ") }) else {
-            throw line.problem("a user's name has no spaces")
+            throw line.problem("a user name must not contain spaces")
         }
         let rest = text[(colon + 1)...]
         let words = String(decoding: TextFile.trimmed(rest), as: UTF8.self)
@@ -114,7 +114,7 @@ struct AccountList: Sendable {
     ) throws(TextProblem) -> Account {
         let words = text.split(whereSeparator: \.isWhitespace).map(String.init)
         guard let hash = words.first.flatMap({ PasswordHash($0) }) else {
-            throw line.problem("no hash as `kiln auth hash` prints it")
+            throw line.problem("invalid password hash; generate one with `kiln auth hash`")
         }
         var rights: Rights?
         var prefix: [UInt8] = []
@@ -125,7 +125,7 @@ struct AccountList: Sendable {
                 rights = given
             } else {
                 throw line.problem(
-                    "\(word) is neither prefix=TEXT nor rights: "
+                    "\(word) is neither prefix=TEXT nor a list of these rights: "
                         + Rights.allWords.joined(separator: ","))
             }
         }

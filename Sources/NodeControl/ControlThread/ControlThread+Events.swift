@@ -90,8 +90,8 @@ extension ControlThread {
         case .votersChanged(let voters):
             "the voters are now \(voters.map { name(of: $0) }.joined(separator: ", "))"
         case .memberRefused(let member):
-            "the ring has no room for \(member.name) with weight \(member.weight): all weights"
-                + " have to be smaller"
+            "the ring has no room for \(member.name) with weight \(member.weight): reduce the"
+                + " weights of all nodes"
         case .memberChanged(let name, let status): "\(name) is \(status)"
         case .datagramsBlocked(let name, let address, let isBlocked):
             isBlocked
@@ -108,7 +108,7 @@ extension ControlThread {
                 : "most members respond again: removal of dead members has resumed"
         case .leaseHeld(let isHeld):
             isHeld ? "this node is serving its keys" : voterCount.whyNothingIsServed
-        case .voteGivenUp: "this node has given up its vote"
+        case .voteGivenUp: "this node has stopped voting"
         case .pinChanged(let command): describe(command)
         case .steered(let change): describe(change)
         case .flushed(let prefixes):
@@ -139,7 +139,7 @@ extension ControlThread {
         case .beginHandOff(let arcs, let source, let target, _):
             "moving \(arcs.count) arcs from \(name(of: source)) to \(name(of: target))"
                 + (move(command, epoch: 0, unixSeconds: 0).map { " (\($0.because))" } ?? "")
-        case .switchHandOff(let id): "the keys of \(handOff(id)) have their new owner"
+        case .switchHandOff(let id): "the keys of \(handOff(id)) have switched owners"
         case .endHandOff(let id): "\(handOff(id)) is complete"
         case .abortHandOff(let id): "\(handOff(id)) was aborted"
         case .beginCold(let id): "\(handOff(id)) lost its final updates: its keys will miss"

@@ -66,7 +66,7 @@ extension ControlThread {
         if instance.identity.cluster == 0, others > 0, expected > others + 1 {
             return "\(others + 1) of the \(expected) nodes of --bootstrap-expect are up"
         }
-        if others > 0 { return "\(others) of its nodes respond, but this node is not admitted yet" }
+        if others > 0 { return "\(others) members respond, but have not admitted this node yet" }
         return WaitingCause(
             join: cluster.configuration.join, own: cluster.member.peer,
             isAdvertised: cluster.configuration.advertise != nil, meetsItself: start.meetsItself,
@@ -102,12 +102,12 @@ struct WaitingCause {
         let others = join.filter { $0 != own }
         if !join.isEmpty, others.isEmpty {
             return "--join has only \(own.text), the address of this node itself"
-                + (isAdvertised ? " by --advertise" : "") + ": give it the others' peer addresses"
+                + (isAdvertised ? " by --advertise" : "") + ": list the other nodes' peer addresses"
         }
         let failures = links.filter { !$0.isOpen && !$0.failure.isEmpty }
             .map { "\($0.address): \($0.failure)" }.sorted()
         if meetsItself, links.allSatisfy(\.isOpen) {
-            return "--join leads back to this node itself: give it the others' peer addresses"
+            return "--join leads back to this node itself: list the other nodes' peer addresses"
         }
         if let open = links.first(where: \.isOpen), failures.isEmpty {
             return "\(open.address) answers, but cannot reach this node at \(own.text), which is"

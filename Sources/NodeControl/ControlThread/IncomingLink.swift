@@ -264,7 +264,7 @@ extension ControlThread {
             return nil
         case (.refused, .silent) where link.tls != nil:
             // Safe to log verbatim: only a peer with a certificate or the key gets this far.
-            return "it refuses this node: \(String(decoding: payload, as: UTF8.self))"
+            return "it rejected this node: \(String(decoding: payload, as: UTF8.self))"
         default: return "it sent a request before identifying itself"
         }
     }
@@ -371,7 +371,7 @@ extension ControlThread {
                 if receiver == instance.id {
                     link.meantAt = now
                 } else if now >= link.meantAt.advanced(by: Self.misdirectedLinkTimeout) {
-                    refuse(&link, "it looks for another node")
+                    refuse(&link, "its messages are addressed to another node")
                     return false
                 } else {
                     continue

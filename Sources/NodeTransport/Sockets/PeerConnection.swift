@@ -255,7 +255,7 @@ open class PeerConnection {
             lastFailure = ""
             loggedReason = ""
         case (.refused, _):
-            throw PeerFailure("it refuses this node: \(String(decoding: payload, as: UTF8.self))")
+            throw PeerFailure("it rejected this node: \(String(decoding: payload, as: UTF8.self))")
         default: throw PeerFailure(PeerFrameError.unasked.description)
         }
     }

@@ -34,7 +34,7 @@ extension PeerFrameError: CustomStringConvertible {
         case .severalCommands: "its request has more than one command"
         case .cutCommand: "its request is incomplete"
         case .unreadable: "it sent a malformed message"
-        case .refused(let reason): "it refuses this node: \(reason)"
+        case .refused(let reason): "it rejected this node: \(reason)"
         }
     }
 }

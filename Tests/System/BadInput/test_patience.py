@@ -82,7 +82,7 @@ def test_half_a_binary_header_is_answered_in_the_end(start_server: Callable[...,
     [
         (b"PROXY TCP4 10.0.0.1 10.0.0.2 5000 11211\r\n", "send-proxy"),
         (b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c\x0a\0\0\x01\x0a\0\0\x02\x13\x88\x2b\xcb", "send-proxy"),
-        (b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "speaks HTTP"),
+        (b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "sent an HTTP request"),
     ],
     ids=["proxy", "proxy-v2", "http"],
 )

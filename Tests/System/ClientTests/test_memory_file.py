@@ -132,7 +132,7 @@ def test_a_file_that_cannot_be_used_is_given_up(tmp_path: Path, monkeypatch: pyt
         with monkeypatch.context() as patch:
             patch.setenv("KILN_BINARY", str(binary))
             keeper.restart()
-        assert "can't hold them, its mode can't be changed" in keeper.server.log()
+        assert "because its mode can't be changed" in keeper.server.log()
         with keeper.server.connect() as connection:
             store(connection, "key:", "new", range(50))
         keeper.end()
@@ -171,7 +171,7 @@ def test_another_limit_or_a_damaged_file_begins_empty(keeper: FileKeeper) -> Non
             assert found(connection, "key:", range(100)) == {}
         return keeper.server.log()
 
-    assert "the cache begins empty" in log_after("-m", "100")
+    assert "the cache starts empty" in log_after("-m", "100")
     assert "was made with another -m, -t or -I" in log_after("-t", "8")
     keeper.end()
     keeper.restart()
@@ -186,7 +186,7 @@ def test_a_foreign_file_is_left_as_it_is(tmp_path: Path, start: bytes) -> None:
     with Server("kiln", "-m", "64", "--http-listen", "off", "-e", str(file)) as server:
         with server.connect() as connection:
             assert connection.set(b"key", b"value") == b"STORED"
-        assert "it holds something else, and is left as it is" in server.log()
+        assert "it was not written by Kiln and is left unchanged" in server.log()
     assert file.read_bytes() == before
 
 

@@ -101,7 +101,7 @@ def test_a_successor_waits_for_the_items_of_a_stopping_node(tmp_path):
             first.process.wait(20)
             second.end(signal.SIGKILL)
     with Node(*saving) as third:
-        third.await_log("the cache begins empty: the previous process ended without saving")
+        third.await_log("the cache starts empty: the previous process ended without saving")
         assert third.values("key:", range(100)) == {}
 
 

@@ -62,7 +62,7 @@ def test_items_come_back_once(saver: Saver) -> None:
         for key in range(500, 1000):
             connection.send(f"delete key:{key} noreply\r\n".encode())
         assert not saver.file.exists()
-        saver.await_log("of items are back")
+        saver.await_log("of saved items in")
         saver.await_items()
         values = found(connection, "key:", KEYS)
         # A key may look as if it had been changed: that costs a miss.
@@ -97,7 +97,7 @@ def overwrite(place: int) -> Callable[[Path], None]:
         (overwrite(5000), "is damaged"),
         (overwrite(-50_000), "is damaged"),
         (lambda file: os.truncate(file, file.stat().st_size // 2), "is damaged"),
-        (overwrite(8), "is of another release"),
+        (overwrite(8), "was written by another release"),
     ],
     ids=["first page", "header", "item", "half of it", "layout"],
 )
@@ -111,7 +111,7 @@ def test_a_file_that_is_not_what_it_was_is_none(saver: Saver, change: Callable[[
         store(connection, "new:", "value", range(100))
         saver.await_log(reason)
         saver.await_items()
-        assert saver.server.log().count("the cache begins empty") == 1
+        assert saver.server.log().count("the cache starts empty") == 1
         assert found(connection, "key:", KEYS) == {}
         assert len(found(connection, "new:", range(100))) == 100
     assert not saver.file.exists()
@@ -141,7 +141,7 @@ def test_a_start_that_fails_uses_nothing_up(saver: Saver) -> None:
     )  # fmt: skip
     assert failed.returncode != 0 and "missing" in failed.stderr
     saver.restart()
-    saver.await_log("of items are back")
+    saver.await_log("of saved items in")
     saver.await_items()
     with saver.server.connect() as connection:
         assert len(found(connection, "key:", range(1000))) == 1000
@@ -153,7 +153,7 @@ def test_a_foreign_file_is_left_as_it_is(tmp_path: Path) -> None:
     saver = Saver(file)
     with saver.server.connect() as connection:
         store(connection, "key:", "value", range(100))
-    assert "holds something else" in saver.server.log()
+    assert "was not written by Kiln" in saver.server.log()
     saver.end(signal.SIGTERM)
     assert "the items are lost" in saver.server.log()
     saver.server.stop()
@@ -173,11 +173,11 @@ def test_items_survive_another_memory_limit_and_other_threads(saver: Saver) -> N
         store(connection, "key:", "value", range(1000))
     saver.end(signal.SIGTERM)
     saver.restart("-m", "700")
-    saver.await_log("of items are back")
+    saver.await_log("of saved items in")
     assert values() == 1000
     saver.end(signal.SIGTERM)
     saver.restart("-m", "700", "-t", "8")
-    saver.await_log("of items are back")
+    saver.await_log("of saved items in")
     assert values() == 1000
 
 
@@ -191,7 +191,7 @@ def fill(saver: Saver) -> None:
 
 def check_that_the_hottest_are_there(saver: Saver) -> None:
     saver.restart()
-    saver.await_log("of items are back")
+    saver.await_log("of saved items in")
     saver.await_items()
     with saver.server.connect(60) as connection:
         assert len(found(connection, "hot:", range(500))) > 400

@@ -74,4 +74,4 @@ def test_without_systemd_items_end_with_the_process(monkeypatch: pytest.MonkeyPa
     monkeypatch.delenv("NOTIFY_SOCKET", raising=False)
     with Server("kiln", "-t", "1", "-e", "systemd") as server, server.connect() as connection:
         assert connection.set(b"key", b"value") == b"STORED"
-        assert "systemd can't hold them, the process was not started by it" in server.log()
+        assert "cannot use systemd because this process was not started by systemd" in server.log()

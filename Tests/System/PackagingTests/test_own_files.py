@@ -84,7 +84,7 @@ def test_a_pid_file_that_can_not_be_written_stops_nobody(tmp_path: Path) -> None
     with node("-s", path, "-P", tmp_path / "missing/kiln.pid") as process:
         wait_until(lambda: answers(path), "the node answers")
         process.terminate()
-        assert "without its pid file" in process.communicate(timeout=20)[1]
+        assert "without a pid file" in process.communicate(timeout=20)[1]
 
 
 @pytest.mark.skipif(not shutil.which("cc"), reason="needs a C compiler")

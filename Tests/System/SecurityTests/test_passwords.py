@@ -346,7 +346,7 @@ def test_reloads_under_load(tmp_path: Path) -> None:
         ("b c:d\n", "spaces"),
         ("a:$scrypt$ln=4,r=8,p=1$AAAA$BBBB\n", "kiln auth hash"),
         (f"a:$scrypt$ln=14,r=8,p=1${'A' * 22}${'A' * 43} fly\n", "fly"),
-        ("".join(f"u{n}:x\n" for n in range(1025)), "line 1025: it names more than 1024 users"),
+        ("".join(f"u{n}:x\n" for n in range(1025)), "line 1025: it lists more than 1024 users"),
     ],
 )
 def test_a_wrong_file_is_told(tmp_path: Path, text: str, words: str) -> None:
@@ -422,7 +422,7 @@ def test_a_plain_line_beside_a_hash_is_refused(tmp_path: Path) -> None:
         file = secret_file(tmp_path / "users", lines)
         done = subprocess.run([kiln_binary(), "serve", "-p", "0", "-Y", file], capture_output=True, text=True, timeout=20)
         assert done.returncode == 78
-        assert "has a line already" in done.stderr
+        assert "is already listed" in done.stderr
 
 
 @pytest.mark.parametrize("piece", [1, 1000, 100_000])

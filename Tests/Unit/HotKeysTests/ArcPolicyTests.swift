@@ -47,7 +47,7 @@ struct ArcPolicyTests {
         // The heat is 0.4 and the fair share 0.2: one copy covers the excess, and one the
         // forwarding.
         #expect(harness.decisions.map(\.copies) == [3])
-        let reason = "above its share by 20 % of a node's load, 10000 ops/s, writes 0 %"
+        let reason = "exceeds its fair share by 20 % of a node's load, 10000 ops/s, writes 0 %"
         #expect(harness.decisions[0].reason == reason)
         harness.show(seconds: 5, share: 0.1)
         #expect(harness.decisions.count == 1)

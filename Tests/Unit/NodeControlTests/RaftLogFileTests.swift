@@ -235,7 +235,7 @@ import Testing
         #expect(folder.read(name) == good)
         // The same damage followed by a valid record cannot come from a crash.
         folder.write(name, torn + RaftInstance.LogRecord.batch(Self.entries(3...3, term: 3)).framed)
-        #expect(refusal(folder)?.contains("the record at byte \(good.count) is damaged") == true)
+        #expect(refusal(folder)?.contains("the record at byte \(good.count) was corrupted") == true)
     }
 
     @Test(arguments: ["vote", "snapshot", "log-0000000000000005"])
