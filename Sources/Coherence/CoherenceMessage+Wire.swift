@@ -183,7 +183,7 @@ extension CoherenceMessage.Item: ProtobufMessage {
         try fields.count(2, &flags)
         try fields.varint(3, &clientCAS)
         try fields.count(4, &nanosecondsLeft)
-        // The size of the frame was checked before it was received.
+        // No limit is needed here, because the transport has already checked the frame's size.
         try fields.bytes(5, &value, limit: .max)
         try fields.bool(6, &hasBinaryKey)
     }

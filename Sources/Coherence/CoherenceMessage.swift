@@ -5,7 +5,7 @@ public import Primitives
 public struct CoherenceMessage: Equatable, Sendable {
     /// The sending node.
     public var sender: NodeID
-    /// The content.
+    /// The message's kind and payload.
     public var body: Body
 
     /// Creates a message.
@@ -26,19 +26,19 @@ public struct CoherenceMessage: Equatable, Sendable {
         case acknowledged(Invalidation)
         /// A holder asks for a copy.
         case fetch(Fetch)
-        /// The owner answers a fetch.
+        /// The owner replies to a request for a copy.
         case copy(Copy)
-        /// The owner ends a session.
+        /// The owner ends a read lease session, so the holder must drop that session's copies.
         case recall(session: UInt64)
-        /// The holder has dropped its copies of that session.
+        /// The holder confirms that it has dropped all copies from a recalled session.
         case forgotten(session: UInt64)
         /// The owner announces its hot keys and the nodes that should hold copies.
         case hotKeys([HotKey])
-        /// A node reports to an owner how many reads of its keys it has answered.
+        /// A node tells an owner how many reads it has served for that owner's keys.
         case heat(Heat)
         /// A node asks another node for its hot keys, to show them to an operator.
         case inquiry(Inquiry)
-        /// The reply to an inquiry.
+        /// A node's reply to a query about its hot keys or its usage by prefix.
         case account(Account)
         /// The owner reports its latest decisions about hot keys.
         case decided([Decision])
@@ -47,7 +47,7 @@ public struct CoherenceMessage: Equatable, Sendable {
         /// The owner reports that a fill lease has ended; `wasHeld` is false if the key had no
         /// lease when the node asked.
         case fillOver(KeyHash, wasHeld: Bool)
-        /// The client that won a fill lease with this request has disconnected.
+        /// A node tells the owner that the client holding a fill lease has disconnected.
         case fillGivenUp(KeyHash, request: UInt64)
     }
 
@@ -57,7 +57,7 @@ public struct CoherenceMessage: Equatable, Sendable {
         public var bootID: UInt64
         /// The session that the holder's copies belong to, or 0 if there is none.
         public var session: UInt64
-        /// The holder's clock.
+        /// The holder's clock reading when it sent the request.
         public var clock: Instant
 
         /// Creates a request.
@@ -68,14 +68,14 @@ public struct CoherenceMessage: Equatable, Sendable {
         }
     }
 
-    /// An owner's answer to a renewal.
+    /// An owner's reply that grants or extends a read lease.
     public struct Lease: Equatable, Sendable {
-        /// The session and the time granted.
+        /// The session number and the duration of the lease.
         public var grant: ReadSessions.Grant
         /// The holder's clock, as sent in the request.
         public var echo: Instant
 
-        /// Creates an answer.
+        /// Creates a reply that grants a lease.
         public init(grant: ReadSessions.Grant, echo: Instant) {
             self.grant = grant
             self.echo = echo
@@ -84,9 +84,9 @@ public struct CoherenceMessage: Equatable, Sendable {
 
     /// An owner's request to invalidate a copy, which the holder echoes as its acknowledgement.
     public struct Invalidation: Equatable, Sendable {
-        /// The session of the copy.
+        /// The read lease session in which the copy was fetched.
         public var session: UInt64
-        /// The owner's ID for this invalidation round.
+        /// The ID that the owner uses to match acknowledgements to this invalidation.
         public var id: UInt64
         /// The key's hash.
         public var hash: KeyHash
@@ -103,7 +103,7 @@ public struct CoherenceMessage: Equatable, Sendable {
     public struct Fetch: Equatable, Sendable {
         /// The fetch number, chosen by the holder.
         public var number: UInt64
-        /// The session that the copy will belong to.
+        /// The read lease session that the copy will belong to.
         public var session: UInt64
         /// The key.
         public var key: [UInt8]
@@ -116,18 +116,18 @@ public struct CoherenceMessage: Equatable, Sendable {
         }
     }
 
-    /// The answer to a fetch.
+    /// An owner's reply to a request for a copy.
     public struct Copy: Equatable, Sendable {
         /// The number of the fetch being answered.
         public var number: UInt64
-        /// The session that the copy belongs to.
+        /// The read lease session that the copy belongs to.
         public var session: UInt64
         /// The key.
         public var key: [UInt8]
         /// The item, or nil if the holder must not keep a copy.
         public var item: Item?
 
-        /// Creates an answer.
+        /// Creates a reply to a request for a copy.
         public init(number: UInt64, session: UInt64, key: [UInt8], item: Item? = nil) {
             self.number = number
             self.session = session

@@ -1,17 +1,17 @@
-// The Protobuf encoding of hot-key inquiries and their replies (accounts). The schema is
-// proto/coherence.proto.
+// The Protobuf encoding of hot key queries and their replies. The schema is proto/coherence.proto.
 package import Primitives
 
 extension CoherenceMessage {
-    /// The maximum number of keys in an ``Account``.
+    /// The maximum number of keys in a reply to a hot key query.
     public static let accountKeyLimit = 1_024
-    /// The maximum number of holders that an ``Account`` lists per key.
+    /// The maximum number of holders listed per key in a reply to a hot key query.
     public static let accountHolderLimit = 64
-    /// The maximum number of decisions in a message.
+    /// The maximum number of hot key promotion decisions in a message.
     public static let decisionLimit = 64
     /// The maximum number of event loops on a node.
     static let loopLimit = 64
-    /// The maximum size of ``Account/text``; a node run with `-I 1k` rejects much larger frames.
+    /// The maximum size of ``Account/text``, chosen so that even a node run with `-I 1k` accepts
+    /// the frame.
     public static let accountTextLimit = 60 << 10
     /// The maximum length in bytes of an action, state or reason string.
     static let wordLimit = 1_024
@@ -120,7 +120,7 @@ extension ProtobufFields {
 }
 
 extension Double {
-    /// Decodes a number; NaN and infinity, which no node sends, become 0.
+    /// Creates a number from its bit pattern, replacing NaN and infinity with 0.
     fileprivate init(finite bits: UInt64) {
         let value = Double(bitPattern: bits)
         self = value.isFinite ? value : 0

@@ -10,7 +10,7 @@ extension CoherenceMessage {
         public var count = 0
         /// The order of the keys: 0 by operations, 1 by bytes, 2 by writes.
         public var order: UInt64 = 0
-        /// Seconds to look back; 0 for the last window.
+        /// The seconds of history to report, or 0 for the latest measurement window.
         public var historySeconds = 0
         /// The only key to report; empty for all keys.
         public var key: [UInt8] = []
@@ -23,28 +23,28 @@ extension CoherenceMessage {
         }
     }
 
-    /// The answer to an inquiry.
+    /// A node's reply to a query about its hot keys or its usage by prefix.
     public struct Account: Equatable, Sendable {
-        /// The number of the inquiry being answered.
+        /// The request number of the query that this replies to.
         public var number: UInt64
-        /// The human-readable report on a single key; empty if the inquiry was for all keys.
+        /// The human-readable report on a single key, or empty if the query was for all keys.
         public var text: [UInt8] = []
         /// The load of the node.
         public var load = Load()
         /// The busiest keys that the node owns.
         public var keys: [Key] = []
-        /// The node's latest decisions, the newest first.
+        /// The node's latest decisions to copy or stop copying hot keys, newest first.
         public var decisions: [Decision] = []
         /// The requested usage: first the total for the prefix, then a row for each sub-prefix.
         public var usage: [PrefixUsage] = []
 
-        /// Creates an empty answer.
+        /// Creates an empty reply to the query with this number.
         public init(number: UInt64) {
             self.number = number
         }
     }
 
-    /// A node's load in its last window, and its memory use.
+    /// A node's recent request rates and its memory use.
     public struct Load: Equatable, Sendable {
         /// The length of the window over which rates are measured.
         public var milliseconds = 0
@@ -67,7 +67,7 @@ extension CoherenceMessage {
         /// The fraction of time that each event loop was busy.
         public var loops: [Double] = []
 
-        /// Creates an empty load.
+        /// Creates a load report with no traffic.
         public init() {}
     }
 
@@ -98,27 +98,28 @@ extension CoherenceMessage {
 }
 
 extension CoherenceMessage.Account {
-    /// A key with its per-second rates, summed over the reports that all nodes sent to its owner.
+    /// A key and its cluster-wide traffic, as per-second rates.
     public struct Key: Equatable, Sendable {
         /// The key.
         public var key: [UInt8]
-        /// Reads.
+        /// Reads per second.
         public var reads = 0.0
-        /// Requests that could change the item.
+        /// Requests per second that could change the item.
         public var writes = 0.0
-        /// Reads that found the item.
+        /// Hits per second.
         public var hits = 0.0
-        /// Reads that missed.
+        /// Misses per second.
         public var misses = 0.0
-        /// Bytes of values.
+        /// Bytes of values transferred per second.
         public var bytes = 0.0
         /// The maximum sampling error of the operation rate.
         public var error = 0.0
-        /// A bit mask with one bit for each group of connections that requested the key.
+        /// A bit mask of the connections that requested the key; several connections may share a
+        /// bit.
         public var clients: UInt64 = 0
         /// The key's state in the promotion policy.
         public var state = ""
-        /// The time at which the key entered that state, in seconds since 1970.
+        /// The time at which the key entered its current ``state``, in seconds since 1970.
         public var since: Int64 = 0
         /// True if an operator pinned the key, so that it has copies regardless of its traffic.
         public var isPinned = false

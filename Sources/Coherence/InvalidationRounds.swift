@@ -2,7 +2,9 @@
 // and the rounds that invalidate all copies of a key before it changes.
 public import Primitives
 
-/// A command that waits for an invalidation round; its bytes are opaque to this module.
+/// A command that waits until all copies of its key are invalidated.
+///
+/// This module does not interpret the command's bytes.
 public struct QueuedCommand: Equatable, Sendable {
     /// The caller's identifier for the command.
     public var ticket: UInt64
@@ -37,14 +39,14 @@ public struct InvalidationRounds: Sendable {
     public static let acknowledgementTimeout: Int64 = 20_000_000
     /// The maximum number of copied keys in one shard; further keys are not copied.
     public static let keyLimit = 4_096
-    /// Nanoseconds that a round waits before it bans unresponsive holders and lends copies to
-    /// others.
+    /// The nanoseconds to wait for acknowledgements before banning unresponsive holders and giving
+    /// temporary copies to other nodes.
     ///
-    /// A holder that is merely slow acknowledges sooner, and a loan would then only prolong the
-    /// round.
+    /// The delay lets a merely slow holder acknowledge first, because temporary copies would then
+    /// only prolong the invalidation.
     static let loanDelay: Int64 = 100_000_000
-    /// The minimum duration of a loan, in nanoseconds; a shorter loan would expire before it is
-    /// useful.
+    /// The minimum lifetime of a temporary copy in nanoseconds, because a shorter-lived copy would
+    /// expire before it is useful.
     public static let shortestLoan: Int64 = 100_000_000
     /// The maximum number and total size of commands queued for one key; further commands are
     /// rejected.
@@ -68,15 +70,16 @@ public struct InvalidationRounds: Sendable {
         var began: Instant
         /// The time by which the sessions of all unresponsive holders will have expired.
         ///
-        /// It is nil until the round is suspended. Copies may be lent until this time.
+        /// It is nil until the acknowledgement timeout passes. Temporary copies must expire by this
+        /// time.
         var suspendedUntil: Instant?
-        /// True once a copy was lent.
+        /// True once a temporary copy of the old value has been given out.
         var hasLent = false
-        /// True once `step` has run in a later event loop iteration than the one that started the
-        /// round.
+        /// True once the invalidations have certainly been sent, so that the timeout may apply.
         ///
-        /// Invalidations are sent at the end of an iteration. If the event loop stalls before that,
-        /// the holders must not be blamed for the delay.
+        /// They are sent at the end of an event loop iteration, so `step` sets this in a later
+        /// iteration. Otherwise holders would be blamed if this node's event loop stalled before
+        /// sending.
         var isAwaited = false
 
         func isOver(at now: Instant) -> Bool {
@@ -97,26 +100,27 @@ public struct InvalidationRounds: Sendable {
     }
 
     private var keys: [UInt64: Key] = [:]
-    /// The hashes of the keys with a round in progress, oldest round first.
+    /// The hashes of the keys whose copies are being invalidated, oldest invalidation first.
     private var rounds: [UInt64] = []
     private var nextID: UInt64 = 1
 
     /// Creates a table with no copied keys.
     public init() {}
 
-    /// True if any key has copies, a round in progress, or an upload in progress.
+    /// True if any key has copies, is being invalidated, or has a value still being received.
     ///
     /// While this is false, commands can skip all coherence checks.
     public private(set) var isActive = false
 
-    /// True while a round waits for holders.
+    /// True while the copies of any key are being invalidated.
     public var hasRounds: Bool { !rounds.isEmpty }
 
-    /// The number of rounds started.
+    /// The number of invalidation rounds started.
     public private(set) var roundCount: UInt64 = 0
-    /// The number of rounds that were suspended because a holder did not acknowledge in time.
+    /// The number of invalidations that had to wait for a lease to expire, because a holder did not
+    /// acknowledge in time.
     public private(set) var suspensions: UInt64 = 0
-    /// The number of copies lent; see ``lend(_:at:)``.
+    /// The number of temporary copies given out by ``lend(_:at:)``.
     public private(set) var loans: UInt64 = 0
 
     /// The number of keys tracked.
@@ -124,8 +128,8 @@ public struct InvalidationRounds: Sendable {
 
     /// Returns true if another node may have a copy of a key that matches `isMeant`.
     ///
-    /// This includes lent copies. A borrower is not listed as a holder, but the round lasts as long
-    /// as the loan.
+    /// This includes temporary copies. Their nodes are not listed as holders, but the key's
+    /// invalidation stays in progress until they expire.
     public func contains(where isMeant: (KeyHash) -> Bool) -> Bool {
         keys.contains { value, key in
             (!key.holders.isEmpty || key.round != nil) && isMeant(KeyHash(value: value))
@@ -149,16 +153,18 @@ public struct InvalidationRounds: Sendable {
         return true
     }
 
-    /// Lends out a short-lived copy of the old value while a round waits for unresponsive holders.
+    /// Allows a temporary copy of the old value while an invalidation waits for unresponsive
+    /// holders.
     ///
-    /// Loans keep the reads of a very hot key spread across nodes. They do not prolong the round:
-    /// even with clock drift, a loan expires before the unresponsive holders' sessions do.
+    /// Temporary copies keep the reads of a very hot key spread across nodes. They do not delay the
+    /// write, because they expire before the unresponsive holders' sessions do, even with clock
+    /// drift.
     ///
     /// - Parameters:
     ///   - hash: The key's hash.
     ///   - now: The owner's clock when the fetch was received, or later. The holder measures the
-    ///     loan from when it sent the fetch.
-    /// - Returns: The duration of the loan in nanoseconds, or nil if nothing is lent.
+    ///     copy's lifetime from when it sent the fetch.
+    /// - Returns: The copy's lifetime in nanoseconds, or nil if no temporary copy is allowed.
     public mutating func lend(_ hash: KeyHash, at now: Instant) -> Int64? {
         guard let key = keys[hash.value], let round = key.round, let end = round.suspendedUntil,
             now.nanoseconds - round.began.nanoseconds >= Self.loanDelay, key.uploads == 0
@@ -184,13 +190,13 @@ public struct InvalidationRounds: Sendable {
         return !key.holders.isEmpty
     }
 
-    /// Returns true if other nodes may have copies of the key or a round is in progress for it.
+    /// Returns true if other nodes may have copies of the key, or its copies are being invalidated.
     public func isKept(_ hash: KeyHash) -> Bool {
         guard let key = keys[hash.value] else { return false }
         return !key.holders.isEmpty || key.round != nil
     }
 
-    /// Returns true if commands wait for the key's round.
+    /// Returns true if commands are waiting for the key's copies to be invalidated.
     public func isQueued(_ hash: KeyHash) -> Bool {
         !(keys[hash.value]?.queue.isEmpty ?? true)
     }
@@ -200,14 +206,16 @@ public struct InvalidationRounds: Sendable {
 
     // MARK: Rounds
 
-    /// Queues a command and starts a round if none is in progress, or returns false if the queue is
+    /// Queues a command until its key's copies are invalidated, or returns false if the queue is
     /// full.
+    ///
+    /// This starts the invalidation if it is not already in progress.
     public mutating func enqueue(
         _ command: QueuedCommand, _ hash: KeyHash, at now: Instant, effects: inout [Effect]
     ) -> Bool {
         let key = keys[hash.value] ?? Key()
         guard key.queue.count < Self.queueLimit,
-            // A single command may be as large as the largest value.
+            // An empty queue accepts any size, because one value may exceed the byte limit.
             key.queue.isEmpty || key.queuedBytes + command.bytes.count <= Self.queueBytesLimit
         else { return false }
         append(command, to: key, hash, at: now, &effects)
@@ -234,18 +242,18 @@ public struct InvalidationRounds: Sendable {
         set(key, hash)
     }
 
-    /// Invalidates all copies of a key that is no longer hot, unless a round is already in
-    /// progress.
+    /// Invalidates all copies of a key that is no longer hot, unless that is already in progress.
     public mutating func recall(_ hash: KeyHash, at now: Instant, effects: inout [Effect]) {
         guard var key = keys[hash.value], key.round == nil, !key.holders.isEmpty else { return }
         begin(&key, hash, at: now, &effects)
         set(key, hash)
     }
 
-    /// Records a holder's acknowledgement, and returns true if it completes the round.
+    /// Records a holder's acknowledgement, and returns true if the key's invalidation is now
+    /// complete.
     ///
-    /// The caller should then call ``takeQueue(_:at:)``. An acknowledgement with the wrong round ID
-    /// or session is ignored.
+    /// The caller should then call ``takeQueue(_:at:)``. An acknowledgement with the wrong ID or
+    /// session is ignored.
     public mutating func acknowledge(
         _ hash: KeyHash, id: UInt64, by holder: NodeID, session: UInt64
     ) -> Bool {
@@ -261,10 +269,10 @@ public struct InvalidationRounds: Sendable {
         return round.waiting.isEmpty && !round.hasLent
     }
 
-    /// Checks the rounds for timeouts, and returns the keys whose rounds are complete.
+    /// Checks for timeouts, and returns the keys whose invalidation is complete.
     ///
-    /// A round that waits too long is suspended: the sessions of unresponsive holders are closed,
-    /// and the round completes once they have expired.
+    /// If a holder does not acknowledge in time, its session is closed, and the invalidation
+    /// completes when that session expires.
     public mutating func step(_ sessions: inout ReadSessions, at now: Instant) -> [KeyHash] {
         var ended: [KeyHash] = []
         sessions.observe(now)
@@ -307,8 +315,10 @@ public struct InvalidationRounds: Sendable {
         for value in Array(keys.keys) { prune(KeyHash(value: value), sessions, at: now) }
     }
 
-    /// Drops a key's holders whose sessions have expired; during a round, ``step(_:at:)`` does
-    /// that.
+    /// Drops a key's holders whose sessions have expired.
+    ///
+    /// This does nothing while the key is being invalidated, because ``step(_:at:)`` drops them
+    /// then.
     public mutating func prune(
         _ hash: KeyHash, _ sessions: borrowing ReadSessions, at now: Instant
     ) {
@@ -318,17 +328,17 @@ public struct InvalidationRounds: Sendable {
         if key.holders.count < count { set(key, hash) }
     }
 
-    /// Ends a completed round and returns its queued commands, in order.
+    /// Ends a key's completed invalidation and returns its queued commands, in order.
     ///
-    /// The caller released the shard's lock after learning that the round was complete. Since then
-    /// another thread may have ended the round and started a new one, or a copy may have been lent.
-    /// In that case this returns nothing, and ``step(_:at:)`` reports the round later.
+    /// Completion is checked again, because the caller has released the shard's lock in between.
+    /// Another thread may have started a new invalidation or given out a temporary copy. In that
+    /// case this returns nothing, and ``step(_:at:)`` reports the key later.
     public mutating func takeQueue(_ hash: KeyHash, at now: Instant) -> [QueuedCommand] {
         guard let round = keys[hash.value]?.round, round.isOver(at: now) else { return [] }
         return endRound(hash)
     }
 
-    /// Ends a round, whether or not it is complete.
+    /// Ends a key's invalidation, even if it is incomplete, and returns the queued commands.
     mutating func endRound(_ hash: KeyHash) -> [QueuedCommand] {
         guard var key = keys[hash.value] else { return [] }
         let queue = key.queue
@@ -352,7 +362,7 @@ public struct InvalidationRounds: Sendable {
         set(key, hash)
     }
 
-    /// Records that an upload has finished or was abandoned.
+    /// Records that a value for the key is no longer being received.
     public mutating func endUpload(_ hash: KeyHash) {
         guard var key = keys[hash.value] else { return }
         key.uploads = max(0, key.uploads - 1)

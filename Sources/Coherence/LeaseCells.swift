@@ -1,4 +1,4 @@
-// A lock-free view of a node's read leases for its event loops: two words per owner.
+// A lock-free view of a node's read leases for its event loops. Each lease takes two 64-bit words.
 internal import CNear
 public import Primitives
 
@@ -46,7 +46,7 @@ public struct LeaseCells: Sendable {
         near_store_release(end, UInt64(bitPattern: lease.end.nanoseconds))
     }
 
-    /// Returns true if copies of `session` may be served.
+    /// Returns true if the lease in `slot` is unexpired and belongs to `session`.
     public func covers(_ slot: Int32, _ session: UInt64, at now: Instant) -> Bool {
         if coversAll { return true }
         let cell = address(of: Int(slot))
@@ -55,7 +55,7 @@ public struct LeaseCells: Sendable {
             && near_load_acquire(UnsafeRawPointer(bitPattern: cell &+ 8)) == session
     }
 
-    /// Returns the session in which copies may be fetched; nil if there is none.
+    /// Returns the session of the lease in `slot`, or nil if there is no unexpired lease.
     public func openSession(_ slot: Int32, at now: Instant) -> UInt64? {
         let cell = address(of: Int(slot))
         let session = near_load_acquire(UnsafeRawPointer(bitPattern: cell &+ 8))

@@ -2,7 +2,7 @@
 package import Primitives
 
 extension CoherenceMessage {
-    /// The maximum number of prefixes in an ``Account``.
+    /// The maximum number of prefixes in a reply to a usage query.
     public static let accountPrefixLimit = 256
 
     /// The storage and traffic of the keys with one prefix, estimated from samples.

@@ -1,17 +1,20 @@
-// The holder's half of read leases: the time until which copies from one owner may be served.
+// A read lease as seen by its holder, who may serve copies of one owner's keys until it expires.
 public import Primitives
 
 /// A node's right to serve copies of one owner's keys.
 public struct ReadLease: Equatable, Sendable {
-    /// The session that the copies must belong to; 0 for none.
+    /// The lease's session number, or 0 if there is none.
+    ///
+    /// Only copies fetched in this session may be served.
     public private(set) var session: UInt64 = 0
     /// The time at which the lease expires, on this node's clock.
     public private(set) var end = Instant(nanoseconds: .min)
     /// The first session granted to this process, or nil if there has been none.
     private var first: UInt64?
-    /// The newest session that the owner has recalled; a late grant must not reopen it.
+    /// The newest session that the owner has recalled, kept so that a delayed grant cannot reopen
+    /// it.
     private var forgotten: UInt64 = 0
-    /// The time at which this node sent the request for the most recently applied grant.
+    /// The send time of the latest renewal request that was granted.
     private var latestEcho = Instant(nanoseconds: .min)
     /// The time of the last request to the owner.
     private var askedAt = Instant(nanoseconds: .min)
@@ -60,11 +63,11 @@ public struct ReadLease: Equatable, Sendable {
         session = grant.session
     }
 
-    /// Returns true if `session` may have been granted to this process and not to a previous one.
+    /// Returns true if `session` may belong to this process rather than to one before a restart.
     ///
     /// A node may confirm an invalidation only for its own sessions, because local programs may
-    /// still be reading the previous process's copies from shared memory. An owner's session
-    /// numbers always increase, and each new holder process gets a new session.
+    /// still be reading the previous process's copies from shared memory. Comparing with `first` is
+    /// enough, because session numbers always increase and each new process gets a new session.
     public func wasGiven(_ session: UInt64) -> Bool { first.map { session >= $0 } ?? false }
 
     /// Drops the lease of a session that its owner has recalled.

@@ -1,4 +1,4 @@
-// The holder's half of read leases: all leases that one process holds, one per owner.
+// All the read leases that one process holds, one for each owner whose keys it copies.
 public import Primitives
 
 /// The read leases that a node holds from the owners of hot keys.
@@ -70,8 +70,9 @@ public struct ReadLeaseTable: Sendable {
         entries.first { $0.owner == owner }?.lease.wasGiven(session) ?? false
     }
 
-    /// Returns the reply to a recall after ``forget(_:of:)``, or nil if the session may belong to a
-    /// previous process.
+    /// Returns the confirmation that a recalled session's copies were dropped by ``forget(_:of:)``.
+    ///
+    /// The result is nil if the session may belong to a previous process.
     public func answer(toRecallOf session: UInt64, by owner: NodeID) -> CoherenceMessage.Body? {
         wereGiven(session, by: owner) ? .forgotten(session: session) : nil
     }

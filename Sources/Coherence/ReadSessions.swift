@@ -19,21 +19,23 @@ public struct ReadSessions: Sendable {
     ///
     /// The owner lengthens each lease by this much, and the holder shortens it.
     static let driftPercent: Int64 = 1
-    /// The shortest and longest ban, in nanoseconds.
+    /// The shortest and longest time for which a holder is banned from getting copies, in
+    /// nanoseconds.
     ///
-    /// A holder that keeps a round waiting for a long time is banned from getting copies. Each
-    /// repeat doubles the ban.
+    /// A holder is banned if it leaves an invalidation unacknowledged for a long time. Each further
+    /// ban lasts twice as long.
     public static let usualBans: ClosedRange<Int64> = 10_000_000_000...160_000_000_000
-    /// The shortest ban is divided by this to get the pause for a holder that acknowledged late.
+    /// The ratio of the shortest ban to the pause imposed on a holder that acknowledges late.
     ///
-    /// The holder gets no copies during the pause. A late holder then delays writes for at most 100
-    /// ms in 2 s, the same share as an unresponsive one (500 ms in 10 s). Short leases would not
-    /// help: they must outlast ``renewalInterval``, and every write could wait for one.
+    /// The holder gets no copies during the pause. This limits the delay that a late holder causes
+    /// to 100 ms every 2 s, the same share as for an unresponsive holder (500 ms every 10 s).
+    /// Shorter leases would not help, because they must outlast ``renewalInterval`` and every write
+    /// could wait for one.
     private static let latePart: Int64 = 5
     /// The maximum number of unexpired sessions with one holder; further sessions are refused.
     static let sessionLimit = 8
 
-    /// An owner's grant to a holder.
+    /// A read lease that an owner grants to a holder.
     public struct Grant: Equatable, Sendable {
         /// The session that the holder's copies belong to from now on.
         public var session: UInt64
@@ -48,8 +50,8 @@ public struct ReadSessions: Sendable {
         var end: Instant
         /// True if the session must not be extended.
         var isClosed = false
-        /// True if a late acknowledgement closed the session and the holder has not been banned
-        /// yet.
+        /// True if the session was closed for a missed acknowledgement, but its holder is not yet
+        /// banned.
         var isLate = false
     }
 
@@ -69,7 +71,8 @@ public struct ReadSessions: Sendable {
             now < pausedUntil || bannedUntil.map { now < $0 } ?? false
         }
 
-        /// Returns true if the holder's last ban was long enough ago to reset the ban duration.
+        /// Returns true if enough time has passed since the last ban to reset the ban duration to
+        /// its minimum.
         func isForgiven(at now: Instant, _ bans: ClosedRange<Int64>) -> Bool {
             bannedUntil.map { now.nanoseconds - $0.nanoseconds > bans.upperBound } ?? true
         }
@@ -85,7 +88,7 @@ public struct ReadSessions: Sendable {
     /// The time by which all read leases granted by this node's previous processes have expired.
     private let previousLeasesEnd: Instant
     private let bans: ClosedRange<Int64>
-    /// The sessions that must end before a recall is done.
+    /// The sessions that this node has recalled and that may still be in use.
     private var recalled: [(holder: NodeID, session: UInt64)] = []
 
     /// Creates an owner without sessions.
@@ -133,7 +136,8 @@ public struct ReadSessions: Sendable {
         let nanoseconds = min(Self.longestLease, serveUntil.nanoseconds - now.nanoseconds)
         guard nanoseconds > 0 else { return nil }
         let place = place(of: id, bootID: bootID)
-        // A new process has no copies, but the previous one may still be serving its own.
+        // The holder has restarted. Close its old sessions but keep tracking them, because the
+        // previous process may still be serving copies.
         if holders[place].bootID != bootID { replaceBootID(place, bootID) }
         if needsSession(place, at: now) {
             guard holders[place].sessions.count < Self.sessionLimit else { return nil }
@@ -179,11 +183,12 @@ public struct ReadSessions: Sendable {
         }
     }
 
-    /// Advances the latest known time to `now`; call this before checking sessions, under the same
-    /// lock.
+    /// Records `now` as the latest known time, unless a later time is already known.
+    ///
+    /// Call this before checking sessions, without releasing the lock in between.
     public mutating func observe(_ now: Instant) { latest = max(latest, now) }
 
-    /// Returns true if a fetch of that session may be answered with a copy.
+    /// Returns true if the holder may receive new copies in `session`.
     public func mayKeep(_ id: NodeID, session: UInt64, at now: Instant) -> Bool {
         let now = max(now, latest)
         guard let holder = holders.first(where: { $0.id == id }), !holder.getsNoCopies(at: now),
@@ -192,15 +197,14 @@ public struct ReadSessions: Sendable {
         return current.number == session && !current.isClosed && now < current.end
     }
 
-    /// Returns the holders that get no copies for now, because they did not acknowledge an
+    /// Returns the nodes that are temporarily denied copies because they did not acknowledge an
     /// invalidation in time.
     public func banned(at now: Instant) -> [NodeID] {
         let now = max(now, latest)
         return holders.filter { $0.getsNoCopies(at: now) }.map(\.id)
     }
 
-    /// Returns the time by which the holder stops serving a session, or nil if that time has
-    /// passed.
+    /// Returns the time at which a session expires, or nil if it has already ended.
     public func end(of session: UInt64, _ id: NodeID, at now: Instant) -> Instant? {
         let now = max(now, latest)
         guard let holder = holders.first(where: { $0.id == id }),
@@ -246,8 +250,8 @@ public struct ReadSessions: Sendable {
 
     /// Closes all sessions and returns them, so that the caller can notify their holders.
     ///
-    /// A node calls this when it loses arcs or its items are invalidated. All copies must be gone
-    /// before another node relies on that change, which ``isRecallDone(at:)`` reports.
+    /// A node calls this when it loses arcs or its items are invalidated. Other nodes must not rely
+    /// on that change until ``isRecallDone(at:)`` reports that all copies are gone.
     public mutating func recallAll(at now: Instant) -> [(holder: NodeID, session: UInt64)] {
         forgetEnded(at: now)
         recalled.removeAll()
@@ -290,7 +294,7 @@ public struct ReadSessions: Sendable {
         for place in holders.indices {
             holders[place].sessions.removeAll { $0.end <= now }
         }
-        // Keep a holder until its ban duration resets, so that its next ban is still doubled.
+        // Keep the record of a recently banned holder, so that its next ban can be doubled.
         holders.removeAll {
             $0.sessions.isEmpty && $0.isForgiven(at: now, bans) && !$0.getsNoCopies(at: now)
         }

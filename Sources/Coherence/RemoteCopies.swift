@@ -7,11 +7,11 @@ public import Primitives
 /// A copy is stored only if its fetch is still registered when the reply arrives. An invalidation
 /// of the key or a new session cancels both the copy and the fetch.
 public struct RemoteCopies: Sendable {
-    /// A copy, or a fetch of one.
+    /// A copy of another node's key, either stored or still being fetched.
     public struct Copy: Sendable {
         /// The key.
         public let key: [UInt8]
-        /// The slot of the owner's read lease, which covers the copy.
+        /// The slot in the lease table of the read lease under which the copy is served.
         public let owner: Int32
         /// The session in which the copy was fetched.
         public let session: UInt64
@@ -21,7 +21,7 @@ public struct RemoteCopies: Sendable {
         var version = Version(value: 0)
         /// The number of the fetch in flight; 0 once the copy is stored.
         var fetch: UInt64 = 0
-        /// The time of the fetch or of its refusal.
+        /// The time at which the copy was requested, or at which the owner refused the request.
         var since: Instant
         /// The nanoseconds to wait after `since` before fetching the key again if no copy arrives.
         var wait = RemoteCopies.fetchNanoseconds
@@ -33,7 +33,7 @@ public struct RemoteCopies: Sendable {
         public let hash: KeyHash
         /// The key.
         public let key: [UInt8]
-        /// The copy's version; an item with any other version has replaced the copy.
+        /// The copy's version, used to check that a newer item has not replaced the copy.
         public let version: Version
     }
 
@@ -50,10 +50,10 @@ public struct RemoteCopies: Sendable {
         fileprivate func add(_ bytes: Int) { _ = change(bytes) }
     }
 
-    /// The timeout for an unanswered fetch, after which its link is assumed to have closed.
+    /// The timeout for an unanswered fetch, after which its connection is assumed to have closed.
     ///
-    /// It is long because large values take time to transfer. A change to the key cancels the fetch
-    /// sooner.
+    /// The timeout is long because large values take time to transfer. If the key changes, the
+    /// fetch is cancelled without waiting for the timeout.
     public static let fetchNanoseconds: Int64 = 1_000_000_000
     /// The delay before refetching a key whose owner refused a copy.
     public static let refusalNanoseconds: Int64 = 2_000_000
@@ -72,7 +72,9 @@ public struct RemoteCopies: Sendable {
     public private(set) var byteCount = 0
     /// The maximum total size of all copies; further ones are not stored.
     public var byteLimit: Int
-    /// A budget shared with other shards; if set, its total is compared with ``byteLimit``.
+    /// An optional memory budget shared with other shards.
+    ///
+    /// If it is set, ``byteLimit`` applies to the total of all those shards.
     public var budget: Budget?
 
     /// Creates a table without copies.
@@ -169,7 +171,7 @@ public struct RemoteCopies: Sendable {
         nextFetch &+= 1
     }
 
-    /// Removes a key's entry, and returns its copy if one is in storage.
+    /// Stops tracking a key, and returns the copy that the caller must remove from storage, if any.
     @discardableResult
     public mutating func forget(_ hash: KeyHash) -> Stored? {
         guard let copy = copies.removeValue(forKey: hash.value) else { return nil }

@@ -11,9 +11,8 @@ public struct ChangeMemory: Sendable {
     public var filterBits = KeyFilter.bitCount
 
     private var keys: KeyFilter?
-    /// The epoch in which recording started.
-    ///
-    /// `newest` is the latest epoch for which recording was requested.
+    /// The epoch in which recording started (`since`), and the latest epoch for which recording was
+    /// requested (`newest`).
     private var since: UInt64 = 0
     private var newest: UInt64 = 0
 
@@ -39,7 +38,7 @@ public struct ChangeMemory: Sendable {
     mutating func record(_ hash: KeyHash) {
         guard isActive else { return }
         keys?.insert(hash)
-        // Drop a full filter: it would report nearly half of all keys as changed, and soon all.
+        // Drop a full filter, because it would report nearly half of all keys as changed.
         if keys?.isFull == true { (keys, isActive) = (nil, false) }
     }
 

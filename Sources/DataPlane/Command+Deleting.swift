@@ -1,4 +1,4 @@
-// Lets a deletion of many keys at once be answered like the deletion of a single key.
+// Helpers for bulk deletions, whose replies must match those of single-key deletions.
 public import MemcacheProtocol
 public import Primitives
 

@@ -4,8 +4,10 @@
 public struct CommandResult: Equatable, Sendable {
     /// The effect of the command.
     public enum Outcome: UInt8, Sendable {
-        /// The item existed and was read, changed or removed. For `mg`, a stub counts as an item,
-        /// even if the command just created it.
+        /// The item existed and was read, changed or removed.
+        ///
+        /// For `mg`, the empty placeholder (stub) of a missing key counts too, even if it was just
+        /// created.
         case hit
         /// The item did not exist, and nothing was stored.
         case miss
@@ -15,7 +17,7 @@ public struct CommandResult: Equatable, Sendable {
         case notStored
         /// The item has changed since the client read it.
         case exists
-        /// The value is too large, not a number, or there is no memory for it.
+        /// The value is too large, is not a number, or does not fit in memory.
         case refused
     }
 
@@ -23,7 +25,7 @@ public struct CommandResult: Equatable, Sendable {
     public enum Fill: UInt8, Sendable {
         /// The command did not involve a fill lease.
         case none
-        /// The client won the lease and should fill the key.
+        /// The client won the lease, so it should fetch the value and store it.
         case won
         /// Another client holds the lease, and there is no value yet.
         case lost

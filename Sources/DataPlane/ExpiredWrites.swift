@@ -1,12 +1,12 @@
 // Keys that were stored or touched with an expiry time in the past.
 internal import Primitives
 
-/// Remembers recent keys whose items expired the moment they were written, for `get_expired`.
+/// Remembers recent keys that were written already expired, for the `get_expired` statistic.
 ///
-/// Such an item is removed at once, so the next lookup could not tell its key from an unknown one.
-/// The table is direct-mapped: a collision loses one count of a statistic and nothing else.
+/// Such an item is removed at once, so without this table the next lookup would see an unknown key.
+/// The table is direct-mapped, because a collision only makes the statistic miss one event.
 struct ExpiredWrites {
-    /// The number of slots: 2 KiB for a shard, allocated on first use.
+    /// The number of slots, which take 2 KiB per shard and are allocated on first use.
     static let capacity = 256
 
     private var hashes: [UInt64] = []

@@ -13,8 +13,8 @@ struct FenceMemory {
     private var tokens: [UInt64: UInt64] = [:]
     /// The highest token evicted from the map.
     ///
-    /// If neither the map nor the item has a token for a key, a write with a token below this floor
-    /// may be a late write.
+    /// If a key's own token is unknown, a write with a token below this floor is rejected, because
+    /// it may come from a previous lock holder.
     private(set) var floor: UInt64 = 0
 
     /// The number of keys remembered.
@@ -29,7 +29,7 @@ struct FenceMemory {
     mutating func record(_ hash: UInt64, _ token: UInt64) {
         tokens[hash] = token
         guard tokens.count > Self.limit else { return }
-        // Evict the lower half in one go, so that evictions are rare.
+        // Evict the half with the lowest tokens all at once, so that evictions are rare.
         let middle = tokens.values.sorted()[Self.limit / 2]
         tokens = tokens.filter { $0.value > middle }
         floor = max(floor, middle)
@@ -37,17 +37,20 @@ struct FenceMemory {
 
     // MARK: Hand-offs
 
-    /// Returns the tokens of the keys in `arcs`, or of all keys if placement is not by hash.
+    /// Returns the tokens of the keys in `arcs`.
+    ///
+    /// Only key hashes are stored, so all tokens are returned if the cluster does not place keys by
+    /// hash.
     func tokens(in arcs: ArcSet) -> [(hash: UInt64, token: UInt64)] {
         tokens.filter { !arcs.isByHash || arcs.contains(position: $0.key) }
             .sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }
 
-    /// Merges in a token that the key was written with on another node.
+    /// Raises a key's recorded token to one received from another node, if that is higher.
     mutating func raise(_ hash: UInt64, to token: UInt64) {
         record(hash, max(tokens[hash] ?? 0, token))
     }
 
-    /// Merges in the floor of another node.
+    /// Raises `floor` to the value received from another node, if that is higher.
     mutating func raiseFloor(to token: UInt64) { floor = max(floor, token) }
 }

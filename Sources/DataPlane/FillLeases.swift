@@ -25,13 +25,15 @@ public struct FillLeases: Sendable {
     public static let lengthRange: ClosedRange<UInt32> = 10...3_600_000
     /// The longest time a fetch counts as load on the origin, even after its lease has expired.
     static let fetchNanoseconds: Int64 = 10_000_000_000
-    /// The time for which fills are limited after this node acquires an arc, whose keys all miss at
-    /// once.
+    /// The time for which concurrent fills are limited after this node acquires an arc.
+    ///
+    /// All keys of the arc miss at once, which could otherwise overload the origin.
     static let shieldNanoseconds: Int64 = 30_000_000_000
     /// The maximum number of entries in `epochs`.
     private static let epochLimit = 64
 
-    /// Identifies a lease's winner by connection and, for a forwarded command, by request.
+    /// Identifies the client that holds a lease by its connection and, if the command was
+    /// forwarded, its request number.
     public struct Holder: Equatable, Sendable {
         /// The connection number, or 0 if the lease is not tied to a connection.
         public var connection: UInt64
@@ -66,7 +68,7 @@ public struct FillLeases: Sendable {
         var end: Instant
         var holder = Holder(connection: 0)
         var loops: UInt64 = 0
-        /// The number of this key's winners that have timed out so far.
+        /// The number of times that a lease on this key has timed out.
         var timeouts = 0
     }
 
@@ -76,7 +78,7 @@ public struct FillLeases: Sendable {
     private var leases: [UInt64: Lease] = [:]
     /// The origin fetches in flight for keys of newly acquired arcs, each with its timeout.
     private var shielded: [(hash: UInt64, until: Instant)] = []
-    /// The key whose fill `mayBegin` has just allowed, until its lease is granted.
+    /// The key that `mayBegin` has just approved for a fill, or nil once its lease is granted.
     private var beginning: KeyHash?
     /// The recent epochs in which this node acquired arcs, each with its start time.
     private var epochs: [(epoch: UInt64, since: Instant)] = []
@@ -88,7 +90,7 @@ public struct FillLeases: Sendable {
     /// The number of leases tracked.
     var count: Int { leases.count }
 
-    /// True if any lease exists; writes skip the lease lookup otherwise.
+    /// True if any lease exists, so that writes can skip the lease lookup when there are none.
     public private(set) var isActive = false
     /// True if ``takeGrant()`` or ``takeEndings()`` has something to return.
     public private(set) var hasPendingEvents = false
@@ -125,10 +127,9 @@ public struct FillLeases: Sendable {
 
     // MARK: Granting leases
 
-    /// Returns true if the item's lease has timed out or its winner has disconnected.
+    /// Returns true if the item's lease has timed out or the client holding it has disconnected.
     ///
-    /// Also returns true if the lease is not tracked, because the item could otherwise never be
-    /// filled.
+    /// An untracked lease also counts as over, because the item could otherwise never be filled.
     func isOver(_ hash: KeyHash, token: UInt64, at now: Instant) -> Bool {
         guard let lease = leases[hash.value], lease.token == token else { return true }
         return now >= lease.end
@@ -199,7 +200,7 @@ public struct FillLeases: Sendable {
         end(KeyHash(value: oldest.key))
     }
 
-    /// Returns the most recently granted lease, at most once.
+    /// Returns the most recently granted lease, or nil if an earlier call already returned it.
     public mutating func takeGrant() -> Grant? {
         defer { granted = nil }
         hasPendingEvents = !endings.isEmpty
@@ -208,7 +209,7 @@ public struct FillLeases: Sendable {
         }
     }
 
-    /// Sets the winner of a lease, and returns false if the lease has already ended.
+    /// Records which client holds a lease, or returns false if the lease has already ended.
     @discardableResult
     public mutating func assign(_ grant: Grant, to holder: Holder) -> Bool {
         guard leases[grant.hash.value]?.token == grant.token else { return false }
@@ -229,10 +230,10 @@ public struct FillLeases: Sendable {
     /// Returns the token of a key's lease, or nil if the key has no lease.
     func token(of hash: KeyHash) -> UInt64? { leases[hash.value]?.token }
 
-    /// Updates a lease's token after a stale write changed the item's CAS but not its winner.
+    /// Updates a lease's token after a write changed the item's CAS without ending the lease.
     mutating func updateToken(_ hash: KeyHash, token: UInt64) { leases[hash.value]?.token = token }
 
-    /// Ends a lease because the winner's connection closed, so that the next reader can win.
+    /// Ends a lease whose client has disconnected, so that the next reader can get a new lease.
     public mutating func release(_ hash: KeyHash, by holder: Holder, at now: Instant) {
         guard var lease = leases[hash.value], lease.holder == holder, lease.end > now else {
             return
@@ -263,7 +264,7 @@ public struct FillLeases: Sendable {
         hasPendingEvents = true
     }
 
-    /// Returns the pending notifications for waiting event loops, each at most once.
+    /// Removes and returns the pending notifications for waiting event loops.
     public mutating func takeEndings() -> [Ending] {
         defer { endings = [] }
         hasPendingEvents = granted != nil
@@ -297,8 +298,9 @@ public struct FillLeases: Sendable {
 
     // MARK: Hand-offs
 
-    /// Returns the state of a fill lease to send to the key's next owner, or nil if it is not
-    /// tracked.
+    /// Returns the state of a fill lease for sending to the key's next owner.
+    ///
+    /// The result is nil if the lease is not tracked.
     func handOff(_ hash: KeyHash, token: UInt64, at now: Instant) -> HandOffElement.Lease? {
         guard let lease = leases[hash.value], lease.token == token else { return nil }
         let left = max(0, lease.end.nanoseconds - now.nanoseconds) / 1_000_000
@@ -308,7 +310,7 @@ public struct FillLeases: Sendable {
 
     /// Adopts a lease from the key's previous owner.
     ///
-    /// The winner is connected to another node, so a disconnect cannot end the lease early.
+    /// The lease cannot end early on a disconnect, because its client is connected to another node.
     mutating func receive(
         _ hash: KeyHash, _ token: UInt64, _ left: HandOffElement.Lease, at now: Instant
     ) {

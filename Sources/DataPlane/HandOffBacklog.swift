@@ -1,11 +1,12 @@
-// Tracks the items that a hand-off must send outside its scan, and detects when clients change keys
-// faster than they can be sent.
+// Tracks the items that a hand-off must send in addition to those sent by its scan of the shard.
+// Also detects when clients change keys faster than the hand-off can send them.
 import Primitives
 
 /// The items waiting to be sent in one shard's hand-off stream.
 struct HandOffBacklog {
-    /// The largest backlog that counts as short, which the target can apply in a millisecond or
-    /// two.
+    /// The maximum keys and bytes in a backlog that counts as short.
+    ///
+    /// The target can apply that much in a millisecond or two.
     static let (keyLimit, byteLimit) = (512, 512 << 10)
     /// Writers are throttled once this many keys are queued.
     ///
@@ -13,14 +14,14 @@ struct HandOffBacklog {
     static let (outrunLimit, scanOutrunLimit) = (1 << 11, 1 << 14)
     /// The number of queued keys above which changes are sent even while the scan is running.
     static let sendDuringScanLimit = 1 << 13
-    /// Writers are also throttled if changes are still being sent this long after the scan.
+    /// The time after the scan at which writers are throttled if the backlog is still not short.
     ///
-    /// That happens when clients keep rewriting a few keys.
+    /// This happens when clients keep rewriting a few keys.
     private static let throttleDelayNanoseconds: Int64 = 1_000_000_000
 
     /// Keys that clients have changed.
     var changed = ChangedKeys()
-    /// Large items that the scan found and deferred.
+    /// The keys of large items, which the scan skipped so that they can be sent individually later.
     var large = ChangedKeys()
     /// A moving average of the bytes sent per changed key.
     private var changeBytes = 0

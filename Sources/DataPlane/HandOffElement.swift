@@ -36,7 +36,7 @@ struct HandOffElement {
     /// The part of a fill lease that the key's next owner needs.
     struct Lease: Equatable {
         var millisecondsLeft: UInt32
-        /// The number of the key's winners that have timed out so far.
+        /// The number of times that a lease on this key has timed out.
         var timeouts: Int
     }
 
@@ -47,8 +47,9 @@ struct HandOffElement {
         static let clientCAS = Fields(rawValue: 4)
         static let fence = Fields(rawValue: 8)
         static let lease = Fields(rawValue: 16)
-        /// Marks an item that has been read, so that the target does not evict it early; it adds no
-        /// field.
+        /// Marks an item that has been read, so that the target does not evict it early.
+        ///
+        /// Unlike the other bits, this one has no corresponding field in the element.
         static let wasRead = Fields(rawValue: 32)
         static let all: Fields = [.flags, .expiry, .clientCAS, .fence, .lease, .wasRead]
     }
@@ -115,9 +116,10 @@ extension HandOffElement {
         position = value.upperBound
     }
 
-    /// The bit above the client's 32 flag bits that marks a key sent in base64.
+    /// The bit that marks a key sent in base64, placed just above the client's 32 flag bits.
     ///
-    /// The wide form has no space for this bit, and older readers of the short form ignore it.
+    /// The fixed-width encoding has no space for this bit, and older releases ignore it in the
+    /// varint encoding.
     private static let binaryKeyMark: UInt64 = 1 << 32
 
     /// Returns an item's flags as they are encoded in a message.
@@ -128,7 +130,7 @@ extension HandOffElement {
 
     /// Converts a remaining time to live to an expiry.
     ///
-    /// `left` is in milliseconds in the short form, and in nanoseconds in the wide form.
+    /// `left` is in milliseconds if `isShort` is true, and in nanoseconds otherwise.
     private static func expiry(_ left: UInt64, isShort: Bool, since moment: Instant) -> Expiry {
         let unit: Int64 = isShort ? 1_000_000 : 1
         let (time, isTooLong) = Int64(bitPattern: left).multipliedReportingOverflow(by: unit)
@@ -169,7 +171,7 @@ private struct HandOffNumbers: ~Escapable {
         head.fields.contains(field) ? next(bytes: count) : 0
     }
 
-    /// Reads a number: `count` bytes in the wide form, a varint in the short form.
+    /// Reads a varint if `isShort` is true, and otherwise an integer of `count` bytes.
     private mutating func next(bytes count: Int) -> UInt64? {
         guard !isShort else { return varint() }
         guard left >= count else { return nil }

@@ -1,13 +1,15 @@
 // The header that precedes the elements in messages between a hand-off's source and target.
 public import Primitives
 
-/// The header of a hand-off message: 24 little-endian bytes, or 32 with a flush number.
+/// The header of a hand-off message, encoded in little-endian byte order.
+///
+/// It takes 24 bytes, or 32 if it includes ``knownFlush``.
 public struct HandOffHeader: Equatable, Sendable {
     /// The kind of a message.
     public enum Kind: UInt8, Sendable {
         /// The source asks for permission to start or restart sending.
         case open = 1
-        /// The source sends elements.
+        /// The source sends a batch of items, deletions and fencing tokens.
         case elements
         /// The source has stopped serving the arcs and has sent everything.
         case final
@@ -15,7 +17,7 @@ public struct HandOffHeader: Equatable, Sendable {
         case ready
         /// The target is not ready yet, and the source should ask again.
         case notReady
-        /// The target has applied all messages up to this number.
+        /// The target has applied all messages up to the sequence number in this header.
         case applied
         /// The target accepts no more messages for this hand-off.
         case refused
@@ -25,11 +27,13 @@ public struct HandOffHeader: Equatable, Sendable {
         case changes
     }
 
-    /// The size of a header without a flush number.
+    /// The size of a header without the optional ``knownFlush`` field.
     public static let byteCount = 24
-    /// The size of a header with a flush number.
+    /// The size of a header with the optional ``knownFlush`` field.
     public static let longByteCount = byteCount + 8
-    /// The maximum number of streams in a hand-off, which has one per shard of the source.
+    /// The maximum number of streams in a hand-off.
+    ///
+    /// Each shard of the source sends one stream.
     public static let streamLimit = 1 << 12
 
     /// The kind of message.
@@ -40,11 +44,14 @@ public struct HandOffHeader: Equatable, Sendable {
     public var stream: Int
     /// The number of shards on the source.
     public var streamCount: Int
-    /// Counts the starts of the stream; messages from earlier attempts are ignored.
+    /// The attempt number, which increases each time the stream restarts.
+    ///
+    /// Messages from earlier attempts are ignored.
     public var attempt: UInt32
     /// The message's sequence number within the attempt.
     public var number: UInt64
-    /// True if the elements use the short form, which requires peer protocol 5 or later.
+    /// True if the elements use the compact varint encoding, which requires peer protocol 5 or
+    /// later.
     public var isShort = false
     /// True if the source knows which keys have changed since it took over the arcs.
     ///
@@ -54,19 +61,19 @@ public struct HandOffHeader: Equatable, Sendable {
         set { isShort = newValue }
     }
 
-    /// The number of the newest prefix flush that the sender knows of.
+    /// The number of the newest prefix flush that the sender knows of, or nil if the message has
+    /// none.
     ///
-    /// In a message from the source, this is what the sending shard knew when it wrote the
-    /// elements. In a reply, it is the newest flush known to all shards of the target. It is nil in
-    /// other messages. Older releases never send it, so no prefix is flushed while they are in the
-    /// cluster.
+    /// The source sends the newest flush that its shard knew of when it wrote the elements. The
+    /// target replies with the newest flush known to all its shards. Older releases never send this
+    /// field, so prefix flushes are disabled while they are in the cluster.
     public var knownFlush: UInt64?
     /// The encoded size of this header.
     public var count: Int { knownFlush == nil ? Self.byteCount : Self.longByteCount }
 
-    /// The bit next to the kind that marks the short form.
+    /// The bit in the header's first byte that encodes ``isShort``.
     private static let shortMark: UInt64 = 0x80
-    /// The bit above the stream count that marks the 32-byte header.
+    /// The bit that is set if the header includes ``knownFlush``, placed above the stream count.
     private static let flushMark: UInt64 = 1 << 31
 
     /// Creates a header.

@@ -15,7 +15,8 @@ public struct HandOffReader {
         case all
         /// There are no more elements.
         case end
-        /// The next bytes are not a valid element, so the sender runs an incompatible release.
+        /// The next bytes are not a valid element, which means that the sender runs an incompatible
+        /// release.
         case unreadable
     }
 
@@ -23,7 +24,7 @@ public struct HandOffReader {
     public let header: HandOffHeader
     private let moment: Instant
     private var position: Int
-    /// The previous element's version, or nil if elements use the wide form.
+    /// The previous element's version, or nil if the message does not delta-encode versions.
     private var version: UInt64?
     private(set) var element: HandOffElement?
     private(set) var hash = KeyHash(value: 0)

@@ -5,19 +5,21 @@ import Storage
 
 /// The state of one shard while it receives arcs.
 ///
-/// The shard first purges its own items in these arcs, whether they are copies or left from earlier
-/// ownership. The source does not mention items that it has deleted, so they would otherwise
-/// survive. Unchanged items may be kept (``WarmReturn``). Until the hand-off ends, only the source
-/// may store items of these arcs here.
+/// The shard first purges any items that it already has in these arcs. Otherwise items deleted at
+/// the source would survive here, because the source sends only existing items. Items known to be
+/// unchanged may be kept (``WarmReturn``). Until the hand-off ends, only the source may store items
+/// of these arcs here.
 struct HandOffSink {
     /// The hand-off ID.
     let id: UInt64
     let arcs: ArcSet
     /// Returns the lowest valid version of a key at the source.
     let minVersion: @Sendable (RawSpan, KeyHash) -> Version
-    /// The purge that precedes receiving, or nil until it is known which items may be kept.
+    /// The scan that removes the shard's old items before new ones arrive.
+    ///
+    /// It is nil until the shard knows which items it may keep.
     var purge: Purge?
-    /// The newest attempt of each source shard's stream, or 0 before the first attempt.
+    /// The latest attempt number of each incoming stream, or 0 if the stream has not started.
     private var attempts: [UInt32] = []
 
     init(

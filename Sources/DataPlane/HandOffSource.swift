@@ -13,25 +13,26 @@ import Storage
 public struct HandOffSource: Sendable {
     /// The maximum number of unacknowledged bytes in flight.
     public static let windowBytes = 256 << 10
-    /// The maximum size of a message, not counting one item.
+    /// The maximum size of a message, which may be exceeded by the size of one item.
     public static let messageLimit = 1 << 20
     /// The size at which a message is full; a larger item gets a message of its own.
     static let messageBytes = 48 << 10
-    /// The extra bytes charged per element, to limit the number of elements in a message.
+    /// The bytes added to each element's size when checking whether a message is full.
     ///
-    /// The target's clients wait while it applies a message: about 0.2 ms for 100 small items.
+    /// This limits the number of elements in a message, because the target's clients must wait
+    /// while it is applied (about 0.2 ms for 100 small items).
     private static let elementBytes = 400
     /// The number of buckets scanned per call while the shard is locked, about 500 items.
     private static let bucketsPerStep = 96
-    /// Items with a read frequency of at least `hotFrequency` are sent first, up to `hotLimit` of
-    /// them.
+    /// The minimum read frequency and the maximum number of the hot items, which are sent first.
     ///
-    /// They have then arrived even if the hand-off runs out of time.
+    /// Sending them first ensures that they arrive even if the hand-off times out.
     private static let (hotFrequency, hotLimit) = (6, 1 << 16)
-    /// The number of buckets scanned per call for hot items, a scan that mostly reads only the
-    /// index.
+    /// The number of buckets scanned per call when looking for hot items.
+    ///
+    /// It can be large because this scan reads little besides the index.
     private static let hotBucketsPerStep = 512
-    /// The scan defers items larger than this, which are later sent individually.
+    /// The size above which the scan skips an item, so that it can be sent individually later.
     private static let largeBytes = 8 << 10
     /// The interval for asking whether the target is ready, and the interval for keepalive
     /// messages.
@@ -75,12 +76,14 @@ public struct HandOffSource: Sendable {
     private var attempt: UInt32 = 1
     private var number: UInt64 = 0
     private var lastMessage = Instant(nanoseconds: .min / 2)
-    /// The fencing tokens of keys without items, set once this node stops serving the arcs.
+    /// The fencing tokens to send separately from the items, or nil while this node still serves
+    /// the arcs.
     private var fences: [(hash: UInt64, token: UInt64)]?
     private var fenceFloor: UInt64 = 0
     private var sentFences = 0
-    /// The epoch in which this node took over arcs from the target, even if the target has owned
-    /// other arcs since.
+    /// The epoch in which this node took over arcs from the hand-off's target.
+    ///
+    /// It stays the same even if the target has owned other arcs since.
     private let inheritedSince: UInt64?
     /// True if the target has asked which keys have changed since `inheritedSince`.
     private var isAsked = false
@@ -196,8 +199,9 @@ public struct HandOffSource: Sendable {
             return .composed
         case .sending, .closing: break
         }
-        // Wait until the target knows of every flush. If it learned of one later, it would
-        // invalidate all matching items received so far, even those stored after the flush.
+        // Pause until the target knows of every prefix flush. If the target learned of a flush
+        // later, it would invalidate all matching items received so far, even those stored after
+        // the flush.
         isAhead = phase == .sending && awaitedFlush > targetFlush
         guard sentBytes < Self.windowBytes, phase == .sending, !isAhead else {
             let patience = isAhead ? Self.pollNanoseconds : Self.keepaliveNanoseconds
@@ -211,8 +215,8 @@ public struct HandOffSource: Sendable {
         header.encode(into: &writer)
         elements = HandOffWriter(isShort: isShort)
         let end = start + Self.messageBytes
-        // Changes wait until the scan finishes, so that a frequently changed key is sent once.
-        // Large items each need their own message, so they alternate with changes.
+        // Changed keys wait until the scan finishes, so that a frequently changed key is sent once.
+        // Each large item fills a message, so large items and changed keys take turns going first.
         let isLargeFirst = number & 1 == 0
         if bucket == nil && isLargeFirst {
             writeLarge(&store, &fills, at: now, until: end, &writer, &message)
@@ -243,7 +247,7 @@ public struct HandOffSource: Sendable {
         let known = inheritedSince.flatMap { changes.keys(since: $0) }
         guard isAsked else {
             var question = header(.open)
-            // Nodes that do not support the short form would not understand this bit.
+            // Set this bit only if `isShort` is true, because older nodes would not understand it.
             question.knowsChanges = isShort && known != nil
             return question.encode(into: &writer)
         }

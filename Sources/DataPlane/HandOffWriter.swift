@@ -4,7 +4,8 @@ import Storage
 
 /// Writes the elements of one message.
 struct HandOffWriter {
-    /// The maximum number of bytes before an element's key, plus slack for whole-word writes.
+    /// The bytes to reserve for the fields before an element's key, including padding for 8-byte
+    /// writes.
     private static let headLimit = 80
 
     /// True if numbers are encoded as varints; see ``HandOffHeader/isShort``.
@@ -66,7 +67,7 @@ struct HandOffWriter {
         writer.appendReserved(word: hash, length: 8)
     }
 
-    /// Appends the highest fencing token that the source no longer tracks by key.
+    /// Appends the highest fencing token that the source has evicted from its per-key map.
     mutating func append(fenceFloor token: UInt64, to writer: inout ByteWriter) {
         writer.reserve(Self.headLimit)
         appendHead(.fenceFloor, [], [], 0, 0, token, to: &writer)
@@ -91,7 +92,7 @@ struct HandOffWriter {
         self.version = version
     }
 
-    /// Appends a number: `count` bytes in the wide form, a varint in the short form.
+    /// Appends a varint if `isShort` is true, and otherwise an integer of `count` bytes.
     private func put(_ number: UInt64, bytes count: Int, _ writer: inout ByteWriter) {
         guard isShort else { return writer.appendReserved(word: number, length: count) }
         var rest = number

@@ -14,7 +14,8 @@ enum MetaReply {
         output.appendReserved(decimal: number)
     }
 
-    /// Appends the opaque token or the key, which are echoed regardless of the outcome.
+    /// Appends the opaque token (`O`) or the key (`k`), which a reply echoes whether or not the
+    /// command succeeded.
     @inline(__always)
     static func appendEcho(
         _ letter: UInt8, _ argument: Range<Int>, _ line: RawSpan, _ key: RawSpan,
@@ -37,8 +38,9 @@ enum MetaReply {
 
     /// Returns true if `mg` and `me` return the item's key in base64.
     ///
-    /// As in memcached, this depends on how the key was sent when the value was stored, not on this
-    /// request. The exception is a key with a space or a line break, which would corrupt the reply.
+    /// As in memcached, a key is returned in base64 if it was stored that way. A key requested in
+    /// base64 is also returned that way if it contains a space or a line break, which would corrupt
+    /// the reply.
     static func sendsBase64(_ key: RawSpan, _ state: ItemState, _ command: Command) -> Bool {
         if state.contains(.binaryKey) { return true }
         guard command.meta.keyIsBase64 else { return false }

@@ -1,10 +1,11 @@
-// Collects replies as copied bytes plus large values that are sent directly from storage.
+// The output buffer for replies. Small values are copied into it, and large values are sent
+// directly from storage.
 public import Primitives
 public import Storage
 
-/// A value that is sent from storage at a given position in a reply.
+/// A large value that is inserted into a reply without being copied out of storage.
 public struct Splice {
-    /// The value is sent after this many of the buffer's bytes.
+    /// The offset in the reply buffer at which the value is inserted.
     public let offset: Int
 
     /// The bytes to send, and the pin to release after sending them.
@@ -25,17 +26,18 @@ public struct Splice {
 /// and recorded as a ``Splice`` instead. The sender must interleave bytes and splices in order, and
 /// release every pin.
 public struct ReplyBuffer: ~Copyable {
-    /// Values of at least this size are spliced, because copying them costs more than an extra
-    /// `sendmsg` iovec.
+    /// The size from which values are sent directly from storage instead of being copied.
+    ///
+    /// Copying a value this large costs more than an extra `sendmsg` iovec.
     public static let spliceBytes = 16 * 1024
 
-    /// The reply bytes, excluding spliced values.
+    /// The reply bytes, excluding the large values that are sent directly from storage.
     public var bytes: ByteWriter
 
-    /// The spliced values, in the order of their offsets.
+    /// The large values that are sent directly from storage, ordered by offset.
     public private(set) var splices: [Splice] = []
 
-    /// The total size of the spliced values.
+    /// The total size of the values in ``splices``.
     public private(set) var splicedCount = 0
 
     /// Creates an empty buffer with room for `capacity` bytes.
@@ -43,7 +45,7 @@ public struct ReplyBuffer: ~Copyable {
         bytes = ByteWriter(capacity: capacity)
     }
 
-    /// The number of bytes to send, including spliced values.
+    /// The number of bytes to send, including the values in ``splices``.
     public var count: Int { bytes.count + splicedCount }
 
     /// Records that `value`, pinned by `shard`, follows the bytes appended so far.

@@ -1,4 +1,4 @@
-// Counters of one shard, in memcached's terms; `stats` adds the shards up.
+// The counters of one shard, named as in memcached. The `stats` command sums them over all shards.
 
 /// The counters of one shard since startup or the last reset.
 ///
@@ -9,13 +9,13 @@ public struct ShardCounters: Equatable, Sendable {
     public var cmdGet: UInt64 = 0
     /// Storage commands whose data block arrived, successful or not.
     public var cmdSet: UInt64 = 0
-    /// Keys touched by `touch`, `gat`, `gats` and a hit of `mg` with `T`, found or not.
+    /// Keys requested by `touch`, `gat` and `gats`, plus hits of `mg` with the `T` flag.
     public var cmdTouch: UInt64 = 0
     /// `me` commands, the only meta commands that memcached counts in this statistic.
     public var cmdMeta: UInt64 = 0
-    /// Keys of `cmdGet` that were found.
+    /// Reads counted in `cmdGet` that were hits.
     public var getHits: UInt64 = 0
-    /// Keys of `cmdGet` that were not found.
+    /// Reads counted in `cmdGet` that were misses.
     public var getMisses: UInt64 = 0
     /// Lookups that found an expired item.
     public var getExpired: UInt64 = 0
@@ -39,9 +39,9 @@ public struct ShardCounters: Equatable, Sendable {
     public var casMisses: UInt64 = 0
     /// Compare-and-swaps that found a different CAS.
     public var casBadval: UInt64 = 0
-    /// Keys of `cmdTouch` that were found.
+    /// Touches counted in `cmdTouch` that were hits.
     public var touchHits: UInt64 = 0
-    /// Keys of `cmdTouch` that were not found.
+    /// Touches counted in `cmdTouch` that were misses.
     public var touchMisses: UInt64 = 0
     /// Values rejected because they were too large.
     public var storeTooLarge: UInt64 = 0

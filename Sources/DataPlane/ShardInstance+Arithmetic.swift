@@ -9,12 +9,12 @@ enum DeltaOutcome {
     case notFound, notNumeric, otherCAS
 }
 
-/// A number that is to be written back.
+/// The result of an increment or decrement, ready to be stored.
 struct NumberWrite {
     var number: UInt64
     /// The size of the value to write; a number that loses digits is padded to its old width.
     var width: Int
-    /// True if the item has been read since it was stored and keeps that status after the write.
+    /// True if the updated item should still be marked as fetched.
     var staysFetched = false
     var attributes: ItemAttributes
 }
@@ -123,7 +123,8 @@ extension ShardInstance {
         attributes.version = mint()
         attributes.clientCAS = 0
         let digits = StoredNumber.digits(of: sum)
-        // A number that outgrows its value becomes a new item, without stale or won state.
+        // If the result is longer than the old value, it counts as a new item, so clear its state
+        // flags.
         let stays = digits <= width
         if !stays { attributes.state = [] }
         return .sum(
@@ -133,8 +134,9 @@ extension ShardInstance {
                 attributes: attributes))
     }
 
-    /// Returns true if memcached would split the item into chunks, in which case it reports the
-    /// value as non-numeric without reading it.
+    /// Returns true if memcached would split the item into chunks.
+    ///
+    /// memcached reports the value of such an item as non-numeric without reading it.
     private static func isChunked(_ keyCount: Int, _ width: Int, _ attributes: ItemAttributes)
         -> Bool
     {
@@ -142,7 +144,7 @@ extension ShardInstance {
         width + keyCount + 59 + (attributes.flags == 0 ? 0 : 4) > 512 << 10
     }
 
-    /// The scratch buffer is freed after writing a longer value, because such values are rare.
+    /// The largest scratch buffer that is kept for reuse, because longer values are rare.
     private static let keptScratchBytes = 4 << 10
 
     /// Stores a number, or returns false and keeps the old value if there is no memory.

@@ -60,7 +60,7 @@ extension ShardInstance {
         return CommandResult(.hit, valueCount: found.value.count)
     }
 
-    /// Looks up an item the way classic commands do, treating a stub as a miss.
+    /// Looks up an item, treating the empty placeholder (stub) of a key being filled as a miss.
     @inline(__always)
     private mutating func find(
         forBinary key: RawSpan, _ hash: KeyHash, _ now: Moment

@@ -8,8 +8,9 @@ import Storage
 extension ShardInstance {
     // MARK: The owner
 
-    /// Returns the item that a holder asked for and registers the holder, or returns nil if the
-    /// holder may not keep a copy.
+    /// Returns the item that another node wants to copy, and registers that node as a holder.
+    ///
+    /// The result is nil if the node may not keep a copy.
     ///
     /// - Precondition: The caller may serve the key, and `now` was read after the request arrived.
     public mutating func answerFetch(
@@ -22,7 +23,8 @@ extension ShardInstance {
         else { return nil }
         let attributes = store.attributes(of: item)
         rounds.prune(hash, sessions, at: now)
-        // Stale, won and stub items are never copied: only the owner can handle their lease state.
+        // Never copy an item that is stale or being filled, because only the owner tracks fill
+        // leases.
         guard !attributes.state.isLeased else { return nil }
         let loan = rounds.lend(hash, at: now)
         guard loan != nil || rounds.keep(hash, by: holder, session: fetch.session) else {
@@ -68,7 +70,7 @@ extension ShardInstance {
             guard let attributes else { return false }
             return Expiry(exptime: command.exptime, at: now.clocks) < attributes.expiry
         case .metaGet:
-            // `N` changes something only if the item is missing.
+            // The `N` flag (create on miss) has an effect only if the item is missing.
             guard let attributes else { return command.meta.has("N") }
             if attributes.state.isLeased { return true }
             if command.meta.changesValue { return true }
@@ -175,8 +177,8 @@ extension ShardInstance {
         attributes.flags = item.flags
         if item.hasBinaryKey { attributes.state = .binaryKey }
         if let left = item.nanosecondsLeft {
-            // Count the time to live from when the fetch was sent. Allow for 1% clock drift over
-            // the copy's lifetime, which can be slightly longer than its age limit.
+            // Count the time to live from when the fetch was sent, and subtract 1% for clock drift.
+            // The drift is computed over at most the copy's lifetime: its age limit plus 10%.
             let margin = min(left, RemoteCopies.ageNanoseconds * 11 / 10) / 100
             let (end, isBeyond) = asked.nanoseconds.addingReportingOverflow(left - margin)
             attributes.expiry = Expiry(notAfter: Instant(nanoseconds: isBeyond ? .max : end))
@@ -199,13 +201,13 @@ extension ShardInstance {
         }
     }
 
-    /// Returns the attributes to store a copy with, or nil if a later epoch's flush has invalidated
-    /// it.
+    /// Returns the attributes to store a copy with, or nil if a flush in a later epoch has
+    /// invalidated the copy.
     ///
-    /// Within an epoch, owner and holder use independent counters, so their versions are not
-    /// comparable. If a local flush would cover the copy, it gets the highest version of its epoch,
-    /// which no local flush in that epoch reaches. This is safe because the owner applies its own
-    /// flushes and recalls copies before it acknowledges a flush.
+    /// Within an epoch, the owner's versions cannot be compared with this node's, so a local flush
+    /// might wrongly invalidate the copy. In that case the copy gets the highest version of its
+    /// epoch, which local flushes in that epoch never reach. This is safe because the owner
+    /// invalidates all copies before it acknowledges a flush.
     private mutating func attributes(
         ofCopy item: CoherenceMessage.Item, _ key: RawSpan
     ) -> ItemAttributes? {
@@ -255,7 +257,7 @@ extension ShardInstance {
         return false
     }
 
-    /// Returns true if storage still has the copy of a key, for a meta get.
+    /// Returns true if a key's copy is still in storage, and otherwise stops tracking the copy.
     public mutating func hasCopyItem(_ key: RawSpan, _ hash: KeyHash, at now: Instant) -> Bool {
         if store.find(key, hash: hash, at: now, notBefore: .lowest) != nil { return true }
         remoteCopies.forget(hash)
@@ -267,7 +269,7 @@ extension ShardInstance {
         if let copy = remoteCopies.forget(hash) { drop(copy, at: now) }
     }
 
-    /// Removes the copies whose sessions have ended.
+    /// Removes the copies whose read lease sessions have ended.
     public mutating func sweepCopies(at now: Instant, isOver: (Int32, UInt64) -> Bool) {
         for copy in remoteCopies.sweep(at: now, isOver) { drop(copy, at: now) }
     }
@@ -318,7 +320,7 @@ extension Command {
         }
     }
 
-    /// True if the command may be sent to a holder instead of the owner.
+    /// True if the command may be sent to a node with a copy instead of to the key's owner.
     public var isCopyRead: Bool { !mayChangeItem && isAnsweredByCopy }
 
     /// True if an existing copy can answer the command.

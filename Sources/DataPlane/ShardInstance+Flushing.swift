@@ -1,30 +1,31 @@
 // Prefix flushes, both on a standalone node and in a cluster, where the Raft log orders them.
 //
 // When a shard learns of a flush, it issues a new version and invalidates the matching items with
-// lower versions. Versions from other nodes are not comparable with that bound, so data from
+// lower versions. Versions from other nodes cannot be compared with that version, so data from
 // another node carries the number of the newest flush that its sender knew of. No stored version is
 // ever above the shard's own counter.
 import Coherence
 public import Primitives
 import Storage
 
-/// Tracks which of the cluster's prefix flushes a shard has applied and swept.
+/// Tracks which prefix flushes a shard has applied, and which have had their items removed.
 struct LearntFlushes {
     /// The maximum number of pending sweeps tracked; beyond this, the last two are merged.
     private static let limit = 64
 
     /// The number of the newest flush that the shard knows of.
     private(set) var newest: UInt64 = 0
-    /// The newest flush that some other nodes may not know of yet.
+    /// The number of the newest flush that other nodes may not know of yet.
     ///
-    /// The cluster still listed this flush when the shard learned of it.
+    /// This is the newest flush that was still in the cluster's list when the shard learned of it.
     private(set) var latest: UInt64 = 0
     /// See ``ClusterFlushes/gaps``.
     var gaps: UInt64 = 0
-    /// All flushes up to this number have been swept.
+    /// The flush number up to which all flushed items have been removed.
     private var swept: UInt64 = 0
-    /// The pending sweeps, each of which completes the flushes up to `number` once it has removed
-    /// the flushed items below `minVersion`.
+    /// The flushes whose items are still being removed.
+    ///
+    /// Once all flushed items below `minVersion` are gone, the flushes up to `number` are complete.
     private var unswept: [(minVersion: Version, number: UInt64)] = []
 
     /// Starts with the flushes up to `known`, which the previous process had applied.
@@ -36,10 +37,10 @@ struct LearntFlushes {
         unswept.append((minVersion, newest))
     }
 
-    /// Returns the highest flush number for which this and all earlier flushes have been swept.
+    /// Returns the flush number up to which all flushed items have been removed.
     ///
-    /// The store has removed all flushed items below `minVersion`; nil means that nothing is left
-    /// to sweep.
+    /// `minVersion` is the version below which the store has removed all flushed items, or nil if
+    /// no flushed items remain.
     mutating func sweptNumber(below minVersion: Version?) -> UInt64 {
         guard let minVersion else {
             unswept.removeAll(keepingCapacity: true)
@@ -77,17 +78,19 @@ extension ShardInstance {
             news.newest >= flushes.newest
         else { return false }
         let isNew = isBehind || news.newest > flushes.newest
-        // Every stored item is below this bound, and every future item will be above it.
+        // All stored items have lower versions than this, and all future items will have higher
+        // ones.
         let bound = isNew ? mint() : .lowest
         if isBehind {
             flushes.gaps = news.gaps
             store.flush([], below: bound)
         }
-        // An incoming hand-off may still need the flushes that the cluster has forgotten.
+        // During an incoming hand-off, also keep the flushes that the cluster no longer lists,
+        // because incoming items may have to be checked against them.
         store.remember(
             news.flushes, after: flushes.newest, below: bound, keepsOthers: sink != nil)
         guard isNew else { return false }
-        // The next process resumes from this number, so set it only after recording the flushes.
+        // A restarted node resumes from this number, so set it only after recording the flushes.
         store.lastingFlush = news.newest
         flushes.add(news, below: bound)
         guard rounds.isActive, store.hasUnsweptFlushes else { return false }
@@ -99,26 +102,24 @@ extension ShardInstance {
         mutating get { flushes.newest }
     }
 
-    /// The number of the newest prefix flush whose items, and those of all earlier flushes, are
-    /// removed.
+    /// The prefix flush number up to which all flushed items have been removed.
     public var sweptFlush: UInt64 {
         mutating get {
             flushes.sweptNumber(below: store.hasUnsweptFlushes ? store.sweptVersion : nil)
         }
     }
 
-    /// Adjusts the version of an item from another node to this shard's flushes; nil if it is
-    /// invalid.
+    /// Gives an item from another node a new local version if necessary.
     ///
-    /// Without this, an item could fall below the bound of a flush that is older than the item, or
-    /// be above the versions that this shard issues. Clients still see the item's original CAS.
+    /// With its original version, the item could be invalidated by a flush that preceded it, or
+    /// could escape a future flush. Clients still see the item's original CAS.
     ///
     /// - Parameters:
     ///   - attributes: The item's attributes on the source.
     ///   - key: The item's key.
     ///   - hash: The key's hash.
     ///   - sink: The hand-off that delivers the item.
-    /// - Returns: The attributes to store the item with.
+    /// - Returns: The attributes to store the item with, or nil if the item is invalid.
     mutating func adjusted(
         _ attributes: ItemAttributes, _ key: RawSpan, _ hash: KeyHash, _ sink: HandOffSink
     ) -> ItemAttributes? {

@@ -28,7 +28,8 @@ extension ShardInstance {
         isHandingOff = true
     }
 
-    /// Records that no event loop serves the arcs any more, so the remaining changes are final.
+    /// Records that all event loops have stopped serving a hand-off's arcs, so their keys can no
+    /// longer change.
     public mutating func finishHandOff(_ id: UInt64) {
         guard let place = place(of: id) else { return }
         let arcs = handOffs[place].arcs
@@ -69,8 +70,8 @@ extension ShardInstance {
         into writer: inout ByteWriter
     ) -> HandOffSource.Step {
         guard let place = place(of: id) else { return .idle }
-        // If the target does not support flushes, it must keep none of its old items, because they
-        // may have been flushed while it was away.
+        // If the target does not support prefix flushes, report the changed keys as unknown. The
+        // target then discards all its old items, which may have been flushed while it was away.
         let changes = tellsFlushes || flushes.newest == 0 ? changes : ChangeMemory()
         return handOffs[place].compose(
             &store, &fills, changes, isShort: isShort,
@@ -109,7 +110,7 @@ extension ShardInstance {
             return command.mayChangeItem ? noteChange(key, hash) : ()
         }
         if command.meta.has("T") || command.meta.has("E") { return noteChange(key, hash) }
-        // Any other meta get may have won the right to fill or refresh the item.
+        // Other meta gets change the item only if they acquire its fill lease.
         guard let item = store.find(key, hash: hash, at: now.instant, notBefore: now.notBefore),
             item.attributes.state.isLeased
         else { return }
@@ -198,7 +199,9 @@ extension ShardInstance {
         if !isDelivered { clean(ended.arcs) }
     }
 
-    /// Returns true while a key is being handed off to this node, when no copy of it may be stored.
+    /// Returns true while a key is being handed off to this node.
+    ///
+    /// No copy of the key may be stored during that time.
     mutating func isBeingReceived(_ key: RawSpan, _ hash: KeyHash) -> Bool {
         sink?.arcs.contains(key, hash) ?? false
     }
@@ -265,7 +268,8 @@ extension ShardInstance {
 
     /// Schedules an incremental purge of the items in arcs that this node does not own.
     private mutating func clean(_ arcs: ArcSet) {
-        // If the node regains the arcs without a hand-off, new items will be above this bound.
+        // Purge only old versions, so that new items survive if the node regains the arcs without a
+        // hand-off.
         cleanings.append(Purge(arcs, below: Version(epoch: epoch + 1, counter: 0)))
     }
 
@@ -278,10 +282,11 @@ extension ShardInstance {
 
     /// Runs one step of a pending purge, and returns false if there is nothing to do.
     public mutating func stepPurge(at now: Instant) -> Bool {
-        // Wait until the previous process's items are recovered, so that the purge can keep them.
+        // Wait until the items from before the restart are loaded, because the purge may keep some.
         if store.isReopening { return false }
-        // Kept items get the version at which this node lost their arc. Wait until the shard issues
-        // higher versions, so that a later flush invalidates these items too.
+        // Items that survive the purge get the version at which this node lost their arc. Wait
+        // until the shard issues higher versions, so that a later flush invalidates these items
+        // too.
         if let purge = sink?.purge, !purge.isDone, purge.keptEpoch <= epoch {
             sink?.purge?.step(&store, at: now)
             if let done = sink?.purge, done.isDone { keptItems &+= UInt64(done.keptCount) }

@@ -37,7 +37,8 @@ extension ShardInstance {
 
     /// Returns the item to delete, or counts a miss and returns nil.
     ///
-    /// A stub is removed even if the command treats it as a miss.
+    /// The placeholder (stub) of a key being filled is removed even if the command treats it as a
+    /// miss.
     mutating func findToDelete(
         _ command: Command, _ key: RawSpan, _ hash: KeyHash, _ now: Moment
     ) -> Item? {
@@ -63,7 +64,7 @@ extension ShardInstance {
 
     /// Marks the item stale (`I`), so that the next `mg` wins the right to refresh it.
     ///
-    /// The CAS changes, which cancels any earlier win.
+    /// The CAS changes, so a refresh that is already in progress is rejected.
     private mutating func invalidate(
         _ item: Item, _ old: ItemAttributes, _ command: Command, _ key: RawSpan, _ hash: KeyHash,
         _ now: Moment

@@ -4,9 +4,9 @@ import MemcacheProtocol
 public import Primitives
 import Storage
 
-/// The item that an `mg` returns: an existing item, or the stub it is about to create.
+/// The item that an `mg` returns, which is either an existing item or a new empty placeholder.
 private struct MetaGetSubject {
-    /// The stored item, or nil for a stub that is not stored yet.
+    /// The stored item, or nil if the key is missing and a placeholder is about to be created.
     var item: Item?
     var attributes: ItemAttributes
     var valueCount = 0
@@ -18,7 +18,7 @@ private struct MetaGetSubject {
     var mayBegin = true
     /// True if `T` set a time to live.
     var touched = false
-    /// True if another client has won and the requested value is still empty.
+    /// True if the client asked for the value, but it is empty and another client is filling it.
     var isAwaited = false
 
     var result: CommandResult {
@@ -48,7 +48,7 @@ extension ShardInstance {
         counters.getHits &+= 1
         let count = found.value.count
         let copies = count < ReplyBuffer.spliceBytes
-        // Space for `VA `, a number, two line endings, and slack for a whole-word write.
+        // Reserve space for `VA `, a number, two line endings, and padding for an 8-byte write.
         reply.bytes.reserve(3 + 20 + 2 + 2 + 8 &+ (copies ? count : 0))
         reply.bytes.appendReserved(word: ReplyWord.metaValue, length: 3)
         reply.bytes.appendReserved(decimal: UInt64(count))
@@ -94,7 +94,8 @@ extension ShardInstance {
         return subject.result
     }
 
-    /// Creates a stub on a miss (`N`) and makes this client the winner.
+    /// Handles a miss of `mg N` by storing an empty placeholder and granting this client the fill
+    /// lease.
     private mutating func vivify(
         _ command: Command, _ line: RawSpan, _ key: RawSpan, _ hash: KeyHash, _ now: Moment,
         _ reply: inout ReplyBuffer
@@ -107,7 +108,8 @@ extension ShardInstance {
         if !subject.mayBegin { subject.attributes.state.insert(.won) }
         let start = reply.bytes.count
         compose(&subject, command, line, key, now, &reply)
-        // Too many fills are in flight. Store no stub, so that the client can win when it retries.
+        // Too many fills are in flight. Store no placeholder, so that a retry can still get the
+        // lease.
         guard subject.mayBegin else {
             countHit(subject)
             return subject.result
@@ -120,7 +122,7 @@ extension ShardInstance {
                 if !command.meta.has("u") { store.noteRead(stub, at: now.instant) }
                 noteWin(subject.attributes, command, hash, now)
             } catch {
-                // Without a stub there is nowhere to record the fill lease, so none is granted.
+                // The placeholder could not be stored, so report a miss and grant no fill lease.
                 reply.bytes.truncate(to: start)
                 metaGetMiss(command, line, key, &reply)
                 return .miss
@@ -130,9 +132,9 @@ extension ShardInstance {
         return subject.result
     }
 
-    /// Clears an item's won state if its fill lease has ended and this client may win a new one.
+    /// Clears an item's `won` flag if its fill lease has ended and this client may get a new lease.
     ///
-    /// The item gets a new CAS, so a late fill from the previous winner is rejected.
+    /// The item gets a new CAS, so a late fill from the previous lease holder is rejected.
     private mutating func forgetWinner(
         _ subject: inout MetaGetSubject, _ command: Command, _ hash: KeyHash, _ now: Moment
     ) {

@@ -4,11 +4,10 @@ public import Primitives
 import Storage
 
 extension ShardInstance {
-    /// The minimum remaining time to live of a copy that is published, in nanoseconds.
+    /// The minimum remaining time to live, in nanoseconds, for publishing a copy in shared memory.
     ///
-    /// Shorter-lived copies are not worth publishing. The limit also excludes the short-lived
-    /// copies that an owner lends while it waits for an unresponsive holder. Only the node itself
-    /// may serve those.
+    /// Shorter-lived copies are not worth publishing. The limit also excludes the temporary copies
+    /// that an owner gives out during a slow invalidation, which only the node itself may serve.
     static let leastShownNanoseconds: Int64 = 1_000_000_000
 
     /// Publishes this shard's copy of a key in a region, unless it is already there.

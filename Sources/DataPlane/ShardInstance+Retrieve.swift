@@ -4,8 +4,10 @@ public import Primitives
 import Storage
 
 extension ShardInstance {
-    /// The bytes to reserve in addition to key and value: `VALUE `, flags, size and CAS with their
-    /// spaces, two line endings, and slack for a whole-word write.
+    /// The bytes to reserve for a hit, in addition to its key and value.
+    ///
+    /// They cover `VALUE `, the flags, size and CAS with their spaces, two line endings, and
+    /// padding for an 8-byte write.
     private static let retrievalOverhead = 6 + 11 + 11 + 21 + 2 + 2 + 8
 
     /// Answers one key of `get`, `gets`, `gat` or `gats` with a `VALUE` line and the value, or with
@@ -128,7 +130,7 @@ extension ShardInstance {
     ) -> CommandResult {
         var deleted = false
         if let item = find(key, hash, now) {
-            // A stub is removed too, but reported as a miss.
+            // The placeholder of a key being filled is removed too, but reported as a miss.
             deleted = !store.attributes(of: item).state.contains(.stub)
             if deleted { noteDeletion(of: item, key, by: "delete") }
             store.remove(item)

@@ -50,7 +50,7 @@ extension ShardInstance {
         return result
     }
 
-    /// Counts a storage command and notifies watchers.
+    /// Updates the statistics for a storage command and logs it for `watch` clients.
     mutating func finish(
         _ result: StoreResult, _ rule: StoreRule, _ key: RawSpan, _ now: Moment
     ) {
@@ -89,8 +89,7 @@ extension ShardInstance {
         }
     }
 
-    /// Removes the old value after its replacement was rejected, so that it is not served as
-    /// current.
+    /// Removes the old value after a write failed, so that readers do not get outdated data.
     ///
     /// As in memcached, this applies to `set` and to `ms` in any mode.
     mutating func dropStale(_ rule: StoreRule, _ key: RawSpan, _ hash: KeyHash, _ now: Moment) {
@@ -114,12 +113,13 @@ extension ShardInstance {
         }
     }
 
-    /// Checks the conditions of a storage command, and mints a version if the value will be stored.
+    /// Checks the conditions of a storage command, and assigns a new version if the value will be
+    /// stored.
     mutating func decide(
         _ rule: StoreRule, _ key: RawSpan, _ hash: KeyHash, _ now: Moment
     ) -> StoreDecision {
         if let token = rule.fence, !admits(token, key, hash, now) { return .refuse(.exists) }
-        // A plain set is unconditional, so it needs a lookup only if a client is watching.
+        // A plain set is unconditional, so look up the old item only if a `watch` client needs it.
         if rule.mode == .set && watching.isEmpty { return put(rule) }
         if let item = find(key, hash, now) {
             let old = store.attributes(of: item)
@@ -188,8 +188,8 @@ extension ShardInstance {
             counters.casBadval &+= 1
             return .refuse(.exists)
         }
-        // The writer's CAS is out of date. Its value is better than none, so store it, but mark it
-        // stale so that a client refreshes it.
+        // The writer's CAS is out of date, but an old value is better than none. Store the value
+        // and mark it stale, so that a client refreshes it.
         counters.casHits &+= 1
         var attributes = rule.attributes
         attributes.version = mint()

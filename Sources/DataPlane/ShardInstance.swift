@@ -21,11 +21,11 @@ public import Storage
 public struct ShardInstance: ~Copyable {
     /// The shard's command counters.
     ///
-    /// Every command writes them. They are the first field so that they are next to the caller's
-    /// lock, and both move between CPU caches in one transfer.
+    /// Every command writes them. They are the first field so that they share a cache line transfer
+    /// with the shard's lock, which precedes them in memory.
     public var counters = ShardCounters()
 
-    /// The shard's index in the node; ``Splice/shard`` carries it.
+    /// The shard's index in the node.
     public let index: Int
 
     /// The shard's storage.
@@ -34,7 +34,9 @@ public struct ShardInstance: ~Copyable {
     /// for maintenance and statistics.
     public var store: Store
 
-    /// The kinds of events that clients are watching; an empty mask adds no overhead.
+    /// The kinds of events that `watch` clients have subscribed to.
+    ///
+    /// An empty mask adds no overhead.
     public var watching: WatchMask = []
 
     /// The events recorded for watchers since the event loop last drained the log.
@@ -55,15 +57,17 @@ public struct ShardInstance: ~Copyable {
     /// Keys that were written with an expiry time in the past.
     var expiredWrites = ExpiredWrites()
 
-    /// True while the shard must record changed keys for a hand-off or for crash recovery.
+    /// True while the shard sends arcs to another node or reloads its items after a restart.
     ///
-    /// That is, while it sends arcs to another node or loads the previous process's items.
+    /// In both cases it must record which keys change.
     public internal(set) var isHandingOff = false
 
     /// The outgoing hand-offs.
     var handOffs: [HandOffSource] = []
 
-    /// The keys changed since this node took over the arcs of a node that may return.
+    /// The keys that have changed since this node took over from a lost node.
+    ///
+    /// If the lost node returns, it can keep its items for all other keys.
     public var changes = ChangeMemory()
 
     /// True if changed keys must be recorded.
@@ -71,7 +75,8 @@ public struct ShardInstance: ~Copyable {
         @inline(__always) mutating get { isHandingOff || changes.isActive }
     }
 
-    /// The number of items kept from earlier ownership when arcs returned to this node.
+    /// The number of old items that were still valid and were kept when this node regained their
+    /// arcs.
     public internal(set) var keptItems: UInt64 = 0
 
     /// The incoming hand-off, if any.
@@ -88,7 +93,7 @@ public struct ShardInstance: ~Copyable {
     /// True if writes with an outdated fencing token are rejected; only tests turn this off.
     public var checksFences = true
 
-    /// The ownership epoch of the versions that the shard issues.
+    /// The current ownership epoch, which forms the high bits of each new item version.
     public private(set) var epoch: UInt64
 
     /// The counter part of the last version issued.
@@ -113,8 +118,7 @@ public struct ShardInstance: ~Copyable {
         self.counter = counter
     }
 
-    /// True once the version counter is so high that the shard needs a new epoch
-    /// (``adopt(epoch:)``).
+    /// True once the version counter is nearly exhausted, so that ``adopt(epoch:)`` must be called.
     public var needsEpoch: Bool { counter >= Version.counterLimit }
 
     /// Issues versions in `epoch` from now on.
@@ -189,7 +193,7 @@ public struct ShardInstance: ~Copyable {
         store.minVersion = mint()
     }
 
-    /// Releases the pin of a spliced value that has been sent or discarded.
+    /// Unpins a value that was to be sent directly from storage, once it is sent or discarded.
     public mutating func unpin(_ token: PinToken) {
         store.unpin(token)
     }
@@ -197,7 +201,7 @@ public struct ShardInstance: ~Copyable {
 
 // Lookups and updates that several commands share.
 extension ShardInstance {
-    /// Returns the live item of `key`, which may be a stub.
+    /// Returns the live item for `key`, which may be an empty placeholder (stub).
     @inline(__always)
     mutating func find(_ key: RawSpan, _ hash: KeyHash, _ now: Moment) -> Item? {
         let item = store.find(key, hash: hash, at: now.instant, notBefore: now.notBefore)
@@ -245,7 +249,8 @@ extension ShardInstance {
         events.record(.deleted(command: command), key: key, size: store.valueCount(of: item))
     }
 
-    /// Counts a miss by its reason and notifies watchers of the lookup.
+    /// Reports a lookup to `watch` clients and, on a miss, counts whether the item had expired or
+    /// been flushed.
     @inline(never)
     mutating func noteFetch(
         of item: Item?, _ key: RawSpan, _ hash: KeyHash, _ now: Moment

@@ -3,7 +3,7 @@ import MemcacheProtocol
 import Primitives
 import Storage
 
-/// A storage command, classic or meta: when to store, and with which attributes.
+/// The conditions and item attributes of a classic or meta storage command.
 struct StoreRule {
     /// The condition for storing, and whether the value replaces or extends the existing one.
     enum Mode {
@@ -13,15 +13,18 @@ struct StoreRule {
     var mode: Mode
     /// The CAS that the item must have; append and prepend ignore a value of 0.
     var compareCAS: UInt64 = 0
-    /// `ms C I`: the value is also stored if the CAS is older, but the item is marked stale.
+    /// True if a write with an older CAS is still stored, but marked stale (`ms` with `C` and `I`).
     var acceptsOlderCAS = false
-    /// `ms MA N`: append and prepend create the item if it is missing.
+    /// True if append and prepend create a missing item (`ms` with `N`).
     var creates = false
     /// `ms G`: the writer's fencing token; the write is rejected if the key has seen a higher one.
     var fence: UInt64?
-    /// True if the command treats stubs as items, which classic commands do not.
+    /// True if the placeholder of a key being filled counts as an existing item, as it does for
+    /// meta commands.
     var isMeta = false
-    /// Flags, expiry, CAS and state of the new value; the version is minted when it is stored.
+    /// The flags, expiry, CAS and state of the new item.
+    ///
+    /// Its version is assigned when it is stored.
     var attributes = ItemAttributes(version: Version(value: 0))
 
     /// Creates the rule for a classic command.
@@ -39,7 +42,9 @@ struct StoreRule {
         attributes.expiry = Expiry(exptime: command.exptime, at: now)
     }
 
-    /// Creates the rule for `ms`, whose mode the parser restricts to `E A P R S` or none.
+    /// Creates the rule for an `ms` command.
+    ///
+    /// The parser guarantees that the mode is `E`, `A`, `P`, `R`, `S` or absent.
     init(meta command: Command, at now: ClockReading) {
         let meta = command.meta
         switch meta.mode {
@@ -156,6 +161,6 @@ extension ItemState {
     /// base64.
     static let binaryKey = ItemState(rawValue: 8)
 
-    /// True if the item is stale, won or a stub, in which case only its owner may serve it.
+    /// True if the item is stale or being filled, in which case only its owner may serve it.
     var isLeased: Bool { !isDisjoint(with: [.stale, .won, .stub]) }
 }

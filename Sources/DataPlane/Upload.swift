@@ -69,8 +69,8 @@ extension ShardInstance {
         Self.answer(result, command, line, key, &reply)
     }
 
-    /// Cancels an upload because its connection closed or its data block was not properly
-    /// terminated.
+    /// Frees a partly received value after its connection closed or its data block ended
+    /// incorrectly.
     public mutating func abandonUpload(_ upload: consuming Upload) {
         store.abort(upload.reservation)
     }
@@ -117,8 +117,8 @@ extension ShardInstance {
             let count = reservation.destination.count
             return StoreResult(outcome: .stored, cas: attributes.cas, valueCount: count)
         }
-        // A write with an older CAS inherits the old item's expiry, so the reservation may lack an
-        // expiry field or have an unneeded one. This is rare enough to just copy the value.
+        // A write with an older CAS inherits the old item's expiry, so the reserved item may have
+        // the wrong layout (with or without an expiry field). This is rare, so just copy the value.
         let value = UnsafeRawBufferPointer(reservation.destination)
         let result = put(value.bytes, attributes, rule, key, hash, now)
         store.abort(reservation)

@@ -5,7 +5,7 @@ public import Placement
 import Primitives
 import Storage
 
-/// The items that a node may keep when arcs return to it.
+/// The old items that are still valid when a node regains arcs that it owned before.
 public struct KeptItems: Sendable {
     fileprivate let groups: [WarmReturn.Group]
     fileprivate let changed: KeyFilter
@@ -50,10 +50,14 @@ public struct WarmReturn: Sendable {
     private var changed: KeyFilter?
     /// The source's shards that have reported their changes.
     private var reportedStreams: Set<Int> = []
-    /// True if no items can be kept, for example because a shard does not know its changes.
+    /// True if no items can be kept, for example because a source shard does not know which keys
+    /// changed.
     private var keepsNothing: Bool
 
-    /// Creates the initial state; if `returning` is empty, no shard is asked for its changes.
+    /// Creates the state for a hand-off.
+    ///
+    /// If `returning` is empty, there are no old items to keep, so the source is not asked for
+    /// changed keys.
     public init(_ returning: [ReturningArcs], on kind: RingSettings.Kind) {
         groups = returning.map {
             Group(arcs: ArcSet($0.arcs, on: kind), minVersion: $0.minVersion, bound: $0.bound)

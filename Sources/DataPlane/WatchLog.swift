@@ -24,7 +24,7 @@ public struct WatchMask: OptionSet, Sendable {
 
 /// An event on one key.
 public struct WatchEvent: Sendable {
-    /// The kind of an event, with memcached's word for the outcome.
+    /// The kind of an event, with its status as memcached names it.
     public enum Kind: Sendable {
         /// A lookup, with a status such as `found` or `not_found`.
         case fetched(status: StaticString)

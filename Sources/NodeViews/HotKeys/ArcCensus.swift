@@ -1,9 +1,9 @@
-// Measures the load on a node's arcs over several sub-windows, to report it to the leader.
+// Averages the load on a node's arcs over two seconds, for reporting to the leader.
 package import ControlPlane
 internal import HotKeys
 internal import Placement
 
-/// Accumulates sub-windows until a load report is complete.
+/// Accumulates quarter-second load measurements until there are enough for a report.
 package struct ArcCensus: Sendable {
     /// A node's load in operations per second.
     package struct Count: Equatable, Sendable {
@@ -12,14 +12,15 @@ package struct ArcCensus: Sendable {
         package var arcs: [HeatReport.Arc]
     }
 
-    /// The number of sub-windows per report: two seconds, enough for a few thousand samples.
+    /// The number of quarter-second measurements per report, enough to collect a few thousand
+    /// samples.
     private static let windows = 8
 
     private var sums: [ArcMark: (operations: Double, largest: Double)] = [:]
     private var total = 0.0
     private var count = 0
 
-    /// Adds a sub-window, and returns the report if it is now complete.
+    /// Adds one quarter-second measurement, and returns the report if it is now complete.
     mutating func add(_ loads: [ArcLoad<ArcMark>], _ own: [ArcHeat.Report]) -> Count? {
         for report in own {
             total += report.counts.total.operations * report.perSecond

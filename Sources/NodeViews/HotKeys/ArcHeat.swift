@@ -15,8 +15,8 @@ package struct ArcHeat: Sendable {
         package var reason: String
     }
 
-    /// A report from an event loop, with the total duration of that loop's reports in this
-    /// sub-window.
+    /// A report from an event loop, with the total time covered by all of that loop's reports in
+    /// the same merge.
     package struct Report: Sendable {
         var counts: LoopReport
         var nanoseconds: Int64
@@ -38,7 +38,7 @@ package struct ArcHeat: Sendable {
 
     private var policy = ArcPolicy<ArcMark>()
     private var census = ArcCensus()
-    /// The node's load to report to the leader, or nil if the last step completed no report.
+    /// The load report for the leader, or nil if the last call to `step` did not complete one.
     private(set) var counted: ArcCensus.Count?
 
     /// Evaluates one sub-window.
@@ -67,7 +67,8 @@ package struct ArcHeat: Sendable {
         let holders = Rendezvous.holders(
             of: decision.mark.hash, count: decision.copies - 1, in: table.topology, owner: index)
         let members = table.topology.members
-        // Near nodes come last, because the number of replicas is limited.
+        // List near nodes (weight 0) last, so that they are dropped first if there are too many
+        // replicas.
         let ordered =
             holders.filter { members[$0].weight > 0 } + holders.filter { members[$0].weight == 0 }
         let replicas = decision.copies > 1 ? ordered.prefix(Override.replicaLimit).sorted() : []
@@ -130,7 +131,7 @@ package struct ArcHeat: Sendable {
         return counts.keys.sorted().compactMap { arc in
             let count = counts[arc] ?? Counts()
             let mark = table.arc(arc).mark
-            // Skip an arc that another override has split off, because it inherits its parent's
+            // Skip an arc that was split off a replicated arc, because it inherits that arc's
             // replicas.
             let isPart =
                 !table.replicas(ofArc: arc).isEmpty

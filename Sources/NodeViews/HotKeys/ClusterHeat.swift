@@ -9,24 +9,27 @@ internal import Primitives
 package struct ClusterHeat: Sendable {
     /// The maximum number of reports waiting to be merged.
     private static let reportLimit = 4_096
-    /// An upper bound on the requests or bytes that any node can serve in a sub-window.
+    /// An upper bound on the requests or bytes that any node can serve in a quarter of a second.
     private static let countLimit = 1e12
-    /// The number of sub-windows between repeated announcements, with and without hot keys.
+    /// The intervals for repeating the hot key announcement, in quarter seconds.
     ///
-    /// Repeats reach nodes that missed an announcement. An empty list is repeated too, because
-    /// other nodes may still remember hot keys announced by this node's previous process.
+    /// Repeats reach nodes that missed an announcement. `idleSubWindows` applies when there are no
+    /// hot keys. The empty list is repeated because other nodes may still remember keys that this
+    /// node announced before a restart.
     private static let (repeatSubWindows, idleSubWindows) = (4, 40)
 
-    /// The requests that any node served for this node's keys.
+    /// The recent cluster-wide traffic for the keys that this node owns.
     private var window = HotKeyWindow()
     private(set) var reports: [(node: NodeID, heat: CoherenceMessage.Heat)] = []
-    /// The nodes that have sent reports, in order of arrival; `window` treats each as one event
-    /// loop.
+    /// The nodes that have sent reports, in order of arrival.
+    ///
+    /// `window` counts traffic by event loop, so each node is added to it as an extra loop.
     private var nodes: [NodeID] = []
     private var lastAnnounced: [CoherenceMessage.HotKey] = []
-    /// Sub-windows since the last announcement; starts high so that the first one is sent at once.
+    /// The quarter seconds since the last announcement, initially high so that the first
+    /// announcement is sent at once.
     private var subWindowsSinceAnnouncement = Self.idleSubWindows
-    /// The reads of announced keys that other nodes served in each recent sub-window.
+    /// The reads that other nodes served for this node's hot keys, for each recent quarter second.
     private var answered: [[(hash: UInt64, node: NodeID, reads: Double)]] = []
     /// True if the last report sent to other nodes was empty.
     private var wasIdle = true
@@ -49,10 +52,11 @@ package struct ClusterHeat: Sendable {
         reports.append((node, heat))
     }
 
-    /// Merges one sub-window across all nodes and returns the traffic of this node's keys.
+    /// Merges the last quarter second of reports from all nodes, and returns the traffic of this
+    /// node's keys.
     ///
-    /// `latest` covers the sub-window and drives decisions; `window` covers the whole window and is
-    /// used for display.
+    /// `latest` covers only that quarter second and is used for decisions. `window` covers the
+    /// whole sliding window and is used for display.
     mutating func merge(
         _ own: [(loop: Int, report: LoopReport)], loops: Int, _ table: RoutingTable,
         at now: Instant
@@ -125,7 +129,7 @@ package struct ClusterHeat: Sendable {
     ) -> [(receiver: NodeID, bytes: [UInt8])] {
         let isIdle = latest.total.operations == 0
         defer { wasIdle = isIdle }
-        // Send one empty report on becoming idle, so that the previous report stops counting.
+        // Send one empty report on becoming idle, so that owners stop using the previous report.
         if isIdle && wasIdle { return [] }
         let seconds = Double(HotKeyDetector.subWindowNanoseconds) / 1e9
         var keys: [[CoherenceMessage.Heat.Key]] = table.topology.members.map { _ in [] }

@@ -17,11 +17,11 @@ package final class HotKeyAggregator: Sendable {
         package var policy = PromotionPolicy()
         package var history = HotKeyHistory()
         package var decisions = DecisionLog()
-        /// The number of decisions of each kind.
+        /// The number of hot key decisions made so far, by action.
         package var decisionCounts: [PromotionPolicy.Decision.Action: UInt64] = [:]
         /// The traffic that this node served in the last window.
         package var latest = HotKeyWindow.Summary()
-        /// The last window as displayed to operators.
+        /// The recent traffic as displayed to operators.
         ///
         /// In a cluster it lists the keys that this node owns, with their cluster-wide traffic. All
         /// other fields are the same as in ``latest``.
@@ -34,7 +34,7 @@ package final class HotKeyAggregator: Sendable {
         package var epoch: UInt64 = 0
     }
 
-    /// The results of merging a sub-window.
+    /// The decisions and outgoing messages produced by one merge of the traffic reports.
     package struct Outcome {
         package var decisions: [PromotionPolicy.Decision] = []
         /// Load reports to send to the owners of the keys that this node served.
@@ -60,7 +60,7 @@ package final class HotKeyAggregator: Sendable {
     private let reports = Mutex<[(loop: Int, report: LoopReport)]>([])
     private let state: Mutex<State>
     private let questions = Mutex(Questions())
-    /// Signals the merging thread while queries are waiting.
+    /// Wakes the merging thread when a query or a reply is queued.
     package let wakeup: Wakeup
 
     /// The maximum number of unmerged reports, beyond which the oldest are dropped.
@@ -145,7 +145,7 @@ package final class HotKeyAggregator: Sendable {
         return state.withLock { state in
             for (loop, report) in waiting { state.window.add(report, loop: loop) }
             var (latest, window) = state.window.close(at: now)
-            // Reads from shared memory are reported as an extra pseudo-loop; do not list it.
+            // Shared memory reads are reported as an extra event loop, so remove that entry.
             latest.loops = Array(latest.loops.prefix(loops))
             window.loops = Array(window.loops.prefix(loops))
             state.latest = window
@@ -161,7 +161,8 @@ package final class HotKeyAggregator: Sendable {
                 }
                 state.policy.pins = pins.filter { table.owns($0.key) }.sorted { $0.hash < $1.hash }
                 evaluate(waiting, loops: loops, table, at: now, &state, &outcome)
-                // Send reports in observe mode too: owners need all counts even if they only log.
+                // Send reports in observe mode too, because owners need all counts to log their
+                // decisions.
                 outcome.reports = state.cluster.reports(
                     of: latest, waiting.map(\.report), table, own: own)
                 if mode == .on {
@@ -202,9 +203,10 @@ package final class HotKeyAggregator: Sendable {
         outcome.heat = state.arcs.counted
     }
 
-    /// Pairs each report with the total time that its event loop reported in this sub-window.
+    /// Pairs each report with the total time covered by all reports from the same event loop.
     ///
-    /// Otherwise a loop that reported twice would appear twice as busy.
+    /// Rates are computed over that total, so that a loop that reported twice does not appear twice
+    /// as busy.
     package static func joined(
         _ waiting: [(loop: Int, report: LoopReport)]
     ) -> [ArcHeat.Report] {

@@ -17,7 +17,7 @@ package struct HotKeyQuestion: Equatable, Sendable {
     package var filter = ""
     /// Prefix patterns ending in `*`; the keys that match a pattern are summed into one row.
     package var groups: [String] = []
-    /// Seconds to look back; 0 for the last window.
+    /// The seconds of history to report, or 0 for the latest measurement window.
     package var historySeconds = 0
 
     /// True if the query filters or groups by name, so every key's name must be formatted first.
@@ -65,8 +65,7 @@ package struct HotKeyQuestion: Equatable, Sendable {
         return (question, "")
     }
 
-    /// Re-encodes percent-encoded text the way listed key names are encoded, so that they can be
-    /// compared.
+    /// Normalizes percent-encoded text so that it can be compared with displayed key names.
     ///
     /// Text with an incomplete escape stays unchanged, because a user of `kiln top` may still be
     /// typing it.

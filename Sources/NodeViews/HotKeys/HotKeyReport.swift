@@ -93,8 +93,8 @@ extension CoherenceMessage.Account.Key {
 extension CoherenceMessage.Account {
     /// The maximum encoded size of the keys in one reply.
     ///
-    /// This fits about 110 keys of maximum length, or three times as many typical keys. A node run
-    /// with `-I 1k` rejects frames above 65 KiB.
+    /// It is chosen so that the reply stays below 65 KiB, the frame limit of a node run with `-I
+    /// 1k`. It fits about 110 keys of maximum length, or three times as many typical keys.
     private static let keyBytesLimit = 44 << 10
 
     /// Truncates the lists of keys and prefixes so that the message stays within the size limit.
@@ -119,7 +119,7 @@ package struct HotKeyReport: Sendable {
     /// The number of recent decisions included in a reply.
     package static let shownDecisions = 20
 
-    /// The state of one node.
+    /// A queried node and the load that it reported.
     package struct Node: Sendable {
         /// The node's ID, or nil on a standalone node.
         package var id: NodeID?
@@ -140,7 +140,7 @@ package struct HotKeyReport: Sendable {
     /// The nodes that did not reply in time.
     package var silent: [NodeID] { nodes.compactMap { $0.load == nil ? $0.id : nil } }
 
-    /// Combines the nodes' replies; a nil account means that the node did not reply.
+    /// Combines the replies of all queried nodes, where nil means that a node did not reply.
     package init(
         _ accounts: [(node: NodeID?, account: CoherenceMessage.Account?)],
         _ question: HotKeyQuestion, name: ([UInt8]) -> String
@@ -153,7 +153,8 @@ package struct HotKeyReport: Sendable {
             events += account.decisions
             for key in account.keys {
                 let hash = KeyHash(of: key.key.span.bytes).value
-                // Two nodes may report a key while it moves. Prefer the one with more reads.
+                // During a hand-off two nodes may report the same key, so use the report with more
+                // reads.
                 if let other = known[hash], other.key.reads >= key.reads { continue }
                 known[hash] = (node, key)
             }

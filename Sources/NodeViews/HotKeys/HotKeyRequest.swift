@@ -18,9 +18,9 @@ package enum HotKeyQuery: Sendable {
 package enum HotKeySubject: Equatable, Sendable {
     /// The list of hot keys.
     case list(HotKeyQuestion)
-    /// The owner's view of one key that another node owns.
+    /// A report on a single key, requested from the node that owns it.
     case key([UInt8], owner: NodeID)
-    /// Usage under a prefix.
+    /// The storage and traffic of the keys with this prefix.
     case usage([UInt8])
 
     /// Returns the query in the form that is sent to other nodes.

@@ -8,9 +8,10 @@ public struct HotKeyRule: Equatable, Sendable {
     public enum Policy: String, CaseIterable, Sendable {
         /// Never copy the keys, however hot they are.
         case never
-        /// Copy a key once its request rate is high enough, however small its share of the traffic.
+        /// Copy a key once its request rate is high enough, even if it is a small share of all
+        /// traffic.
         case always
-        /// Copy a key based on its heat, as if there were no rule.
+        /// Copy a key if it is hot by the usual criteria, as if there were no rule.
         case auto
     }
 

@@ -13,7 +13,8 @@ package struct ScatterGather {
     private struct Gathering {
         let number: UInt64
         let request: HotKeyRequest
-        /// The nodes asked and their replies, in routing table order but with this node first.
+        /// The queried nodes and their replies, with this node first and the others in routing
+        /// table order.
         var accounts: [(node: NodeID?, account: CoherenceMessage.Account?)]
         let deadline: Int64
     }

@@ -5,8 +5,8 @@ package import Storage
 
 /// The result of one partial scan of a shard.
 package struct ShardScan: Sendable {
-    /// The maximum items and buckets per scan, which holds the shard's lock for about 50
-    /// microseconds.
+    /// The maximum number of items and buckets per scan, chosen so that a scan holds the shard's
+    /// lock for about 50 microseconds.
     package static let (itemLimit, bucketLimit) = (256, 4_096)
 
     /// The keys found, with the sizes of their items.

@@ -10,7 +10,7 @@ internal import Synchronization
 package final class UsageBoard: Sendable {
     /// A kind of sampled event.
     package enum Event: Int, CaseIterable {
-        /// A read that found the key, and a read that did not.
+        /// A read that found the key (`hit`) or did not (`miss`).
         case hit, miss
         /// The key's item was evicted.
         case eviction
@@ -46,7 +46,7 @@ package final class UsageBoard: Sendable {
     private let samples: Mutex<[ShardSample]>
     private let traffic: Mutex<Traffic>
 
-    /// Creates a board with no samples.
+    /// Creates an instance with no samples.
     package init(shards: Int, delimiter: UInt8, at now: Instant) {
         self.delimiter = delimiter
         samples = Mutex(Array(repeating: ShardSample(), count: shards))

@@ -3,7 +3,8 @@ internal import MemcacheProtocol
 
 /// A key prefix for which a node exports metrics (`--usage-prefix PREFIX`).
 public struct UsagePrefix: Equatable, Sendable {
-    /// The maximum number of prefixes per node, since monitoring systems retain every time series.
+    /// The maximum number of prefixes per node, which limits the time series that monitoring
+    /// systems must store.
     public static let limit = 64
 
     /// The prefix, at least one byte long.

@@ -1,4 +1,4 @@
-// Sums samples by key component.
+// Adds up sampled usage by key prefix.
 package import Coherence
 
 /// The usage under one prefix, broken down by the next key component, such as `user:42:` under
@@ -17,7 +17,9 @@ package struct UsageSum {
         all = CoherenceMessage.PrefixUsage(prefix)
     }
 
-    /// Calls `body` on the total and on the key's sub-prefix, if the key has the prefix.
+    /// Calls `body` to update both the total usage and the usage of the key's sub-prefix.
+    ///
+    /// Keys that do not start with the prefix are ignored.
     package mutating func add(_ key: [UInt8], _ body: (inout CoherenceMessage.PrefixUsage) -> Void)
     {
         guard key.starts(with: all.prefix) else { return }
