@@ -277,7 +277,7 @@ public struct InvalidationRounds: Sendable {
         var ended: [KeyHash] = []
         sessions.observe(now)
         for value in rounds {
-            assert(keys[value]?.round != nil, "a key is listed without a round in progress")
+            assert(keys[value]?.round != nil, "a key in `rounds` has no invalidation in progress")
             guard var key = keys[value], var round = key.round else { continue }
             let hash = KeyHash(value: value)
             round.waiting.removeAll { sessions.end(of: $0.session, $0.id, at: now) == nil }
@@ -299,7 +299,7 @@ public struct InvalidationRounds: Sendable {
                 round.waiting.allSatisfy {
                     guard let until = round.suspendedUntil else { return true }
                     return sessions.end(of: $0.session, $0.id, at: now) ?? until <= until
-                }, "a session was extended after its round was suspended")
+                }, "a session was extended after its holder timed out")
             if now > round.began { round.isAwaited = true }
             key.round = round
             if round.isOver(at: now) { ended.append(hash) }
@@ -374,7 +374,7 @@ public struct InvalidationRounds: Sendable {
     private mutating func begin(
         _ key: inout Key, _ hash: KeyHash, at now: Instant, _ effects: inout [Effect]
     ) {
-        assert(key.round == nil, "a key has two rounds at once")
+        assert(key.round == nil, "the key is already being invalidated")
         rounds.append(hash.value)
         roundCount &+= 1
         key.round = Round(id: nextID, waiting: key.holders, began: now)
@@ -387,14 +387,17 @@ public struct InvalidationRounds: Sendable {
     }
 
     private mutating func set(_ key: Key, _ hash: KeyHash) {
-        assert(key.queue.isEmpty || key.round != nil, "commands are queued without a round")
-        assert(!key.queue.isEmpty || key.queuedBytes == 0, "an empty queue has a size")
+        assert(
+            key.queue.isEmpty || key.round != nil,
+            "queued commands have no invalidation to wait for")
+        assert(
+            !key.queue.isEmpty || key.queuedBytes == 0, "an empty queue has a nonzero byte count")
         assert(
             key.round?.waiting.allSatisfy(key.holders.contains) ?? true,
-            "a round waits for a node that holds no copy")
+            "an invalidation is waiting for a node that holds no copy")
         assert(
             key.round.map { !$0.hasLent || $0.suspendedUntil != nil } ?? true,
-            "a copy was lent before its round was suspended")
+            "a temporary copy was given out before the invalidation timed out")
         let isNeeded =
             !key.holders.isEmpty || key.round != nil || !key.queue.isEmpty || key.uploads > 0
         keys[hash.value] = isNeeded ? key : nil

@@ -58,7 +58,7 @@ public struct ReadLease: Equatable, Sendable {
         self.end = grant.session == session ? max(self.end, end) : end
         assert(
             self.end.nanoseconds <= echo.nanoseconds + ReadSessions.longestLease,
-            "a lease lasts longer than the longest lease, counted from its request")
+            "a read lease exceeds the maximum duration")
         first = min(first ?? grant.session, grant.session)
         session = grant.session
     }

@@ -148,8 +148,8 @@ public struct ReadSessions: Sendable {
             nextNumber &+= 1
         }
         let last = holders[place].sessions.count - 1
-        assert(last < Self.sessionLimit, "a holder has \(last + 1) sessions")
-        assert(!holders[place].sessions[last].isClosed, "a closed session is extended")
+        assert(last < Self.sessionLimit, "a holder has too many sessions: \(last + 1)")
+        assert(!holders[place].sessions[last].isClosed, "cannot extend a closed session")
         assert(
             holders[place].sessions[..<last].allSatisfy {
                 $0.isClosed && $0.number < holders[place].sessions[last].number
@@ -232,8 +232,8 @@ public struct ReadSessions: Sendable {
             let index = holders[place].sessions.firstIndex(where: { $0.number == session }),
             holders[place].sessions[index].isLate
         else { return }
-        assert(holders[place].sessions[index].isClosed, "a late session is still open")
-        assert(bans.contains(holders[place].ban), "a ban of \(holders[place].ban) ns")
+        assert(holders[place].sessions[index].isClosed, "a timed-out session is still open")
+        assert(bans.contains(holders[place].ban), "invalid ban length: \(holders[place].ban) ns")
         holders[place].sessions[index].isLate = false
         if holders[place].isForgiven(at: now, bans) { holders[place].ban = bans.lowerBound }
         holders[place].bannedUntil = Instant(

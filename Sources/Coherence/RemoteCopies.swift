@@ -199,10 +199,10 @@ public struct RemoteCopies: Sendable {
     public mutating func sweep(
         at now: Instant, _ isOver: (Int32, UInt64) -> Bool
     ) -> [Stored] {
-        assert(copies.count <= Self.copyLimit, "\(copies.count) copies and fetches")
+        assert(copies.count <= Self.copyLimit, "too many copies and fetches: \(copies.count)")
         assert(
             byteCount == copies.values.reduce(0) { $0 + ($1.fetch == 0 ? $1.byteCount : 0) },
-            "\(byteCount) bytes are charged, which is not the size of the stored copies")
+            "the byte count \(byteCount) does not match the total size of the stored copies")
         guard !copies.isEmpty else { return [] }
         var gone: [Stored] = []
         for hash in copies.keys.sorted() {

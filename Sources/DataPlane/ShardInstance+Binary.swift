@@ -37,7 +37,7 @@ extension ShardInstance {
             result = delete(head, command, key, hash, now, &reply)
         case .metaArithmetic:
             result = count(head, command, key, hash, now, &reply)
-        default: preconditionFailure("\(command.verb) has no key")
+        default: preconditionFailure("\(command.verb) is not a single-key command")
         }
         if fills.isActive { reviewFill(key, hash, now) }
         if notesChanges { noteChange(by: command, key, hash, now) }

@@ -95,7 +95,7 @@ extension ShardInstance {
         let hash = KeyHash(of: key)
         var command = Command(verb: .quit, lineCount: 0)
         guard parser.parse(line, from: 0, into: &command) == .complete else {
-            preconditionFailure("a queued command must parse")
+            preconditionFailure("a queued command could not be parsed")
         }
         switch command.verb {
         case .get, .gets, .gat, .gats:

@@ -128,7 +128,7 @@ public struct ShardInstance: ~Copyable {
     ///   - counter: The initial version counter, which is nonzero only in tests.
     /// - Precondition: `epoch` is higher than the current epoch.
     public mutating func adopt(epoch: UInt64, counter: UInt64 = 0) {
-        precondition(epoch > self.epoch, "epoch \(epoch) does not follow \(self.epoch)")
+        precondition(epoch > self.epoch, "new epoch \(epoch) must be higher than \(self.epoch)")
         self.epoch = epoch
         self.counter = counter
     }
@@ -181,7 +181,7 @@ public struct ShardInstance: ~Copyable {
             result = retrieve(
                 command.verb, key: key, hash: hash, exptime: command.exptime, at: now, reply: &reply
             )
-        default: preconditionFailure("\(command.verb) has no key")
+        default: preconditionFailure("\(command.verb) is not a single-key command")
         }
         if fills.isActive && command.verb != .metaGet { reviewFill(key, hash, now) }
         if notesChanges { noteChange(by: command, key, hash, now) }
