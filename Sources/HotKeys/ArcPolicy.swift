@@ -1,37 +1,39 @@
-// Decides which arcs get replicas. An arc qualifies if it receives more than its share of reads,
-// but none of its keys is hot enough to be copied individually.
+// Decides which arcs (ranges of the hash ring) get replicas. An arc qualifies if it receives more
+// than its share of reads and no single key causes most of the excess.
 
 /// The thresholds used by ``ArcPolicy``.
 public struct ArcSettings: Equatable, Sendable {
-    /// The excess heat at which an arc becomes hot.
+    /// The excess load at which an arc becomes hot, as a fraction of an average node's load.
     ///
-    /// Excess heat is the arc's heat above its fair share, not counting keys that are copied
-    /// individually.
+    /// Excess load, or excess heat, is the arc's load above its fair share, not counting keys that
+    /// are copied individually.
     public var replicateHeat = 0.1
     /// The minimum number of operations per second for an arc to be hot.
     public var replicateOperationsPerSecond = 1_000.0
-    /// The excess heat at which an arc is replicated after a single sub-window.
+    /// The excess load at which an arc is replicated at once, as a fraction of an average node's
+    /// load.
     public var urgentHeat = 0.5
-    /// The owner's minimum total heat for any of its arcs to be replicated.
+    /// The minimum load of a node for any of its arcs to be replicated, where 1 is the average
+    /// load.
     ///
-    /// A heat of 1 is a node's fair share, and 1.25 is the cap in consistent hashing with bounded
-    /// loads.
+    /// The default of 1.25 is the usual cap in consistent hashing with bounded loads.
     public var ownerHeat = 1.25
-    /// The fraction of ``replicateHeat`` below which a hot arc counts as cool.
+    /// A hot arc counts as cool once its excess load falls below this fraction of
+    /// ``replicateHeat``.
     public var demoteShare = 0.4
     /// The time for which an arc must stay cool before it loses its replicas, in nanoseconds.
     public var coolNanoseconds: Int64 = 10_000_000_000
     /// The minimum time for which an arc keeps its replicas, in nanoseconds.
     ///
-    /// It doubles each time the arc flaps.
+    /// The time doubles whenever the arc is replicated again soon after losing its replicas.
     public var residencyNanoseconds: Int64 = 30_000_000_000
     /// An arc flaps if it is replicated again within this many nanoseconds of losing its replicas.
     public var flapNanoseconds: Int64 = 120_000_000_000
-    /// The upper limit for the doubled `residencyNanoseconds`.
+    /// The maximum value that `residencyNanoseconds` can reach by doubling.
     public var longestResidencyNanoseconds: Int64 = 480_000_000_000
     /// The share of writes above which replicas cost more than they save.
     public var writeShareLimit = 0.05
-    /// If one key causes more than this fraction of an arc's excess heat, that key is copied
+    /// If one key causes more than this fraction of an arc's excess load, that key is copied
     /// instead of the arc.
     public var keyShareLimit = 0.5
     /// Replicas count as useless if they answer less than this fraction of an arc's reads.
@@ -40,9 +42,9 @@ public struct ArcSettings: Equatable, Sendable {
     public var copiedShare = 0.1
     /// The time in nanoseconds for which an arc gets no replicas after they have proved useless.
     public var banNanoseconds: Int64 = 600_000_000_000
-    /// The minimum time between a node's decisions, in nanoseconds.
+    /// The minimum time between two replica changes by one node, in nanoseconds.
     ///
-    /// Each decision creates a new routing table for all nodes.
+    /// Changes are rate-limited because each one creates a new routing table for all nodes.
     public var pauseNanoseconds: Int64 = 2_000_000_000
     /// The maximum number of replicated arcs per owner.
     public var arcLimit = 16
@@ -51,9 +53,9 @@ public struct ArcSettings: Equatable, Sendable {
     public init() {}
 }
 
-/// The load of one arc in a sub-window.
+/// The load on one arc of the hash ring during one 250 ms sub-window.
 public struct ArcLoad<Mark: Hashable & Sendable>: Sendable {
-    /// The arc's identifier, which stays valid when the table changes.
+    /// The arc's identifier, which stays valid when the routing table changes.
     public var mark: Mark
     /// Reads per second, answered by the owner or by replicas.
     public var reads: Double
@@ -88,12 +90,13 @@ public struct ArcLoad<Mark: Hashable & Sendable>: Sendable {
 
 /// A pure state machine that decides which of a node's arcs should have replicas.
 ///
-/// It runs once per merged sub-window. Like ``PromotionPolicy``, it waits before reversing a
-/// decision. It waits longer, because replicas are part of the table that all nodes must agree on.
+/// It runs every 250 ms. Like ``PromotionPolicy``, it waits before reversing a decision. Its delays
+/// are longer, because every replica change alters the routing table, which all nodes must agree
+/// on.
 public struct ArcPolicy<Mark: Hashable & Sendable>: Sendable {
     /// A decision to change an arc's replicas.
     public struct Decision: Equatable, Sendable {
-        /// The arc.
+        /// The identifier of the arc whose replicas change.
         public var mark: Mark
         /// The number of nodes that should serve the arc, including the owner; 1 means no replicas.
         public var copies: Int
@@ -118,7 +121,7 @@ public struct ArcPolicy<Mark: Hashable & Sendable>: Sendable {
     /// The maximum number of tracked arcs; further arcs are evaluated in a later sub-window.
     private static var trackedLimit: Int { 256 }
 
-    /// The thresholds.
+    /// The thresholds and delays for adding and removing replicas.
     public var settings: ArcSettings
     private var tracked: [Tracked] = []
     private var nextDecision: Int64 = .min
@@ -177,7 +180,7 @@ public struct ArcPolicy<Mark: Hashable & Sendable>: Sendable {
         return decision
     }
 
-    /// Returns the amount by which an arc's heat exceeds its fair share.
+    /// Returns an arc's load above its fair share, as a fraction of an average node's load.
     ///
     /// Operations on keys that are copied individually do not count.
     private func excess(_ arc: ArcLoad<Mark>, _ nodes: Int, _ perOperation: Double) -> Double {
@@ -253,7 +256,8 @@ public struct ArcPolicy<Mark: Hashable & Sendable>: Sendable {
 
     // MARK: Tracked arcs
 
-    /// Returns the arc's index in `tracked`, adding the arc if it is of interest and there is room.
+    /// Returns the arc's index in `tracked`, first adding the arc if there is room and it is
+    /// overloaded or has replicas.
     private mutating func track(_ arc: ArcLoad<Mark>, _ excess: Double, _ now: Int64) -> Int? {
         if let index = tracked.firstIndex(where: { $0.mark == arc.mark }) { return index }
         guard isOfInterest(arc, excess), tracked.count < Self.trackedLimit else { return nil }
@@ -261,12 +265,14 @@ public struct ArcPolicy<Mark: Hashable & Sendable>: Sendable {
         return tracked.count - 1
     }
 
-    /// Returns true if the arc is above the threshold or has replicas.
+    /// Returns true if the arc's excess load reaches the replication threshold, or the arc has
+    /// replicas.
     private func isOfInterest(_ arc: ArcLoad<Mark>, _ excess: Double) -> Bool {
         excess >= settings.replicateHeat || arc.copies > 1
     }
 
-    /// Stops tracking arcs whose history no longer matters.
+    /// Stops tracking arcs that are idle or no longer hot, unless they are barred from replication
+    /// or lost their replicas recently.
     private mutating func forget(_ now: Int64) {
         tracked.removeAll { arc in
             if now < arc.bannedUntil { return false }

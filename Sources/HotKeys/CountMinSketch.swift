@@ -42,7 +42,8 @@ public struct CountMinSketch: ~Copyable, Sendable {
     /// quickly.
     init(validWidth width: Int, depth: Int, secret: UInt64, start: UInt32 = 0) {
         precondition(
-            width & (width - 1) == 0 && Self.depthRange.contains(depth), "\(width) x \(depth)")
+            width & (width - 1) == 0 && Self.depthRange.contains(depth),
+            "invalid sketch size \(width) x \(depth)")
         self.width = width
         self.depth = depth
         self.secret = secret

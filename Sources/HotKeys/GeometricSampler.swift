@@ -12,14 +12,14 @@ internal import Primitives
 public struct GeometricSampler: Sendable {
     /// The mean distance between two samples, in requests; 1 if every request is sampled.
     public private(set) var meanGap = 1.0
-    /// The configured sampling period, in requests.
+    /// The configured number of requests per sample.
     public private(set) var period = 1
     private var gaps: [UInt32]
     private var random: SeededGenerator
     private var spare: UInt64 = 0
     private var spareBytes = 0
 
-    /// The longest sampling period, in requests.
+    /// The maximum number of requests per sample.
     public static let longestPeriod = 1024
     private static let steps = 256
 

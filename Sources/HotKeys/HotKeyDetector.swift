@@ -1,9 +1,9 @@
 // Detects the hot keys among the requests of one event loop.
 //
 // The data path calls `countDown` for every request, which costs a decrement and a branch. If it
-// returns true, the request is a sample, and `record` counts its key in the list of top keys if it
-// is there, or otherwise in the sketch. Every 250 ms the loop collects a report and starts the next
-// sub-window. Only `endSubWindow` and `setPeriod` allocate.
+// returns true, the request is sampled and passed to `record`. Keys that are already in the top-key
+// list are counted exactly, and all others are counted in a count-min sketch. Every 250 ms the loop
+// collects a report and starts the next sub-window. Only `endSubWindow` and `setPeriod` allocate.
 public import Primitives
 
 /// Finds the most requested keys of one event loop, using bounded memory.
@@ -22,9 +22,9 @@ public struct HotKeyDetector: ~Copyable, Sendable {
     /// With a Zipf distribution, a node serves about 140 hot keys (its own and copies) in a cluster
     /// of 50 nodes, and about 250 in a cluster of 200 (see `LoadModel`).
     public static let listCapacity = 512
-    /// The minimum share of the samples that a key needs to enter the list.
+    /// The minimum share of the samples that a key needs to enter the top-key list.
     public static let admissionShare = 0.0005
-    /// The minimum number of samples in a sub-window that a key needs to enter the list.
+    /// The minimum number of samples in a sub-window that a key needs to enter the top-key list.
     ///
     /// This keeps a key from becoming hot by chance.
     public static let leastSamples = 4.0
@@ -33,10 +33,10 @@ public struct HotKeyDetector: ~Copyable, Sendable {
     /// A sample costs about 100 ns, so detection takes less than 1 % of a loop's time.
     public static let samplesPerSecond = 60_000.0
 
-    /// The number of samples after which a sub-window ends early, which is twice the target.
+    /// The number of samples after which a sub-window ends early, set to twice the usual number.
     ///
-    /// After a quiet period every request is sampled. This limit keeps a sudden burst from paying
-    /// that cost for the rest of the sub-window.
+    /// After a quiet period every request is sampled, which is expensive during a sudden burst.
+    /// Ending the sub-window early lets the sampling rate drop sooner.
     public static let sampleLimit = 30_000
 
     private var sketch: CountMinSketch
@@ -50,7 +50,7 @@ public struct HotKeyDetector: ~Copyable, Sendable {
     private var arcs: [(reads: UInt32, writes: UInt32)] = []
     private var tableEpoch: UInt64 = 0
     private var start: Int64
-    /// The number of samples that a key needs in this sub-window to enter the list.
+    /// The number of samples that a key needs in this sub-window to enter the top-key list.
     private var threshold = leastSamples
 
     /// Creates a detector without samples.
@@ -70,13 +70,13 @@ public struct HotKeyDetector: ~Copyable, Sendable {
     /// The number of requests that each sample in this sub-window represents.
     public var samplingGap: Double { sampler.meanGap }
 
-    /// The sizes in bytes of the sketch and of the list, including its keys.
+    /// The sizes in bytes of the count-min sketch and of the top-key list, including its keys.
     public var byteCounts: (sketch: Int, list: Int) { (sketch.byteCount, top.byteCount) }
 
-    /// Per-arc counting is disabled for tables with more arcs than this.
+    /// The maximum number of arcs in a routing table for which per-arc counts are kept.
     public static let arcLimit = 1 << 16
 
-    /// Resets the per-arc counts for the table of `epoch`, which has `count` arcs.
+    /// Resets the per-arc counts for a new routing table with the given epoch and `count` arcs.
     public mutating func countArcs(_ count: Int, epoch: UInt64) {
         arcs = Array(repeating: (0, 0), count: count <= Self.arcLimit ? count : 0)
         tableEpoch = epoch

@@ -1,18 +1,18 @@
 // Merges the last second's reports from all event loops into one list.
 public import Primitives
 
-/// The request rates of all loops over the last window, which is four sub-windows of 250 ms.
+/// The request rates of all event loops over the last second, kept as four sub-windows of 250 ms.
 ///
-/// Loops add their reports as they produce them, and ``close(at:)`` ends the current sub-window. A
-/// cluster merges the reports of its nodes in the same way.
+/// Event loops add their reports as they produce them, and ``close(at:)`` ends the current
+/// sub-window. A cluster merges the reports of its nodes in the same way.
 public struct HotKeyWindow: Sendable {
-    /// One key's rates.
+    /// The request rates of one frequently used key.
     public struct Key: Equatable, Sendable {
         /// The key's hash.
         public var hash: UInt64
         /// The key's bytes.
         public var key: [UInt8]
-        /// The rates per second.
+        /// The key's reads, writes and bytes per second.
         public var rates: KeyCounts
         /// The key's share of all operations, 0 through 1.
         public var share: Double
@@ -48,14 +48,14 @@ public struct HotKeyWindow: Sendable {
         public var keys: [Key] = []
         /// For each loop, the fraction of its last sub-window in which it was busy.
         public var loops: [Double] = []
-        /// The longest sampling period of any loop, in requests.
+        /// The number of requests per sample on the event loop that samples least often.
         public var samplingPeriod = 1.0
 
         /// Creates an empty summary.
         public init() {}
     }
 
-    /// A merged sub-window, which holds counts rather than rates.
+    /// One sub-window's request counts, summed over all event loops.
     private struct SubWindow {
         var nanoseconds: Int64
         var total = KeyCounts()
@@ -73,12 +73,12 @@ public struct HotKeyWindow: Sendable {
 
     /// The number of sub-windows in a window.
     public static let subWindows = 4
-    /// The minimum share of the traffic for a key to be shown.
-    ///
-    /// A key with a smaller share may have been sampled by chance.
+    /// The minimum share of the traffic for a key to be reported, because a rarer key may have been
+    /// sampled only by chance.
     public static let shownShare = 0.0005
 
-    /// An event loop's last report stands in for a late one for up to this many nanoseconds.
+    /// The time in nanoseconds for which an event loop's previous report is reused if its next
+    /// report is late.
     private static let silenceNanoseconds: Int64 = 400_000_000
 
     private var closed: [SubWindow] = []
@@ -94,8 +94,10 @@ public struct HotKeyWindow: Sendable {
         loops[loop].open.append(report)
     }
 
-    /// Ends the sub-window and returns two summaries: the sub-window's for decisions, and the whole
-    /// window's for display.
+    /// Ends the current sub-window and returns two summaries.
+    ///
+    /// `latest` covers that sub-window and drives promotion decisions. `window` covers the last
+    /// second and is for display.
     public mutating func close(at now: Instant) -> (latest: Summary, window: Summary) {
         var merged = SubWindow(nanoseconds: HotKeyDetector.subWindowNanoseconds)
         var keys: [LoopReport.Key] = []

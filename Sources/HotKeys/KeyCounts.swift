@@ -10,7 +10,7 @@ public struct KeyCounts: Equatable, Sendable {
     public var misses = 0.0
     /// Bytes of values read and written.
     public var bytes = 0.0
-    /// The maximum error of ``operations``, from the sketch and from sampling.
+    /// The maximum error in ``operations`` that is caused by sampling and by the count-min sketch.
     public var error = 0.0
     /// A bitmap of the connections that requested the key, hashed into 64 buckets.
     public var clients: UInt64 = 0

@@ -1,6 +1,6 @@
 /// A sampled request, as the data path reports it.
 public struct KeySample: Equatable, Sendable {
-    /// The key's hash, which also places it on the ring.
+    /// The key's hash, which also determines its position on the hash ring.
     public var hash: UInt64
     /// True if the request may change the item.
     public var isWrite: Bool

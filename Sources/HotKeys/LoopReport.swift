@@ -1,12 +1,12 @@
 /// One event loop's counts for one sub-window, scaled up from samples to all requests.
 public struct LoopReport: Equatable, Sendable {
-    /// One of the loop's top keys.
+    /// One of the event loop's most requested keys.
     public struct Key: Equatable, Sendable {
         /// The key's hash.
         public var hash: UInt64
         /// The key's bytes.
         public var key: [UInt8]
-        /// The key's counts.
+        /// The key's estimated reads, writes and bytes in the sub-window.
         public var counts: KeyCounts
         /// The time when the key first entered the loop's list, in nanoseconds on the node's clock.
         public var firstSeen: Int64
@@ -20,7 +20,7 @@ public struct LoopReport: Equatable, Sendable {
         }
     }
 
-    /// The counts of one arc.
+    /// The read and write counts for one arc of the hash ring.
     public struct Arc: Equatable, Sendable {
         /// The arc's index in the routing table.
         public var arc: Int
@@ -47,7 +47,7 @@ public struct LoopReport: Equatable, Sendable {
     public var keys: [Key] = []
     /// The arcs that had any operations, sorted by index.
     public var arcs: [Arc] = []
-    /// The epoch of the table that the arc indices refer to; 0 if arcs were not counted.
+    /// The epoch of the routing table that the arc indices refer to; 0 if arcs were not counted.
     public var tableEpoch: UInt64 = 0
     /// The mean number of requests per sample.
     public var samplingPeriod = 1.0

@@ -6,7 +6,8 @@ public struct PrefixRules: Equatable, Sendable {
     public enum Policy: String, CaseIterable, Sendable {
         /// Never copy the key, however hot it is.
         case never
-        /// Copy any top key that reaches the minimum rate, however small its share of the traffic.
+        /// Copy the key if it is among the most requested keys and reaches the minimum request
+        /// rate, however small its share of the traffic.
         ///
         /// A key that is written too often is still not copied.
         case always
@@ -14,7 +15,7 @@ public struct PrefixRules: Equatable, Sendable {
         case auto
     }
 
-    /// One rule.
+    /// A key prefix and the copying policy for the keys that start with it.
     public struct Rule: Equatable, Sendable {
         /// The prefix of the keys; empty for all keys.
         public var prefix: [UInt8]

@@ -56,7 +56,8 @@ extension PromotionPolicy {
     mutating func evaluatePin(
         _ index: Int, _ key: HotKeyWindow.Key?, _ now: Int64, _ decisions: inout [Decision]
     ) {
-        // Ignore writes at low rates, since each costs only one invalidation round.
+        // Ignore writes to a key with little traffic, because invalidating its copies that rarely
+        // is cheap.
         let written = key.flatMap { key in
             hasRate(key, share: 1) && isWriteHeavy(index) ? key : nil
         }

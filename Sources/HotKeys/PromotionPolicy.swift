@@ -5,27 +5,28 @@ import Algorithms
 
 /// A pure state machine that decides from request rates which keys are hot.
 ///
-/// It runs once per merged sub-window of 250 ms. A key is promoted when its heat and rate exceed
-/// the thresholds in two of three sub-windows, or in one if its heat is very high. It is demoted
-/// once it has stayed below 40 % of the thresholds for ten seconds and has been hot for a minimum
-/// time, called its residency. The residency doubles each time the key becomes hot again soon after
-/// a demotion.
+/// It runs once per 250 ms sub-window. A key is promoted when its load and request rate exceed the
+/// thresholds in two of three sub-windows, or at once if its load is very high.
+///
+/// A key is demoted once it has stayed below 40 % of the thresholds for ten seconds. It must also
+/// have been hot for a minimum time, called its residency. The residency doubles each time the key
+/// becomes hot again soon after a demotion.
 public struct PromotionPolicy: Sendable {
-    /// The state of a key.
+    /// The stage that a tracked key has reached in hot-key detection.
     public enum State: String, Equatable, Sendable {
-        /// Above a threshold, but not for long enough yet.
+        /// The key has exceeded the promotion thresholds, but not for long enough to be hot.
         case warm
-        /// Hot, and copied.
+        /// The key is hot and is copied to other nodes.
         case hot
-        /// Hot, and written too often to be copied.
+        /// The key is hot, but is written too often to be copied.
         case writeHot = "write-hot"
-        /// Hot, but a rule for its prefix forbids copies.
+        /// The key is hot, but a rule for its prefix forbids copies.
         case never
     }
 
     /// A decision to change a key's copies.
     public struct Decision: Equatable, Sendable {
-        /// The kind of decision.
+        /// The change to make to a key's copies.
         public enum Action: String, Equatable, Sendable {
             case promote
             case demote
@@ -39,7 +40,7 @@ public struct PromotionPolicy: Sendable {
         public var hash: UInt64
         /// The key's bytes.
         public var key: [UInt8]
-        /// The kind of decision.
+        /// The change to make to the key's copies.
         public var action: Action
         /// The number of nodes that should serve the key, including the owner.
         public var copies: Int
@@ -53,18 +54,18 @@ public struct PromotionPolicy: Sendable {
         public var hash: UInt64
         /// The key's bytes.
         public var key: [UInt8]
-        /// The key's state.
+        /// The key's current classification, such as warm or hot.
         public var state: State
         /// The time when the key entered this state, in nanoseconds on the node's clock.
         public var since: Int64
-        /// The key's heat in the last sub-window.
+        /// The key's load in the last sub-window, as a fraction of an average node's load.
         public var heat = 0.0
         /// The number of nodes that should serve the key, including the owner.
         public var copies = 1
         /// The number of times in a row the key was promoted again soon after losing its copies.
         public var flaps = 0
-        /// The number of pinned copies in addition to the owner's item, or nil if the key is not
-        /// pinned.
+        /// The number of extra copies that an operator requested by pinning the key, or nil if it
+        /// is not pinned.
         public internal(set) var pinned: Int?
         /// One bit for each of the last three sub-windows, set if the key was above the thresholds;
         /// bit 0 is the newest.
@@ -80,19 +81,19 @@ public struct PromotionPolicy: Sendable {
         /// The time when the key's share of writes was last too high for copying; 0 if it never
         /// was.
         var writtenAt: Int64 = 0
-        /// Recent reads and writes, weighted by age.
+        /// The key's recent read and write counts, in which older requests count less.
         var recent = RecentCounts()
     }
 
-    /// The thresholds.
+    /// The thresholds and delays for promoting and demoting keys.
     public var settings: PromotionSettings
-    /// The operator's prefix rules; pins take precedence over them.
+    /// The operator's rules for copying keys by prefix, which do not apply to pinned keys.
     public var rules = PrefixRules()
     /// The pinned keys, sorted by hash.
     public var pins: [Pin] = []
     /// The tracked keys, sorted by hash.
     var tracked: [Tracked] = []
-    /// The sampling period of this sub-window, in requests.
+    /// The number of requests per sample in the current sub-window.
     private var period = 1.0
 
     /// Creates a policy that tracks no keys.
@@ -115,7 +116,8 @@ public struct PromotionPolicy: Sendable {
         tracked.filter { $0.state == .hot && ($0.copies > 1 || settings.hasNearCaches) }
     }
 
-    /// Evaluates a merged sub-window and appends the resulting decisions to `decisions`.
+    /// Evaluates one sub-window's traffic from all event loops, and appends the resulting
+    /// promotions and demotions to `decisions`.
     public mutating func step(
         _ summary: HotKeyWindow.Summary, decisions: inout [Decision]
     ) {
@@ -154,9 +156,10 @@ public struct PromotionPolicy: Sendable {
 
     /// Returns the number of nodes that should serve a key.
     ///
-    /// This is the larger of two numbers. The first prevents overload: one node, plus one more for
-    /// each quarter of a node's load that the key causes. The second is the largest number of
-    /// copies that save more network hops than they cost.
+    /// The result is the larger of two numbers:
+    /// - Enough nodes to prevent overload: one, plus one for each quarter of a node's load that the
+    ///   key causes.
+    /// - The most copies that still save more network hops than they cost.
     public func copies(for key: HotKeyWindow.Key) -> Int {
         let balancing = 1 + (4 * heat(of: key)).rounded(.up)
         let reads = key.rates.reads
@@ -228,11 +231,12 @@ public struct PromotionPolicy: Sendable {
         tracked[index].recent.exceeds(settings.writeShareLimit)
     }
 
-    /// Drops or withholds a key's copies because the key is written too often.
+    /// Marks a key as written too often to be copied, and drops any copies that it has.
     mutating func holdBack(
         _ index: Int, _ key: HotKeyWindow.Key, _ now: Int64, _ decisions: inout [Decision]
     ) {
-        // Being held back again soon after a promotion counts as flapping.
+        // If the key loses its copies to writes again soon after a promotion, count that as
+        // flapping.
         if tracked[index].state == .hot {
             let flapped =
                 tracked[index].writtenAt > 0
@@ -254,7 +258,7 @@ public struct PromotionPolicy: Sendable {
         return now - tracked[index].writtenAt >= residency(tracked[index])
     }
 
-    /// Updates a hot key, adding copies if its heat has risen and dropping them if it is written
+    /// Updates a hot key, adding copies if its load has risen and dropping them if it is written
     /// too often.
     private mutating func updateHotKey(
         _ index: Int, _ key: HotKeyWindow.Key, _ now: Int64, _ decisions: inout [Decision]
@@ -355,11 +359,10 @@ public struct PromotionPolicy: Sendable {
         return place
     }
 
-    /// Evicts the coldest warm key whose heat is below `heat`, breaking ties by least recently
-    /// seen.
+    /// Makes room by evicting the least loaded key that is not hot and whose load is below `heat`.
     ///
-    /// Without eviction, a constantly changing hot set would fill the list with keys that are no
-    /// longer hot and keep out a key that is hot now.
+    /// Ties go to the key that was seen least recently. Without eviction, formerly busy keys could
+    /// fill the list and keep out a key that is hot now.
     private mutating func makeRoom(for heat: Double) -> Bool {
         var least: Int?
         for index in tracked.indices
@@ -376,7 +379,8 @@ public struct PromotionPolicy: Sendable {
         return true
     }
 
-    /// Stops tracking warm keys whose history no longer matters.
+    /// Stops tracking keys that are not hot, pinned, recently above the thresholds or recently
+    /// demoted.
     private mutating func forget(_ now: Int64) {
         tracked.removeAll { key in
             guard key.state == .warm && key.above == 0 && key.pinned == nil else { return false }

@@ -5,9 +5,9 @@ public struct PromotionSettings: Equatable, Sendable {
     /// A key's heat is its share of the load times this number, so a heat of 1 is the load of a
     /// whole node.
     public var nodes = 1
-    /// True if there are nodes that own no keys and hold a copy of every hot key.
+    /// True if the cluster has near nodes, which own no keys and cache a copy of every hot key.
     public var hasNearCaches = false
-    /// The heat at which a key becomes hot.
+    /// The load at which a key becomes hot, as a fraction of an average node's load.
     public var promoteHeat = 0.05
     /// The minimum operations per second for a hot key, unless it reaches
     /// ``promoteBytesPerSecond``.
@@ -17,7 +17,7 @@ public struct PromotionSettings: Equatable, Sendable {
     /// A key with this many value bytes per second can be hot even if it is below
     /// ``promoteOperationsPerSecond``.
     public var promoteBytesPerSecond = 2_000_000.0
-    /// The heat at which a key is promoted after a single sub-window.
+    /// The load at which a key is promoted at once, as a fraction of an average node's load.
     public var urgentHeat = 0.5
     /// The fraction of the promotion thresholds below which a hot key counts as cool.
     public var demoteShare = 0.4
@@ -29,14 +29,15 @@ public struct PromotionSettings: Equatable, Sendable {
     ///
     /// Flapping doubles the key's minimum time as a hot key.
     public var flapNanoseconds: Int64 = 60_000_000_000
-    /// The upper limit for the doubled `residencyNanoseconds`.
+    /// The maximum value that `residencyNanoseconds` can reach by doubling.
     public var longestResidencyNanoseconds: Int64 = 160_000_000_000
     /// The share of writes above which copies cost more than they save.
     public var writeShareLimit = 0.05
-    /// The reads per second that justify one copy; each read served from a copy saves a hop to the
-    /// owner.
+    /// The reads per second that a key needs for each copy to be worthwhile.
+    ///
+    /// Each read that a copy serves saves a network hop to the owner.
     public var readsPerCopy = 50.0
-    /// The number of reads per write that justify one copy.
+    /// The reads per write that a key needs for each copy to be worthwhile.
     ///
     /// Each copy adds an invalidation, an acknowledgement and a new fetch to every write.
     public var readsPerWrite = 4.0
@@ -48,9 +49,9 @@ public struct PromotionSettings: Equatable, Sendable {
 
     /// Creates the default settings for a cluster in which `nodes` nodes serve keys.
     ///
-    /// The threshold is lower than load balancing requires, because even copies of a warm key pay
-    /// off in saved hops. On five nodes with Zipf 1.3, this served 20 % more requests for the same
-    /// CPU time.
+    /// The promotion threshold is lower than load balancing alone requires, because copying even a
+    /// moderately busy key saves network hops. On five nodes with a Zipf 1.3 workload, the lower
+    /// threshold served 20 % more requests for the same CPU time.
     public init(nodes: Int) {
         self.nodes = max(1, nodes)
         if nodes > 1 { promoteHeat = 0.02 }

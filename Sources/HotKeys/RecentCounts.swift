@@ -1,13 +1,13 @@
 /// The recent reads and writes of a key, estimated from samples.
 ///
-/// One sub-window is too short to measure the share of writes: a key with 200 operations per second
-/// has 50 in a sub-window, so 5 % writes means two or three, plus or minus two. Counts are
+/// One sub-window is too short to measure the share of writes. For example, a key with 200
+/// operations per second and 5 % writes has only two or three writes in 250 ms. Counts are
 /// therefore kept for longer, and differences that chance could explain are ignored.
 struct RecentCounts: Equatable, Sendable {
     /// The factor by which older counts decay in each sub-window; 7/8 keeps about two seconds'
     /// worth.
     private static let decay = 0.875
-    /// The number of standard deviations that is attributed to chance.
+    /// The number of standard deviations by which writes must exceed the limit to be significant.
     private static let deviations = 2.0
 
     private var reads = 0.0

@@ -4,12 +4,13 @@
 /// 2005) with an admission threshold.
 ///
 /// In plain Space-Saving, every new key replaces the least frequent one, so a stream of one-off
-/// keys flushes the list and costs a copy of each key. Here the caller passes to
-/// ``admit(_:key:count:)`` only keys that a sketch has seen often, and a key enters a full list
-/// only if its count exceeds the lowest in the list. All memory is allocated in `init`. A lookup
-/// probes a hash table that is at most a quarter full.
+/// keys would flush the list and each key would have to be copied. To avoid that, the caller passes
+/// a key to ``admit(_:key:count:)`` only after a count-min sketch has seen it often. The key then
+/// enters a full list only if its count exceeds the lowest one in the list.
+///
+/// All memory is allocated in `init`. A lookup probes a hash table that is at most a quarter full.
 public struct TopKeys: ~Copyable, Sendable {
-    /// One listed key.
+    /// One of the most frequent keys, with its counts.
     struct Entry: Sendable {
         var hash: UInt64 = 0
         var keyCount = 0
@@ -44,7 +45,7 @@ public struct TopKeys: ~Copyable, Sendable {
 
     /// Creates a list with a capacity known to be valid.
     init(validCapacity capacity: Int) {
-        precondition(Self.capacityRange.contains(capacity), "\(capacity) keys")
+        precondition(Self.capacityRange.contains(capacity), "invalid list capacity \(capacity)")
         entries = Array(repeating: Entry(), count: capacity)
         keys = Array(repeating: 0, count: capacity * Self.keyBytes)
         var slots = 8
@@ -136,7 +137,7 @@ public struct TopKeys: ~Copyable, Sendable {
         }
     }
 
-    /// The minimum score, half a sample; an entry falls below it after a few sub-windows without
+    /// The score below which an entry is dropped, which happens after a few sub-windows without
     /// samples.
     private static let leastScore = 0.5
 

@@ -1,13 +1,15 @@
 // The Swift interface for reading a local node's shared memory.
 internal import CNearClient
 
-/// Reads keys from the memory of a Kiln node on the same machine (`kiln near`).
+/// Reads keys from the shared memory of a Kiln node on the same machine (`kiln near`).
 ///
-/// A read takes about 100 ns and never returns a value older than the last acknowledged write. For
-/// writes, and for keys that are not in that memory, use any memcached client on the same socket.
-/// Tasks and threads may share one instance.
+/// A read takes about 100 ns and never returns a value older than the last acknowledged write. To
+/// write a key, or to read one that is not in shared memory, connect any memcached client to the
+/// node's socket. Tasks and threads may share one instance.
 public final class Near: Sendable {
-    /// The C library's thread-safe handle, or 0; an integer because pointers are not `Sendable`.
+    /// The C library's thread-safe handle, or 0 if there is none.
+    ///
+    /// It is stored as an integer because pointers are not `Sendable`.
     private let handle: UInt
 
     /// Attaches to a node now, or as soon as one is running.
@@ -29,7 +31,8 @@ public final class Near: Sendable {
         return Int(kiln_near_state(near)) == KILN_NEAR_ATTACHED
     }
 
-    /// Returns the key's value, or nil if the node must be asked for it.
+    /// Returns the key's value from shared memory, or nil if the caller must request it over the
+    /// node's socket instead.
     public func value(_ key: String) -> [UInt8]? {
         guard let near = OpaquePointer(bitPattern: handle) else { return nil }
         var key = key

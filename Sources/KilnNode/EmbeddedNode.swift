@@ -53,7 +53,8 @@ public final class EmbeddedNode: Sendable {
     ) throws(StartError) -> EmbeddedNode {
         var configuration = NodeConfiguration(cores: 1)
         configuration.port = settings.port
-        // Clamp to prevent overflow in the shift; a clamped size is still rejected at startup.
+        // Cap the size so that the shift cannot overflow. The cap is far above the valid range, so
+        // startup still rejects such a size.
         configuration.memoryLimitBytes = min(settings.memoryMebibytes, 1 << 40) << 20
         configuration.itemSizeLimitBytes = settings.valueLimitBytes
         configuration.connectionLimit = settings.connectionLimit

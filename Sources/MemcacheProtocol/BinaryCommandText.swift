@@ -17,11 +17,11 @@ extension Command {
         writer.append(ReplyText.lineEnd)
     }
 
-    /// Appends the command line of this binary request's text equivalent.
+    /// Appends the text command line that is equivalent to this binary request.
     ///
-    /// Reads become classic commands if the key allows it. Everything else becomes a meta command
-    /// with the flag that ignores stubs. Either way, the reply contains everything needed to build
-    /// the binary response.
+    /// A read becomes `gets` or `gats` if its key needs no base64. Any other request becomes a meta
+    /// command with the flag `B` (see ``MetaArguments/ignoresStubs``). Either way, the text reply
+    /// contains everything needed to build the binary response.
     public func appendLine(key: RawSpan, to writer: inout ByteWriter) {
         let isText = Self.isText(key)
         switch verb {
@@ -33,7 +33,7 @@ extension Command {
         case .metaSet: writer.append("ms ")
         case .metaDelete: writer.append("md ")
         case .metaArithmetic: writer.append("ma ")
-        default: preconditionFailure("\(verb) has no key")
+        default: preconditionFailure("cannot convert \(verb) to a text command with a key")
         }
         if isText { writer.append(key) } else { Base64.encode(key, to: &writer) }
         if verb == .metaSet { Self.append(" ", UInt64(valueCount), to: &writer) }
@@ -72,8 +72,8 @@ extension Command {
     /// The flag for ``MetaArguments/ignoresStubs``, which is always the last word of the line.
     private static let ignoringStubs: StaticString = " B"
 
-    /// Removes the flag that ignores stubs from a command built by ``appendLine(key:to:)``, because
-    /// nodes of older releases reject it.
+    /// Removes the meta flag `B` from a command built by ``appendLine(key:to:)``, because nodes of
+    /// older releases reject that flag.
     public static func withoutStubFlag(_ text: UnsafeRawBufferPointer) -> [UInt8] {
         let line = text.prefix { $0 != 10 }
         let word = " B\r"

@@ -14,7 +14,7 @@ public struct BinaryHead: Equatable, Sendable {
     /// Four bytes that the response echoes.
     public var opaque: UInt32
 
-    /// Creates the head of a request.
+    /// Creates the response fields for a request with the opcode `code`.
     @inlinable
     public init(code: UInt8, opaque: UInt32 = 0) {
         self.code = code
@@ -24,8 +24,7 @@ public struct BinaryHead: Equatable, Sendable {
         isQuiet = sent.map { $0 != $0.nonQuiet } ?? false
     }
 
-    /// Creates the head of a read, which has opcode 0x00 or 0x0C, or their quiet forms 0x09 or
-    /// 0x0D.
+    /// Copies the fields of a Get, GetK, GetQ or GetKQ request (opcodes 0x00, 0x0C, 0x09 and 0x0D).
     @inline(__always)
     init(ofRead header: BinaryHeader) {
         code = header.code
@@ -40,7 +39,8 @@ public struct BinaryHead: Equatable, Sendable {
 
     /// The status for a write whose condition was not met.
     ///
-    /// As in memcached, the status shows whether the item exists.
+    /// As in memcached, a failed `add` reports that the item exists, and a failed `replace` reports
+    /// that it does not.
     public var statusOfNotStored: BinaryStatus {
         switch opcode {
         case .add: .exists
@@ -60,8 +60,7 @@ public struct BinaryHead: Equatable, Sendable {
         return header
     }
 
-    /// Appends a hit response up to the value; the caller then appends the `valueCount` value
-    /// bytes.
+    /// Appends everything in a hit response except the value, which the caller must append next.
     @inlinable
     public func appendHit(
         flags: UInt32, cas: UInt64, key: RawSpan, valueCount: Int, to writer: inout ByteWriter

@@ -20,7 +20,7 @@ public struct BinaryHeader: Equatable, Sendable {
     public var keyCount: UInt16 = 0
     /// The length of the extras, the command-specific numbers between the header and the key.
     public var extrasCount: UInt8 = 0
-    /// Reserved; 0 for plain bytes.
+    /// A reserved field, which is 0 for raw bytes.
     public var dataType: UInt8 = 0
     /// The ``BinaryStatus`` of a response; reserved in requests.
     public var status: UInt16 = 0

@@ -62,7 +62,7 @@ public enum BinaryOpcode: UInt8, Equatable, Sendable, CaseIterable {
         }
     }
 
-    /// The classic command under which statistics count this command, or nil if there is none.
+    /// The text command whose statistics counters this opcode shares, or nil if there is none.
     public var verb: Verb? {
         switch nonQuiet {
         case .get, .getWithKey: .gets

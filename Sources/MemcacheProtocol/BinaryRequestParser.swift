@@ -29,7 +29,7 @@ public struct BinaryRequestParser: Sendable {
     /// The special expiry time that tells `incr` and `decr` not to create a missing item.
     static let createsNothing = UInt32.max
 
-    /// The meta flag for ``MetaArguments/ignoresStubs``.
+    /// The meta flag `B`, which makes a command treat a fill lease's placeholder as a missing item.
     private static let ignoresStubs = UInt8(ascii: "B")
 
     /// The limits enforced on clients, which may be changed between calls.
@@ -44,16 +44,16 @@ public struct BinaryRequestParser: Sendable {
     ///
     /// - Parameters:
     ///   - bytes: The bytes received; every range in `command` is an offset into them.
-    ///   - start: Where the request starts; not beyond the end of `bytes`.
-    ///   - command: Receives the command, with the verb of the equivalent meta command, or of the
-    ///     classic one for reads.
-    ///   - head: Receives the parts that the response depends on.
+    ///   - start: The offset of the request; not beyond the end of `bytes`.
+    ///   - command: Receives the command. A read gets the equivalent classic verb, and a write gets
+    ///     the equivalent meta verb.
+    ///   - head: Receives the request fields that are needed to build the response.
     /// - Returns: The result of parsing.
     public func parse(
         _ bytes: RawSpan, from start: Int, into command: inout Command, head: inout BinaryHead
     ) -> BinaryParseStatus {
         bytes.withUnsafeBytes { buffer in
-            precondition(start >= 0 && start <= buffer.count, "\(start) is outside the buffer")
+            precondition(start >= 0 && start <= buffer.count, "offset \(start) is out of bounds")
             guard let base = buffer.baseAddress, start < buffer.count else {
                 return .needMore(BinaryHeader.byteCount)
             }
@@ -236,8 +236,8 @@ public struct BinaryRequestParser: Sendable {
 
     /// Reads the unsigned 32-bit expiry time at `start`.
     ///
-    /// Values above 2^31 - 1 (dates after 2038) are clamped to that limit, because they would be
-    /// negative in the text protocol.
+    /// The result is capped at 2^31 - 1 (January 2038), because larger values would be negative in
+    /// the text protocol.
     @inline(__always)
     private static func exptime(_ start: UnsafeRawPointer) -> Int64 {
         Int64(min(UInt32(bigEndian: start.loadUnaligned(as: UInt32.self)), UInt32(Int32.max)))

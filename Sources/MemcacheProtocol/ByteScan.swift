@@ -30,8 +30,9 @@ enum ByteScan {
     /// Returns the offset of the first space or control byte at or after `start`, or `limit` if
     /// there is none.
     ///
-    /// It tests eight bytes at once: subtracting 0x21 from a smaller byte borrows, which sets that
-    /// byte's top bit. Borrows affect only higher bytes, so the lowest bit found is exact.
+    /// It tests eight bytes at once by subtracting 0x21 from each. A byte below 0x21 underflows,
+    /// which sets its top bit. The borrow can corrupt only later bytes, so the first match is
+    /// always correct.
     @inlinable
     @inline(__always)
     static func stop(_ base: UnsafeRawPointer, from start: Int, limit: Int) -> Int {

@@ -6,15 +6,17 @@ extension Command {
     public static func quietDeletion(of key: UnsafeRawBufferPointer) -> [UInt8] {
         var line = ByteWriter(capacity: 512)
         line.append("md ")
-        // Use base64 only when necessary, since it would make the longest keys too long.
+        // Use base64 only when necessary, because encoding could push a long key over the length
+        // limit.
         let isText = Self.isText(key.bytes)
         if isText { line.append(unsafe: key) } else { Base64.encode(key.bytes, to: &line) }
         line.append(isText ? " q\r\n" : " b q\r\n")
         return Array(line.unsafeBytes)
     }
 
-    /// True if errors are reported to the client; unlike `noreply`, the meta flag `q` does not
-    /// suppress errors.
+    /// True if errors are reported to the client.
+    ///
+    /// `noreply` suppresses errors, but the meta flag `q` does not.
     public var reportsErrors: Bool {
         switch verb {
         case .metaGet, .metaSet, .metaDelete, .metaArithmetic: true
@@ -22,8 +24,9 @@ extension Command {
         }
     }
 
-    /// Returns true if the command deletes a key ending in `*`, which denotes a prefix; base64 keys
-    /// are always literal.
+    /// Returns true if the command deletes all keys with a prefix, written as a key ending in `*`.
+    ///
+    /// A base64 key is never treated as a prefix.
     @inline(never)
     public func deletesPrefix(in bytes: UnsafeRawBufferPointer) -> Bool {
         (verb == .delete || verb == .metaDelete) && !meta.keyIsBase64 && !key.isEmpty
@@ -40,8 +43,8 @@ extension Command {
         return words
     }
 
-    /// Converts this binary request to a text command line, and returns the parsed command with
-    /// that line.
+    /// Converts this binary request to a text command line, and returns both the parsed line and
+    /// its bytes.
     public func lineOfText(_ key: [UInt8], _ parser: RequestParser) -> (Command, [UInt8]) {
         var line = ByteWriter(capacity: 1024)
         appendLine(key: key.span.bytes, to: &line)

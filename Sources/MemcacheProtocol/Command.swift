@@ -22,11 +22,11 @@ public enum Verb: UInt8, Equatable, Sendable, CaseIterable {
 
 /// A parsed command line.
 ///
-/// Ranges are offsets into the parsed bytes, which gives a command a fixed size; they become
-/// invalid if those bytes move. A storage command's data block is not included. It is the
-/// ``valueCount`` bytes after the line, followed by a line ending.
+/// Keys and arguments are stored as offsets into the input buffer, so that a command has a fixed
+/// size. The offsets become invalid if the input moves. A storage command's data block is not
+/// included: it is the ``valueCount`` bytes after the line, followed by a line ending.
 public struct Command: Equatable, Sendable {
-    /// The first word.
+    /// The command's name, which is the first word of the line.
     public var verb: Verb
 
     /// The length of the line, including its line end.
@@ -100,13 +100,14 @@ public struct Command: Equatable, Sendable {
 
 /// The flags of a meta command, already validated.
 public struct MetaArguments: Equatable, Sendable {
-    /// The flags that were given, as bit `letter - 65` (`A` is bit 0 and `a` is bit 32).
+    /// A bitmap of the flags that were given, in which `A` is bit 0 and `a` is bit 32.
     public var letters: UInt64 = 0
     /// `T`: the time to live to set, as sent.
     public var exptime: Int64 = 0
     /// `N`: create on a miss, with this time to live.
     public var vivifyExptime: Int64 = 0
-    /// `R`: let one client refresh the item if less time than this is left.
+    /// `R`: let one client refresh the item if its remaining time to live is below this many
+    /// seconds.
     public var recacheTime: Int64 = 0
     /// `C`: act only if the item has this CAS unique.
     public var compareCAS: UInt64 = 0
@@ -152,14 +153,16 @@ public struct MetaArguments: Equatable, Sendable {
     @inlinable
     public var keyIsBase64: Bool { has("b") }
 
-    /// True if the command handles leases as classic commands do (`B`).
+    /// True if the command ignores fill leases, as classic commands do (flag `B`).
     ///
-    /// It treats a stub as a missing item and never wins the right to refresh a stale item. The
-    /// flag marks meta commands that were converted from the binary protocol.
+    /// Such a command treats a lease's placeholder item (a stub) as missing, and is never asked to
+    /// refresh a stale item. The flag marks meta commands that were converted from the binary
+    /// protocol.
     @inlinable
     public var ignoresStubs: Bool { has("B") }
 
-    /// True if the reply for the common case is suppressed (`q`).
+    /// True if the flag `q` was given, which suppresses routine replies such as a read's miss or a
+    /// write's success.
     @inlinable
     public var isQuiet: Bool { has("q") }
 }

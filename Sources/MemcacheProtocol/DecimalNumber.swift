@@ -3,7 +3,7 @@
 
 /// Reads decimal numbers from words of a line.
 enum DecimalNumber {
-    /// The maximum lengths of words read as 32-bit and as 64-bit numbers.
+    /// The maximum number of characters in a 32-bit (`narrow`) and a 64-bit (`wide`) number.
     private static let longest = (narrow: 11, wide: 22)
 
     /// The fast path for a word of 1 to 18 digits, which covers nearly every number; returns nil

@@ -2,12 +2,12 @@
 
 /// The meaning of one SASL request under the PLAIN mechanism (RFC 4616).
 public enum PlainLogin: Equatable, Sendable {
-    /// The request names the mechanism only: the server sends an empty challenge, and the client
-    /// sends its credentials in a second step (RFC 4422, section 5).
+    /// The request contains only the mechanism name. The server sends an empty challenge, and the
+    /// client then sends its credentials (RFC 4422, section 5).
     case needsChallenge
     /// The request holds a user name and a password.
     case credentials(name: [UInt8], password: [UInt8])
-    /// The request is refused, for a reason that is meant for the log.
+    /// The login is rejected; `reason` is written to the log.
     case refused(reason: String)
 
     /// Interprets the first request of a login.
@@ -20,7 +20,8 @@ public enum PlainLogin: Equatable, Sendable {
         self = message.isEmpty ? .needsChallenge : Self(message: message)
     }
 
-    /// Interprets a message: the identity to act for, the user name and the password.
+    /// Parses a SASL PLAIN message, which holds an authorization identity, a user name and a
+    /// password.
     public init(message: some Collection<UInt8>) {
         let parts = message.split(separator: 0, maxSplits: 2, omittingEmptySubsequences: false)
             .map { Array($0) }

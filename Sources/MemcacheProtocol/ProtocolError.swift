@@ -45,10 +45,11 @@ public struct ProtocolError: Error, Equatable, Sendable {
     /// True if the connection has to be closed once the reply is sent.
     public var closes: Bool { recovery == .close }
 
-    /// The reply as memcached 1.6 words it, without the line ending; empty if no reply is sent.
+    /// The error reply in memcached 1.6's wording, without the line ending; empty if no reply is
+    /// sent.
     ///
-    /// It is not sent if ``Command/noreply`` is set, because `noreply` in a classic command also
-    /// suppresses errors.
+    /// The reply is not sent if ``Command/noreply`` is set, because `noreply` in a classic command
+    /// also suppresses errors.
     public var reply: StaticString {
         switch reason {
         case .unknownCommand, .wrongWordCount: "ERROR"

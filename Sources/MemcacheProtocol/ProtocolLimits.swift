@@ -8,9 +8,10 @@ public struct ProtocolLimits: Equatable, Sendable {
     /// The maximum time for which a client may wait for a lock, in milliseconds.
     public static let lockWaitMilliseconds: UInt64 = 3_600_000
 
-    /// The maximum length of a line other than a retrieval, excluding its line feed.
+    /// The maximum length of a command line, excluding its line feed.
     ///
-    /// A longer line closes the connection, as in memcached.
+    /// A longer line closes the connection, as in memcached. Retrieval commands such as `get` are
+    /// exempt.
     public static let lineBytes = 2_048
 
     /// The number of bytes of a retrieval line that are parsed at a time; a longer line is parsed
@@ -26,13 +27,14 @@ public struct ProtocolLimits: Equatable, Sendable {
     /// The maximum length of a key as sent, before any base64 is decoded.
     public static let keyBytes = 250
 
-    /// The maximum length of a decoded base64 key, which is what ``keyBytes`` characters can
-    /// encode.
+    /// The maximum length of a base64 key after decoding, since ``keyBytes`` base64 characters can
+    /// encode no more.
     public static let decodedKeyBytes = 186
 
     /// The maximum length of a base64 key sent by another node.
     ///
-    /// The binary protocol allows ``keyBytes`` arbitrary bytes, which are longer once encoded.
+    /// It exceeds ``keyBytes`` because nodes forward binary-protocol keys in base64, and encoding
+    /// makes them a third longer.
     public static let longKeyBytes = (keyBytes + 2) / 3 * 4
 
     /// The maximum length of an opaque token, including its letter `O`.
@@ -54,10 +56,10 @@ public struct ProtocolLimits: Equatable, Sendable {
     /// skipped.
     public var valueBytes: Int
 
-    /// True if the lines come from other nodes.
+    /// True if the commands come from other nodes rather than from clients.
     ///
-    /// Unlike clients, nodes may send base64 keys of up to ``longKeyBytes`` and the flag for
-    /// ``MetaArguments/ignoresStubs``.
+    /// Only nodes may send base64 keys of up to ``longKeyBytes`` bytes, or the meta flag `B` (see
+    /// ``MetaArguments/ignoresStubs``).
     public var isForPeers = false
 
     /// Creates limits for values of at most `valueBytes` bytes, by default 1 MiB.

@@ -21,8 +21,8 @@ public struct RefusedRequest {
 
     /// True if the request asks for the list of SASL mechanisms.
     ///
-    /// Clients go on to log in regardless of the response, and report an error only if the login
-    /// fails.
+    /// Clients ignore an error response to this request and try to log in anyway. They report an
+    /// error only if the login fails.
     public var asksForMechanisms: Bool {
         isWhole && header.code == BinaryOpcode.listMechanisms.rawValue && header.bodyCount == 0
     }
@@ -30,8 +30,8 @@ public struct RefusedRequest {
     /// Appends an error response with the request's opcode and opaque value, so that the client can
     /// match it to the request.
     ///
-    /// Nothing is appended for GetK, which libmemcached uses for reads. It treats any error
-    /// response to GetK as a miss, and reports an error only if the connection closes.
+    /// Nothing is appended for GetK, because libmemcached would treat the error as a miss. That
+    /// library reports a failed read only if the connection closes.
     public func appendRefusal(to output: inout ByteWriter) {
         let head = BinaryHead(code: header.code, opaque: header.opaque)
         switch head.opcode {

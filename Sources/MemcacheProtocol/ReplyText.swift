@@ -1,6 +1,6 @@
 // All fixed reply lines in one place; clients compare them byte for byte.
 
-/// Reply lines as memcached 1.6 words them, including line endings.
+/// Reply lines in memcached 1.6's wording, including line endings.
 public enum ReplyText {
     // Classic replies.
     /// A storage command succeeded.
@@ -31,15 +31,15 @@ public enum ReplyText {
     public static let metaValue: StaticString = "VA "
     /// `mg`: the item does not exist.
     public static let metaMiss: StaticString = "EN"
-    /// `ms`: the condition of the mode was not met.
+    /// `ms` did not store the item, because the condition of its mode (such as add) was not met.
     public static let metaNotStored: StaticString = "NS"
     /// The item's CAS unique differs from the one given.
     public static let metaExists: StaticString = "EX"
-    /// The item does not exist; for all meta commands but `mg`.
+    /// The item does not exist; `mg` replies `EN` instead.
     public static let metaNotFound: StaticString = "NF"
-    /// The whole answer to `mn`.
+    /// The complete reply to `mn`.
     public static let metaNoop: StaticString = "MN\r\n"
-    /// The start of an answer to `me`; the key comes next.
+    /// The start of a reply to `me`; the key comes next.
     public static let metaDebug: StaticString = "ME "
 
     // Errors that depend on the server's state; errors in the line itself are in ``ProtocolError``.
@@ -52,23 +52,23 @@ public enum ReplyText {
     /// `incr`, `decr` or `ma` on a non-numeric value.
     public static let nonNumeric: StaticString =
         "CLIENT_ERROR cannot increment or decrement non-numeric value\r\n"
-    /// A value above the item size limit.
+    /// The value is larger than the item size limit.
     public static let tooLarge: StaticString = "SERVER_ERROR object too large for cache\r\n"
-    /// No memory for a new item.
+    /// There is not enough memory to store a new item.
     public static let outOfMemoryStoring: StaticString =
         "SERVER_ERROR out of memory storing object\r\n"
-    /// No memory for a changed item.
+    /// There is not enough memory to modify an existing item.
     public static let outOfMemory: StaticString = "SERVER_ERROR out of memory\r\n"
     /// `flush_all` is switched off (`-F`).
     public static let flushNotAllowed: StaticString = "CLIENT_ERROR flush_all not allowed\r\n"
     /// `watch` is switched off (`-W`).
     public static let watchNotAllowed: StaticString = "CLIENT_ERROR watch commands not allowed\r\n"
-    /// The limit of watchers is reached.
+    /// The maximum number of `watch` connections has been reached.
     public static let watcherTooMany: StaticString =
         "WATCHER_TOO_MANY log watcher limit reached\r\n"
     /// `shutdown` is switched off (no `-A`).
     public static let shutdownNotEnabled: StaticString = "SERVER_ERROR: shutdown not enabled\r\n"
-    /// `shutdown` with an argument other than `graceful`.
+    /// The reply to `shutdown` with an argument other than `graceful`.
     public static let invalidShutdownMode: StaticString = "CLIENT_ERROR invalid shutdown mode\r\n"
     /// `stats detail` with an argument other than `on`, `off` or `dump`.
     public static let statsDetailUsage: StaticString =
@@ -76,23 +76,23 @@ public enum ReplyText {
     /// `stats cachedump` is switched off (`-X`).
     public static let dumpNotAllowed: StaticString =
         "CLIENT_ERROR stats cachedump not allowed\r\n"
-    /// `stats cachedump` with a class above 63.
+    /// The reply to `stats cachedump` with a slab class above 63.
     public static let illegalSlab: StaticString = "CLIENT_ERROR Illegal slab id\r\n"
     /// `stats detail` is switched off (`-X`).
     public static let detailNotAllowed: StaticString =
         "CLIENT_ERROR stats detail not allowed\r\n"
     /// `lru_crawler metadump` is switched off (`-X`).
     public static let metadumpNotAllowed: StaticString = "ERROR metadump not allowed\r\n"
-    /// A slab class that does not exist.
+    /// The requested slab class does not exist.
     public static let badClass: StaticString = "BADCLASS invalid class id\r\n"
-    /// `lru_crawler` while another crawl runs.
+    /// The reply to `lru_crawler` while another crawl is running.
     public static let crawlerBusy: StaticString =
         "BUSY currently processing crawler request\r\n"
-    /// `lru_crawler sleep` above a million microseconds.
+    /// The reply to `lru_crawler sleep` with more than a million microseconds.
     public static let crawlerSleepTooLong: StaticString =
         "CLIENT_ERROR sleep must be one second or less\r\n"
-    /// `refresh_certs` without TLS.
+    /// The reply to `refresh_certs` when TLS is disabled.
     public static let tlsNotEnabled: StaticString = "Error TLS not enabled\r\n"
-    /// A command before the client has logged in.
+    /// The reply to a command that is sent before the client has logged in.
     public static let unauthenticated: StaticString = "CLIENT_ERROR unauthenticated\r\n"
 }

@@ -133,8 +133,8 @@ struct MetaFlagReader {
     /// `F`: the client's flags.
     private(set) var clientFlags: UInt32 = 0
 
-    /// True if the opaque token is longer than ``ProtocolLimits/opaqueBytes``; reported only if
-    /// nothing else is wrong.
+    /// True if the opaque token exceeds ``ProtocolLimits/opaqueBytes``, which is reported only if
+    /// the line has no other error.
     private(set) var opaqueIsTooLong = false
 
     /// The error for an invalid flag value, which is reported unless a more serious error follows.
@@ -145,7 +145,7 @@ struct MetaFlagReader {
     /// True if `G`, Kiln's fencing token flag for `ms`, is allowed.
     private let takesFence: Bool
 
-    /// True if `B`, the flag of ``MetaArguments/ignoresStubs``, is allowed.
+    /// True if the line comes from another node and may therefore use the internal flag `B`.
     private let isOfNode: Bool
 
     /// Creates a reader for a command on `key`; the key is needed to validate the flag `b`.
@@ -231,8 +231,8 @@ struct MetaFlagReader {
             let count = Base64.decodedCount(base, key)
             if count.map({ $0 > ProtocolLimits.keyBytes }) ?? true { pending = .keyNotBase64 }
         case UInt8(ascii: "M"):
-            // Without an argument, this reads the separator after the flag, which is not a valid
-            // mode.
+            // If `M` has no argument, this reads the space or line ending after it, which is later
+            // rejected as an invalid mode.
             meta.mode = ByteScan.byte(base, argument.lowerBound)
         case UInt8(ascii: "T"), UInt8(ascii: "N"), UInt8(ascii: "R"):
             takeTime(letter, argument, base)
@@ -252,10 +252,10 @@ struct MetaFlagReader {
         return true
     }
 
-    /// Reads `P` or `L`.
+    /// Reads the flag `P` (time to wait for a fill) or `L` (fill lease duration).
     ///
-    /// memcached ignores these flags, which it reserves for proxies, so an invalid number is not an
-    /// error.
+    /// An invalid number is not an error, because memcached reserves these flags for proxies and
+    /// ignores them.
     private mutating func takeHint(
         _ letter: UInt8, _ argument: Range<Int>, _ base: UnsafeRawPointer
     ) {
@@ -267,7 +267,7 @@ struct MetaFlagReader {
         }
     }
 
-    /// Reads `T`, `N` or `R`.
+    /// Reads the number of seconds in the meta flag `T`, `N` or `R`.
     private mutating func takeTime(
         _ letter: UInt8, _ argument: Range<Int>, _ base: UnsafeRawPointer
     ) {
@@ -282,7 +282,7 @@ struct MetaFlagReader {
         }
     }
 
-    /// Reads `C`, `E`, `D`, `G` or `J`.
+    /// Reads the unsigned number in the meta flag `C`, `E`, `D`, `G` or `J`.
     private mutating func takeNumber(
         _ letter: UInt8, _ argument: Range<Int>, _ base: UnsafeRawPointer
     ) {

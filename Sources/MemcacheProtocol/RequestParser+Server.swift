@@ -1,5 +1,5 @@
-// Server commands, which have no key. Their arguments are parsed by the code that executes them,
-// except for numbers that every caller would parse the same way.
+// Parses server commands, which have no key. Only numeric arguments are parsed here. The code that
+// executes a command parses its other arguments.
 
 extension RequestParser {
     /// Parses the commands whose verb has at most eight bytes and that do not operate on an item.
@@ -86,8 +86,7 @@ extension RequestParser {
         return nil
     }
 
-    /// `config get cluster`, which clients of cloud caches send; any other `config` command is
-    /// unknown.
+    /// Parses `config get cluster`, which clients of cloud caches send to discover the nodes.
     private func config(_ line: inout LineReader, _ command: inout Command) -> ProtocolError? {
         if let error = words(of: .configGet, atLeast: 2, atMost: 2, &line, &command) {
             return error

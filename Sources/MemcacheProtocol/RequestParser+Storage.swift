@@ -49,12 +49,11 @@ extension RequestParser {
         return length > limits.valueBytes ? ProtocolError(.valueTooLarge, .skipValue) : nil
     }
 
-    /// Handles a storage line with the wrong number of words or an invalid number; the cursor of
-    /// `line` is just after the key.
+    /// Handles a storage line with the wrong number of words or an invalid number.
     ///
-    /// The data block's length is trusted only if the line is unambiguous. A space in the key
-    /// shifts the numbers by one word, in which case the last number is the length. If there is any
-    /// other doubt, the connection is closed.
+    /// The cursor of `line` must be just after the key. If the key contained a space, the numbers
+    /// are shifted by one word, so the last number is taken as the data block's length. If the
+    /// length is uncertain for any other reason, the connection is closed.
     @inline(never)
     private func malformedStorage(_ line: inout LineReader, _ command: inout Command)
         -> ProtocolError?
@@ -67,8 +66,8 @@ extension RequestParser {
         let lastLength = words.lastLength.flatMap { DecimalNumber.length(line.base, $0) }
         if let lastLength, lastLength > length {
             command.valueCount = lastLength
-            // With `noreply`, memcached ignores the line and then replies ERROR to the data block,
-            // which it parses as a command.
+            // Match memcached: with `noreply` it ignores this line, parses the data block as a
+            // command, and replies ERROR to that.
             return ProtocolError(words.isQuiet ? .unknownCommand : .badFormat, .skipValue)
         }
         command.noreply = words.isQuiet
@@ -114,7 +113,7 @@ extension RequestParser {
 
 /// The words after the key of a storage line, which may be too few or too many.
 private struct StorageWords {
-    /// The words at the expected positions; empty if they are missing.
+    /// The positions of the flags, expiry time and length in the line; empty if a word is missing.
     private(set) var flags = 0..<0
     private(set) var exptime = 0..<0
     private(set) var length = 0..<0

@@ -36,7 +36,7 @@ public struct RequestParser: Sendable {
         _ bytes: RawSpan, from start: Int, into command: inout Command
     ) -> ParseStatus {
         bytes.withUnsafeBytes { buffer in
-            precondition(start >= 0 && start <= buffer.count, "\(start) is outside the buffer")
+            precondition(start >= 0 && start <= buffer.count, "offset \(start) is out of bounds")
             guard let base = buffer.baseAddress else { return .needMore }
             let count = buffer.count
             if count &- start >= 5, let status = retrieval(base, start, start, count, &command) {
@@ -59,7 +59,7 @@ public struct RequestParser: Sendable {
         _ bytes: RawSpan, from start: Int, of previous: Verb, into command: inout Command
     ) -> ParseStatus {
         bytes.withUnsafeBytes { buffer in
-            precondition(start >= 0 && start <= buffer.count, "\(start) is outside the buffer")
+            precondition(start >= 0 && start <= buffer.count, "offset \(start) is out of bounds")
             guard let base = buffer.baseAddress else { return .needMore }
             let line = RetrievalLine(
                 base: base, start: start, keys: start, count: buffer.count, isFirstPart: false)

@@ -2,20 +2,23 @@
 // `user password`.
 /// The result of parsing the next line from a client that has not logged in yet.
 ///
-/// Until the client logs in, no command is served and only the received bytes are kept.
+/// Until the client logs in, the server executes none of its commands and keeps no state for it
+/// except the received bytes.
 public enum TextLogin {
-    /// More input is needed: `neededBytes` in total, or the rest of the line if that is 0.
+    /// The input is incomplete. `neededBytes` is the total size needed, or 0 if the end of the line
+    /// has not arrived yet.
     case incomplete(neededBytes: Int)
     /// The line is too long, so the connection is closed without a reply.
     case noLine
-    /// The next `byteCount` bytes are rejected with this reply.
+    /// The next `byteCount` bytes of input are rejected, and the given error reply is sent.
     ///
-    /// `closes` is true if the bytes after them could be mistaken for a command.
+    /// `closes` is true if the connection must be closed, because the data that follows could be
+    /// mistaken for a command.
     case refused(StaticString, byteCount: Int, closes: Bool = false, stranger: ProtocolError? = nil)
     /// A user name and a password.
     case credentials([UInt8], [UInt8], byteCount: Int)
 
-    /// The maximum line length, which is the same as for other clients.
+    /// The maximum line length before login, which is the same as after login.
     private static let lineBytes = 2_048
     /// The maximum length of the `user password` value.
     public static let credentialBytes = 1_024
@@ -69,8 +72,8 @@ public enum TextLogin {
 
     /// Returns an error if the line starts a storage command, an HTTP request or a PROXY header.
     ///
-    /// Such a connection must be closed. A third party may have embedded a login in the data that
-    /// follows, or may receive the reply to this line.
+    /// Such a connection must be closed, because an attacker may have embedded a login in the data
+    /// that follows, or may receive the reply to this line.
     private static func beginning(of words: [Slice<UnsafeRawBufferPointer>]) -> ProtocolError? {
         guard let first = words.first, let last = words.last else { return nil }
         if last.starts(with: "HTTP/".utf8) { return ProtocolError(.httpRequest, .close) }

@@ -1,4 +1,5 @@
-// Short verbs as numbers, so that a first word is recognised by comparing registers.
+// Command names of up to eight bytes, packed into integers so that one comparison identifies a
+// command.
 
 /// Verbs of up to eight bytes, in the format that ``LineReader/packed(_:)`` returns.
 enum VerbWord {

@@ -2,8 +2,8 @@
 
 /// The keys of a retrieval command, in the order in which they were sent.
 ///
-/// The list stores only offsets, and each call takes the parsed bytes, so that the list can outlive
-/// the span.
+/// The list stores only offsets, so that it can outlive the span it was parsed from. The caller
+/// passes the bytes again on each call.
 public struct KeyList: Sendable {
     @usableFromInline var cursor: Int
     @usableFromInline let end: Int
@@ -20,7 +20,7 @@ public struct KeyList: Sendable {
     /// - Precondition: `bytes` are those that the command was parsed from.
     @inlinable
     public mutating func next(in bytes: RawSpan) -> Range<Int>? {
-        precondition(end <= bytes.byteCount, "the command is longer than these bytes")
+        precondition(end <= bytes.byteCount, "the command extends past the end of the buffer")
         let start = cursor
         let end = end
         let (word, next) = bytes.withUnsafeBytes { buffer -> (Int, Int) in
@@ -46,7 +46,8 @@ extension KeyList {
         while end &- offset >= 8 {
             let word = UInt64(
                 littleEndian: base.loadUnaligned(fromByteOffset: offset, as: UInt64.self))
-            // The XOR turns spaces into zero bytes, which Mycroft's test then finds.
+            // The XOR turns spaces into zero bytes, and the next line finds the first zero byte
+            // (Mycroft's bit trick).
             let difference = word ^ 0x2020_2020_2020_2020
             let zeros = (difference &- 0x0101_0101_0101_0101) & ~difference & 0x8080_8080_8080_8080
             if zeros != 0 {

@@ -100,7 +100,7 @@ public struct ByteWriter: ~Copyable {
     ///
     /// - Precondition: `offset` is at least four bytes before the end.
     public mutating func overwrite(_ word: UInt32, at offset: Int) {
-        precondition(offset >= 0 && offset + 4 <= used, "\(offset) is outside \(used) bytes")
+        precondition(offset >= 0 && offset + 4 <= used, "bad offset \(offset) in \(used) bytes")
         base.storeBytes(of: word.littleEndian, toByteOffset: offset, as: UInt32.self)
     }
 
@@ -132,7 +132,7 @@ extension ByteWriter {
     /// Appends one byte; the caller must have called ``reserve(_:)``.
     @inlinable
     public mutating func appendReserved(_ byte: UInt8) {
-        assert(room &- used >= 1, "no room for a byte")
+        assert(room &- used >= 1, "append without reserving 1 byte first")
         base.storeBytes(of: byte, toByteOffset: used, as: UInt8.self)
         used &+= 1
     }
@@ -140,7 +140,7 @@ extension ByteWriter {
     /// Appends `bytes`; the caller must have called ``reserve(_:)``.
     @inlinable
     public mutating func appendReserved(_ bytes: RawSpan) {
-        assert(room &- used >= bytes.byteCount, "no room for \(bytes.byteCount) bytes")
+        assert(room &- used >= bytes.byteCount, "\(bytes.byteCount) bytes were not reserved")
         bytes.withUnsafeBytes { source in
             guard let start = source.baseAddress else { return }
             (base + used).copyMemory(from: start, byteCount: source.count)
@@ -153,7 +153,7 @@ extension ByteWriter {
     /// It always writes 8 bytes, so the caller must have reserved 8.
     @inlinable
     public mutating func appendReserved(word: UInt64, length: Int) {
-        assert(room &- used >= 8 && length <= 8, "a word of \(length) bytes needs room for 8")
+        assert(room &- used >= 8 && length <= 8, "writing \(length) bytes needs 8 reserved bytes")
         (base + used).storeBytes(of: word.littleEndian, as: UInt64.self)
         used &+= length
     }
@@ -165,7 +165,7 @@ extension ByteWriter {
     @inlinable
     public mutating func appendReserved(decimal number: UInt64) {
         guard number < 10_000 else { return appendLarge(decimal: number) }
-        assert(room &- used >= 8, "no room for a word")
+        assert(room &- used >= 8, "append without reserving 8 bytes first")
         let value = UInt32(truncatingIfNeeded: number)
         let high = (value &* 5_243) &>> 19  // value / 100
         let low = value &- high &* 100
@@ -190,7 +190,7 @@ extension ByteWriter {
             digits &+= 1
             bound = bound &* 10
         }
-        assert(room &- used >= digits, "no room for \(digits) digits")
+        assert(room &- used >= digits, "space for \(digits) digits was not reserved")
         var rest = number
         var position = used &+ digits
         repeat {

@@ -1,4 +1,5 @@
-// Time for the pure modules, which read no clock themselves; the caller passes it in.
+// Time values for modules that do no I/O. Those modules never read a clock, so callers pass the
+// time in.
 
 /// A point in time on the node's monotonic clock, in nanoseconds since the node started.
 ///
@@ -40,7 +41,8 @@ public struct ClockReading: Equatable, Sendable {
     }
 }
 
-// The control plane computes with durations, the data path with plain nanoseconds.
+// Conversions between `Duration`, which the control plane uses, and the plain nanoseconds of the
+// data path.
 extension Instant {
     /// Returns the instant `duration` after this one.
     ///

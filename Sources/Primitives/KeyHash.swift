@@ -1,5 +1,5 @@
-// The hash of a key, computed once per request. The ring, shard, index and sketch each use
-// different bits of it.
+// The hash of a key, computed once per request. The hash ring, the choice of shard, the item index
+// and the hot-key sketch each use different bits of it.
 internal import CXXHash
 
 /// The XXH3-64 hash of a key's bytes (seed 0), the same on every node and in every release.
@@ -23,7 +23,7 @@ public struct KeyHash: Hashable, Sendable {
         }
     }
 
-    /// Mixes the hash with a per-process secret, using one XOR, one multiplication and one fold.
+    /// Mixes the hash with a per-process secret, so that clients cannot predict the result.
     @inlinable
     public func mixed(with secret: UInt64) -> UInt64 {
         let product = (value ^ secret).multipliedFullWidth(by: 0x9E37_79B9_7F4A_7C15)

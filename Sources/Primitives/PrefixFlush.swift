@@ -2,7 +2,8 @@
 
 /// A flush that invalidates all items previously stored under keys with a given prefix.
 ///
-/// Flushes may overlap: an item is a miss if any flush that matches its key is newer than the item.
+/// Prefixes may overlap. An item is invalid if any flush that matches its key is newer than the
+/// item.
 public struct PrefixFlush: Hashable, Sendable {
     /// The maximum number of flushes that a shard or a cluster remembers at a time.
     public static let limit = 4_096
@@ -11,9 +12,9 @@ public struct PrefixFlush: Hashable, Sendable {
 
     /// The key prefix.
     public let prefix: [UInt8]
-    /// The flush's index in the cluster's log; a later flush has a higher number.
+    /// The flush's index in the Raft log; a later flush has a higher number.
     public let number: UInt64
-    /// The epoch of the table that was current when the flush was committed.
+    /// The epoch of the routing table that was current when the flush was committed.
     public let epoch: UInt64
 
     /// Creates a flush.
@@ -30,9 +31,11 @@ public struct ClusterFlushes: Equatable, Sendable {
     public var flushes: [PrefixFlush]
     /// The number of the most recent flush, even if it is no longer remembered.
     public var newest: UInt64
-    /// Counts the times that the cluster may have forgotten flushes before this process saw them.
+    /// The number of times that this process may have missed flushes because the cluster had
+    /// already discarded them.
     ///
-    /// Each time this increases, any item in the shards may predate a missed flush.
+    /// Whenever this number increases, any stored item may be one that a missed flush should have
+    /// removed.
     public var gaps: UInt64
 
     /// Creates a list of flushes.

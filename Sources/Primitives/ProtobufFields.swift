@@ -70,7 +70,8 @@ extension ProtobufMessage {
 package struct ProtobufFields {
     private enum Step {
         case writing, beginning
-        /// This field is being decoded; the visit call with the same field number reads its value.
+        /// This field is being decoded. The `visit` method reads its value when it reaches the
+        /// matching field number.
         case reading(ProtobufField)
         /// All fields have been decoded, so required fields can now be checked.
         case ending

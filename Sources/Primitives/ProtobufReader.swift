@@ -23,7 +23,7 @@ public struct ProtobufReader: Sendable {
     private let source: [UInt8]
     private let end: Int
 
-    /// The position of the next byte, from the first byte of the outermost message.
+    /// The offset of the next byte to read, counted from the start of the outermost message.
     public private(set) var offset: Int
 
     /// Creates a reader for the message in `bytes`.
@@ -116,7 +116,7 @@ public struct ProtobufReader: Sendable {
         ProtobufReader(source, try delimited(field, limit: limit))
     }
 
-    /// Appends this field's elements of a repeated varint, packed or not, to `values`.
+    /// Reads a repeated varint field, packed or not, and appends its elements to `values`.
     ///
     /// - Throws: ``ProtobufError/beyondLimit(field:count:limit:offset:)`` if there would be more
     ///   than `limit` elements.

@@ -4,9 +4,9 @@
 
 /// Encodes one Protobuf message.
 ///
-/// Most methods omit a value that is zero or empty, as proto3 does for fields without presence,
-/// because readers treat a missing value as zero. The `present` methods always write the value, as
-/// elements of repeated fields and members of a `oneof` require.
+/// Like proto3, most methods omit a value that is zero or empty, because readers treat a missing
+/// value as zero. The methods whose names start with `present` always write the value. Use them for
+/// elements of repeated fields and for members of a `oneof`.
 public struct ProtobufWriter: Sendable {
     /// The encoded bytes so far.
     public private(set) var bytes: [UInt8] = []
@@ -106,7 +106,7 @@ public struct ProtobufWriter: Sendable {
 
     private mutating func key(_ number: Int, _ wireType: ProtobufWireType) {
         precondition(
-            number >= 1 && number <= ProtobufField.highestNumber, "no field has number \(number)")
+            number >= 1 && number <= ProtobufField.highestNumber, "invalid field number \(number)")
         append(varint: UInt64(number) &<< 3 | UInt64(wireType.rawValue))
     }
 

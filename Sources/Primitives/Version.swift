@@ -15,11 +15,11 @@ public struct Version: Comparable, Hashable, Sendable {
     /// The highest ownership epoch.
     public static let epochLimit: UInt64 = (1 << 26) - 1
 
-    /// The version below all others; as a lower bound it accepts every item.
+    /// The lowest possible version, which is older than the version of any item.
     @inlinable
     public static var lowest: Version { Version(value: 0) }
 
-    /// The 63-bit number.
+    /// The epoch and the counter, packed into 63 bits.
     public var value: UInt64
 
     /// Wraps a stored version.

@@ -55,8 +55,8 @@ extension TextFile {
 
     /// Returns true if a file's permissions are strict enough for a secret.
     ///
-    /// Either only the owner has access, or root owns the file and its group can also read it,
-    /// which is how systemd and Kubernetes provide secrets.
+    /// Normally only the owner may have access. A file owned by root may also be readable by its
+    /// group, because that is how systemd and Kubernetes provide secrets.
     private static func isPrivate(_ status: stat) -> Bool {
         let isHandedOver = status.st_uid == 0 && geteuid() != 0
         return status.st_mode & 0o077 == 0 || isHandedOver && status.st_mode & 0o037 == 0

@@ -11,8 +11,8 @@ public struct TextFile: Equatable, Sendable {
 
     /// Decodes a file's bytes.
     ///
-    /// UTF-16 is recognized by its byte-order mark, or by a zero byte in the first character, which
-    /// cannot occur in other text.
+    /// UTF-16 is recognized by its byte-order mark, or by a zero in one of the first two bytes.
+    /// UTF-8 text never contains a zero byte.
     ///
     /// - Throws: ``TextProblem`` for UTF-32 and for malformed UTF-16.
     public init(_ bytes: [UInt8]) throws(TextProblem) {

@@ -4,8 +4,8 @@ import NodeTransport
 
 /// A size in MiB: `-m 1024` or `-m 1024m`.
 ///
-/// memcached ignores whatever follows the number, so it reads `-m 2g` as 2 MiB. Kiln accepts only
-/// the units that agree with that reading.
+/// memcached ignores any unit after the number, so it reads `-m 2g` as 2 MiB. To avoid giving the
+/// same option a different meaning, Kiln accepts only units that mean MiB.
 struct Mebibytes: ExpressibleByArgument, Equatable {
     let bytes: Int
 

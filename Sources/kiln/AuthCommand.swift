@@ -9,7 +9,7 @@ struct AuthCommand: ParsableCommand {
         abstract: "Create accounts for --auth-file.",
         subcommands: [Hash.self])
 
-    /// `kiln auth hash`.
+    /// `kiln auth hash`: prints an account line with a salted password hash.
     struct Hash: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "hash",

@@ -101,8 +101,10 @@ struct SetCommand: ParsableCommand {
         }
     }
 
-    /// Converts a time to live to an expiry time, because the protocol treats values above 30 days
-    /// as Unix timestamps.
+    /// Returns the `exptime` to send for a time to live.
+    ///
+    /// A duration above 30 days is added to `now`, because the protocol would read it as a Unix
+    /// time.
     static func expiryTime(of ttl: Int, at now: Int) -> Int {
         let longest = 30 * 24 * 60 * 60
         return ttl > longest && ttl <= now ? now + ttl : ttl

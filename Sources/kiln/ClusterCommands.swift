@@ -44,7 +44,7 @@ struct RingCommand: ParsableCommand {
         func run() throws { try showCluster(.ring, ["ring"], options) }
     }
 
-    /// `kiln ring locate`.
+    /// `kiln ring locate`: shows which nodes own the given keys.
     struct Locate: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "locate", abstract: "Show the owners of keys.")
@@ -61,7 +61,7 @@ struct RingCommand: ParsableCommand {
         }
     }
 
-    /// `kiln ring split`.
+    /// `kiln ring split`: splits an arc of the hash ring at a key.
     struct Split: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "split",
@@ -84,7 +84,7 @@ struct RingCommand: ParsableCommand {
     }
 }
 
-/// `kiln raft`: shows the state of consensus.
+/// `kiln raft`: shows a node's Raft state.
 struct RaftCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "raft",

@@ -8,19 +8,19 @@ public import Placement
 import TextFiles
 
 extension RingSettings.Kind: ExpressibleByArgument {
-    /// Finds the kind by its name on the command line.
+    /// Parses the value of `--placement`.
     public init?(argument: String) {
         guard let kind = Self.allCases.first(where: { "\($0)" == argument }) else { return nil }
         self = kind
     }
 
-    /// All names, for help texts and completions.
+    /// The valid values of `--placement`, for help texts and shell completions.
     public static var allValueStrings: [String] { allCases.map { "\($0)" } }
 }
 
 extension PeerTLSSettings.Mode: ExpressibleByArgument {}
 
-/// The policy for a node's own keys while it cannot reach a quorum.
+/// The way a node handles requests for its own keys while it cannot reach a quorum.
 enum QuorumPolicy: String, CaseIterable, ExpressibleByArgument {
     case refuse
     case serveStale = "serve-stale"
@@ -40,13 +40,14 @@ struct NodeAddressList: ExplainedArgument {
         addresses = parts.compactMap { $0 }
     }
 
-    /// The default peer port of a node with the default client port.
+    /// The peer port that a node uses by default if its client port is 11211.
     private static let defaultPort = 21_211
 
     private static func address(_ text: String) -> NodeAddress? {
         let colons = text.count { $0 == ":" }
         let hasBrackets = text.first == "[" && text.last == "]"
-        // In `::1` the 1 is not a port, because the text before the last colon is not an address.
+        // A final `:N` is a port only if the text before it is an IPv6 address, so `::1` has no
+        // port.
         let start = text[..<(text.lastIndex(of: ":") ?? text.endIndex)]
         let isBare = colons > 1 && text.first != "[" && !isIPv6(start)
         guard colons == 0 || hasBrackets || isBare else { return NodeAddress(text: text) }
@@ -205,9 +206,10 @@ struct ClusterOptions: ParsableArguments {
                 + " skips the hand-off. (default: 10)", valueName: "seconds"))
     var drainTimeout: Int?
 
-    /// Refuses a cluster key given in place of a path, because other users can read command lines.
+    /// Rejects a `--cluster-key-file` value that is the key itself rather than a path, because
+    /// other users can read command lines.
     ///
-    /// The message does not repeat the key.
+    /// The error message does not include the key.
     func validate() throws {
         guard let clusterKeyFile, ClusterKey.isKey(clusterKeyFile) else { return }
         throw ValidationError(

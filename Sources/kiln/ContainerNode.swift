@@ -4,9 +4,10 @@ import Glibc
 internal import NodeTransport
 import TextFiles
 
-/// The node in this container, found through the command line of process 1.
+/// The node that runs in this container, found by reading the command line of process 1.
 ///
-/// The image's health check has fixed arguments, so it must discover the node's addresses.
+/// `kiln health` uses it to discover the node's addresses, because the Docker image's health check
+/// has fixed arguments.
 struct ContainerNode {
     let configuration: NodeConfiguration
 
@@ -71,10 +72,12 @@ struct ContainerNode {
         }
     }
 
-    /// Returns true if the admin pages report a healthy node or, if there are none, the client port
-    /// answers.
+    /// Returns true if the node is healthy.
+    ///
+    /// It asks the HTTP admin pages. If the node has none, it checks that the client port answers.
     func isHealthy() throws(ConsoleError) -> Bool {
-        // A node may run without admin pages unless their address was set explicitly.
+        // A node may start without its admin pages if it uses the default address, so a failed
+        // connection is an error only for an explicit address.
         let needsPages = configuration.http != .automatic
         if let pages {
             do throws(ConsoleError) {

@@ -16,7 +16,7 @@ struct DemoCommand: ParsableCommand {
 
     func validate() throws {
         guard (1...600).contains(seconds) else {
-            throw ValidationError("--seconds: 1 through 600")
+            throw ValidationError("--seconds must be from 1 through 600")
         }
     }
 

@@ -17,7 +17,7 @@ extension ExplainedArgument {
         do throws(InvalidValue) { try self.init(reading: argument) } catch { return nil }
     }
 
-    /// Returns the problem with a value; nil if there is none.
+    /// Returns the reason why `text` is not a valid value, or nil if it is valid.
     static func problem(with text: String) -> String? {
         do throws(InvalidValue) {
             _ = try Self(reading: text)
@@ -26,8 +26,9 @@ extension ExplainedArgument {
     }
 }
 
-/// An option value whose type comes from another module, and which uses `rule` as the error message
-/// for all invalid input.
+/// An option value that reports the same error message, `rule`, for any invalid input.
+///
+/// It is meant for types from other modules, whose parsers give no reason for a failure.
 protocol RuledArgument: ExplainedArgument {
     static var rule: String { get }
 }

@@ -45,7 +45,8 @@ struct ExtendedOptions: ExplainedArgument, Equatable {
     }
 
     private static let honoured = ["idle_timeout", "track_sizes"] + ExtendedTLSOptions.names
-    /// memcached's other options, which tune its slabs, its hash table and its queues.
+    /// The `-o` options that memcached knows but Kiln ignores, most of which tune slabs, the hash
+    /// table or LRU queues.
     private static let known = [
         "maxconns_fast", "no_maxconns_fast", "hashpower", "no_hashexpand", "tail_repair_time",
         "hash_algorithm", "lru_crawler", "no_lru_crawler", "lru_crawler_sleep",
@@ -60,7 +61,7 @@ struct ExtendedOptions: ExplainedArgument, Equatable {
     ]
 }
 
-/// memcached's `-o ssl_*` options, by their names in memcached.
+/// The values of memcached's `-o ssl_*` options, keyed by option name.
 struct ExtendedTLSOptions: Equatable {
     private var values: [String: String] = [:]
 

@@ -37,7 +37,9 @@ struct PinCommand: ParsableCommand {
     @OptionGroup var options: QueryOptions
 
     func validate() throws {
-        guard (1...64).contains(copies) else { throw ValidationError("--copies: 1 through 64") }
+        guard (1...64).contains(copies) else {
+            throw ValidationError("--copies must be from 1 through 64")
+        }
     }
 
     func run() throws {
@@ -75,7 +77,7 @@ struct HotKeyListCommand: ParsableCommand {
             affect their popularity or eviction order.
             """)
 
-    /// The possible orders of the list.
+    /// The metric by which hot keys are sorted.
     enum Order: String, ExpressibleByArgument, CaseIterable {
         case ops
         case bytes
@@ -111,10 +113,12 @@ struct HotKeyListCommand: ParsableCommand {
     @OptionGroup var options: QueryOptions
 
     func validate() throws {
-        guard (1...1000).contains(count) else { throw ValidationError("-n: 1 through 1000") }
+        guard (1...1000).contains(count) else {
+            throw ValidationError("-n must be from 1 through 1000")
+        }
     }
 
-    /// Returns the words of the request.
+    /// Returns the arguments of the `kiln hotkeys` request that is sent to the node.
     private func request() throws -> [String] {
         var words = ["hotkeys", "n=\(count)", "sort=\(sort.rawValue)"]
         if let filter { words.append("filter=\(try keyOptions.word(filter))") }
@@ -199,8 +203,12 @@ struct TopCommand: ParsableCommand {
     @OptionGroup var client: ClientSecurityOptions
 
     func validate() throws {
-        guard (0.1...3600).contains(delay) else { throw ValidationError("-d: 0.1 through 3600") }
-        guard (1...1000).contains(count) else { throw ValidationError("-n: 1 through 1000") }
+        guard (0.1...3600).contains(delay) else {
+            throw ValidationError("-d must be from 0.1 through 3600")
+        }
+        guard (1...1000).contains(count) else {
+            throw ValidationError("-n must be from 1 through 1000")
+        }
         if let answers, answers < 1 { throw ValidationError("--answers must be at least 1") }
     }
 

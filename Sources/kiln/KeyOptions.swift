@@ -4,8 +4,8 @@ import HotKeys
 
 /// Reads the keys, prefixes and lock names on a command line, in the same way for every command.
 ///
-/// An argument is taken literally, as a memcached client would send it. With `--encoded` it is
-/// percent-encoded, the form that a node uses in its listings and in its `kiln` protocol verbs.
+/// By default an argument is taken literally, as a memcached client would send it. With `--encoded`
+/// it is read as percent-encoded, which is how nodes print keys.
 struct KeyOptions: ParsableArguments {
     @Flag(
         help: ArgumentHelp(
@@ -15,9 +15,10 @@ struct KeyOptions: ParsableArguments {
 
     private static let star = UInt8(ascii: "*")
 
-    /// Returns the bytes that an argument stands for.
+    /// Returns an argument's bytes, percent-decoded if `--encoded` was given.
     func bytes(of argument: String) throws -> [UInt8] {
-        // Swift replaces invalid UTF-8 in arguments with U+FFFD, which would name another key.
+        // Reject U+FFFD, because Swift substitutes it for invalid UTF-8 and the command would then
+        // act on the wrong key.
         guard !argument.unicodeScalars.contains("\u{FFFD}") else {
             throw ValidationError(
                 "\(printable(argument)) is not valid UTF-8: use --encoded and write such bytes as"
@@ -41,7 +42,7 @@ struct KeyOptions: ParsableArguments {
         return key
     }
 
-    /// Returns a key as a percent-encoded word for a `kiln` verb.
+    /// Returns a key in the percent-encoded form that a node's admin commands expect.
     func word(_ argument: String) throws -> String {
         let bytes = try bytes(of: argument)
         guard bytes.count <= MemcachedClient.keyLimitBytes else {
@@ -57,10 +58,11 @@ struct KeyOptions: ParsableArguments {
         return percentEncoded(bytes)
     }
 
-    /// Returns `PREFIX` or `PREFIX*` as a percent-encoded word for a `kiln` verb.
+    /// Returns `PREFIX` or `PREFIX*` in the percent-encoded form that a node's admin commands
+    /// expect.
     ///
-    /// - Throws: A `ValidationError` if there is a `*` before the end, because Kiln matches
-    ///   only prefixes.
+    /// - Throws: A `ValidationError` if there is a `*` before the end, because Kiln matches only
+    ///   prefixes.
     func pattern(_ argument: String) throws -> String {
         let hasStar = argument.utf8.last == Self.star
         let prefix = String(decoding: argument.utf8.dropLast(hasStar ? 1 : 0), as: UTF8.self)

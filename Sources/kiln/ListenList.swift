@@ -96,7 +96,8 @@ struct ListenList: ExplainedArgument, Equatable {
 
     /// Returns the host and port of an address.
     ///
-    /// Without a bracket, two colons mean a bare IPv6 address, which can have no port.
+    /// An address with two or more colons and no brackets is treated as an IPv6 address without a
+    /// port.
     private static func hostAndPort(_ text: Substring) throws(InvalidValue) -> (String, Int?) {
         if text.first == "[" {
             guard let end = text.firstIndex(of: "]") else {

@@ -42,8 +42,12 @@ struct LockCommand: ParsableCommand {
         guard !command.isEmpty else {
             throw ValidationError("give a command after --: kiln lock NAME -- COMMAND")
         }
-        guard (0...3600).contains(wait) else { throw ValidationError("--wait: 0 through 3600") }
-        guard (1...86_400).contains(ttl) else { throw ValidationError("--ttl: 1 through 86400") }
+        guard (0...3600).contains(wait) else {
+            throw ValidationError("--wait must be from 0 through 3600")
+        }
+        guard (1...86_400).contains(ttl) else {
+            throw ValidationError("--ttl must be from 1 through 86400")
+        }
     }
 
     func run() throws {
@@ -85,7 +89,7 @@ struct LocksCommand: ParsableCommand {
         func run() throws { try showCluster(.locks, ["locks"], options) }
     }
 
-    /// `kiln locks break`.
+    /// `kiln locks break`: takes a lock away from its holder.
     struct Break: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "break",

@@ -117,7 +117,8 @@ struct NearCommand: ParsableCommand {
         mkdir(String(path[..<slash]), 0o755)
     }
 
-    /// Returns the local address that routes to `member`, without sending a packet.
+    /// Returns the local IP address that the kernel would use to reach `member`, without sending a
+    /// packet.
     static func ownAddress(towards member: NodeAddress) -> String? {
         var hints = addrinfo()
         hints.ai_socktype = Int32(SOCK_DGRAM.rawValue)

@@ -61,7 +61,7 @@ struct NodeLog: LogHandler {
         }
     }
 
-    /// The number of lines dropped since the last one that was written.
+    /// The number of log lines dropped since the last successful write.
     private static let lost = Mutex(0)
 
     /// True if standard error is writable without blocking.
@@ -75,7 +75,7 @@ struct NodeLog: LogHandler {
 
     /// Formats a log line, without the newline.
     ///
-    /// Details are sorted, so that equal events give equal lines.
+    /// The metadata is sorted by key, so that identical events produce identical lines.
     func line(
         _ message: String, level: Logger.Level, details: Logger.Metadata, at time: timespec
     ) -> String {
@@ -86,7 +86,8 @@ struct NodeLog: LogHandler {
             ]
             return JSONText.object((members + sorted).map { ($0, .string($1)) }).description
         }
-        // Clients choose parts of the text, so control characters must not reach the terminal.
+        // Escape control characters, because the text may contain client input and is shown on a
+        // terminal.
         let pairs = sorted.map { " \($0)=\(printable($1))" }.joined()
         return "\(Self.text(time)) \(level): \(printable(message))\(pairs)"
     }

@@ -51,8 +51,8 @@ enum Password {
             guard let line = text.lines.first(where: { !$0.trimmed.isEmpty }) else {
                 throw TextProblem(reason: "the file contains no password")
             }
-            // Spaces and quotes may be part of the password, so keep them. Warn anyway, because a
-            // server does not say why a login failed.
+            // Keep surrounding spaces and quotes, because they may be part of the password. Print a
+            // warning in case they are not, since a server does not say why a login failed.
             let hasMarks = TextFile.bare(line.bytes) != line.bytes
             let doubt =
                 hasMarks
@@ -74,10 +74,10 @@ enum Password {
         return password
     }
 
-    /// Reads from the terminal without showing the input.
+    /// Reads a line from the terminal without echoing it.
     ///
-    /// Keys are read one by one, so that the terminal can be restored before ctrl-C ends the
-    /// process.
+    /// Keystrokes are read one at a time, so that the terminal's settings can be restored before
+    /// Ctrl-C ends the process.
     private static func readHidden(_ prompt: String) throws(ConsoleError) -> [UInt8] {
         var before = termios()
         guard tcgetattr(STDIN_FILENO, &before) == 0 else {

@@ -56,7 +56,8 @@ struct FlushCommand: ParsableCommand {
 
     func run() throws {
         let pattern = try keyOptions.pattern(prefix)
-        // Keys made from URLs may contain ? and [, so only print a note.
+        // Print a note instead of failing, because keys made from URLs can legitimately contain ?
+        // and [.
         if !keyOptions.encoded, prefix.contains(where: "?[".contains) {
             printError("kiln: note: ? and [ are taken literally; the only wildcard is the final *")
         }

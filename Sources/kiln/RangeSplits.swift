@@ -1,14 +1,17 @@
 import Placement
 import TextFiles
 
-/// The file of `--range-splits`: the first keys of new ranges, one per line, in any order.
+/// The contents of the `--range-splits` file, which lists the first key of each range, one per line
+/// and in any order.
 struct RangeSplits {
     /// The maximum file size, enough for thousands of 250-byte keys.
     private static let fileLimitBytes = 16 << 20
 
     /// The keys in order, without duplicates.
     let keys: [[UInt8]]
-    /// A warning about the first line that may contain an error; its key is used unchanged.
+    /// A warning about the first line whose key looks mistyped, for example because it is quoted.
+    ///
+    /// The key is still used exactly as written.
     let warning: TextProblem?
 
     /// Reads a file.

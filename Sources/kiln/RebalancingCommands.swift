@@ -21,7 +21,7 @@ struct RebalanceCommand: ParsableCommand {
         func run() throws { try showCluster(.rebalancing, ["rebalance"], options) }
     }
 
-    /// `kiln rebalance plan`.
+    /// `kiln rebalance plan`: previews which keys would move.
     struct Plan: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "plan",
@@ -41,7 +41,7 @@ struct RebalanceCommand: ParsableCommand {
         }
     }
 
-    /// `kiln rebalance pause`.
+    /// `kiln rebalance pause`: stops new key moves from starting.
     struct Pause: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "pause",
@@ -59,7 +59,7 @@ struct RebalanceCommand: ParsableCommand {
         }
     }
 
-    /// `kiln rebalance resume`.
+    /// `kiln rebalance resume`: lets key moves start again after a pause.
     struct Resume: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "resume",
@@ -103,7 +103,7 @@ struct DrainCommand: ParsableCommand {
 
     @OptionGroup var options: QueryOptions
 
-    /// The time between two queries of the node's share, in microseconds.
+    /// The interval at which the drain's progress is polled, in microseconds.
     private static let pause: UInt32 = 500_000
 
     func run() throws {

@@ -11,10 +11,10 @@ struct ResourceLimits: Equatable {
     let machineBytes: Int
     /// The number of usable cores; a fractional CPU quota is rounded up.
     private(set) var cores: Int
-    /// The usable memory.
+    /// The memory that this process may use, in bytes.
     private(set) var bytes: Int
 
-    /// The limits of this process now.
+    /// The current CPU and memory limits of this process.
     static var current: ResourceLimits {
         ResourceLimits(
             machineCores: sysconf(Int32(_SC_NPROCESSORS_ONLN)),
@@ -51,7 +51,8 @@ struct ResourceLimits: Equatable {
     /// Returns a warning for each setting that asks for more than this process may use.
     func warnings(for node: NodeConfiguration) -> [String] {
         var warnings: [String] = []
-        // The process needs some memory in addition to its items.
+        // Warn even if the two sizes are equal, because the process needs memory for more than its
+        // items.
         if node.memoryLimitBytes >= bytes {
             let owner = bytes < machineBytes ? "container or service may use" : "machine has"
             warnings.append(
@@ -86,8 +87,8 @@ private struct ControlGroups {
     /// The text of /proc/self/mountinfo; see proc(5).
     let mounts: String
 
-    /// Returns the folders of the process's control group and its visible ancestors; the limits in
-    /// all of them apply.
+    /// Returns the directories of the process's control group and its visible ancestors, because an
+    /// ancestor's limits also apply.
     func folders(of controller: Substring) -> [String] {
         membership.split(separator: "\n").flatMap { line -> [String] in
             let fields = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
@@ -98,7 +99,8 @@ private struct ControlGroups {
         }
     }
 
-    /// Returns the folders of one group and its ancestors; `controller` is nil for version 2.
+    /// Returns the directories of one control group and its ancestors; `controller` is nil for
+    /// cgroup v2.
     private func folders(ofGroup path: Substring, controller: Substring?) -> [String] {
         let group = path.split(separator: "/")
         for line in mounts.split(separator: "\n") {

@@ -6,7 +6,7 @@ import Glibc
 /// spaces before a value, so `-m 64` may be a single argument. Converting every option to `--long`
 /// or `--long=VALUE` removes these ambiguities before the parser runs.
 enum ServeArguments {
-    /// The options of memcached that `kiln serve` knows, by their letters.
+    /// Maps each of memcached's short options to its long name in `kiln serve`.
     private static let letters: [Character: String] = [
         "p": "port", "l": "listen", "m": "memory-limit", "c": "conn-limit", "t": "threads",
         "I": "max-item-size", "v": "verbose", "b": "listen-backlog", "B": "protocol",
@@ -19,7 +19,7 @@ enum ServeArguments {
         "Y": "auth-file", "i": "license", "V": "version", "h": "help",
     ]
 
-    /// The options of `kiln serve` without a value.
+    /// The options of `kiln serve` that take no value.
     static let flags = [
         "verbose", "enable-shutdown", "disable-flush-all", "disable-dumping", "disable-watching",
         "disable-evictions", "daemon", "lock-memory", "enable-coredumps", "disable-cas",
@@ -33,9 +33,10 @@ enum ServeArguments {
     /// Options that take a path.
     private static let paths: [Character] = ["s", "P", "Y", "e"]
 
-    /// The command line of this process, rewritten.
+    /// This process's arguments, with any `kiln serve` options converted to their long form.
     static var ofThisProcess: [String] {
-        // Swift may find no arguments if a preloaded library has moved the environment.
+        // `CommandLine.arguments` can be empty if a preloaded library has moved the environment, so
+        // fall back to /proc.
         let words = CommandLine.arguments.isEmpty ? kernelArguments : CommandLine.arguments
         return rewriting(Array(words.dropFirst()), program: words.first)
     }
@@ -67,7 +68,8 @@ enum ServeArguments {
         return rewritten
     }
 
-    /// Returns the words for `kiln serve`; nil for another command.
+    /// Returns the arguments to pass to `kiln serve`, or nil if the command line is for another
+    /// command.
     private static func words(_ arguments: [String], _ program: String?) -> ArraySlice<String>? {
         let first = arguments.first ?? ""
         if first == "serve" || first == "memcached" { return arguments.dropFirst() }
@@ -79,7 +81,7 @@ enum ServeArguments {
         word.hasPrefix("-") && word.count > 1 && word != "--"
     }
 
-    /// Returns true if an option before any command belongs to `kiln` itself.
+    /// Returns true if `option` is one that `kiln` handles without a subcommand, such as `--help`.
     private static func isTopLevelOption(_ option: String) -> Bool {
         var none: ArraySlice<String> = []
         return word(option, &none).contains("--help")
@@ -102,10 +104,11 @@ enum ServeArguments {
         if value?.first == "=" {
             value = value?.dropFirst()
         } else {
-            // A template that expands to an empty value can leave trailing whitespace.
+            // Trim the value, because a script with an empty variable can leave whitespace after
+            // the option's name.
             value = value.map(trimmed).flatMap { $0.isEmpty ? nil : $0 }
-            // Never take a following `--option` as the value, since this option may be an unknown
-            // flag.
+            // Do not consume a following `--option` as the value, because the current option may be
+            // an unknown flag that takes none.
             if value == nil, takesValue, rest.first?.hasPrefix("--") == false {
                 value = rest.popFirst().map { $0[...] }
             }

@@ -129,7 +129,7 @@ struct NetworkOptions: ParsableArguments {
     }
 }
 
-/// The limits of a node.
+/// The options that limit a node's memory, connections and threads.
 struct LimitOptions: ParsableArguments {
     @Option(
         name: [.customShort("m"), .customLong("memory-limit")],
@@ -204,7 +204,7 @@ extension UsagePrefix: RuledArgument {
     }
 }
 
-/// The options for hot keys.
+/// The options that control how hot keys are detected and copied.
 struct HotKeyOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(

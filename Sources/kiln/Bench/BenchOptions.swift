@@ -76,7 +76,7 @@ struct TargetOptions: ParsableArguments {
     }
 }
 
-/// The kind and the duration of the load.
+/// The options that set a benchmark's workload and duration.
 struct LoadOptions: ParsableArguments {
     @OptionGroup var target: TargetOptions
 

@@ -84,7 +84,7 @@ struct BenchOutput: ParsableArguments {
         if let compare { try BenchReport(file: compare) } else { nil }
     }
 
-    /// Runs a load, prints its report, and writes the requested files.
+    /// Runs a benchmark, prints its report, and writes the requested files.
     func run(_ load: () throws(LoadError) -> BenchReport) throws {
         try screen.run(load, show: show)
     }
@@ -104,8 +104,9 @@ struct BenchOutput: ParsableArguments {
         }
     }
 
-    /// Writes the distributions; `name.hgrm` becomes `name.get.hgrm` if there are several kinds of
-    /// operation.
+    /// Writes the latency distributions, one file for each kind of operation.
+    ///
+    /// If there are several kinds, each file name includes the kind, as in `name.get.hgrm`.
     private func writeDistributions(
         _ report: BenchReport, _ path: String
     ) throws(ConsoleError) {

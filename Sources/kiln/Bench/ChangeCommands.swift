@@ -112,7 +112,8 @@ struct ChangedCluster: ParsableArguments {
         var command: String?
         /// The name of the option that supplies `command`.
         var flag: String
-        /// Makes the change in the benchmark's own cluster, given the initial number of nodes.
+        /// Applies the change to the cluster that the benchmark started; the second argument is the
+        /// initial number of nodes.
         var act: (LocalCluster, Int) throws(ConsoleError) -> Void
     }
 
@@ -178,12 +179,14 @@ struct ChangedCluster: ParsableArguments {
     }
 
     private func checkNumbers() throws(LoadError) {
-        guard (2...16).contains(nodes) else { throw .contradiction("--nodes: 2 through 16") }
+        guard (2...16).contains(nodes) else {
+            throw .contradiction("--nodes must be from 2 through 16")
+        }
         guard (16...1_048_576).contains(memory) else {
-            throw .contradiction("--memory: 16 through 1048576")
+            throw .contradiction("--memory must be from 16 through 1048576")
         }
         guard (0...60_000).contains(origin) else {
-            throw .contradiction("--origin: 0 through 60000")
+            throw .contradiction("--origin must be from 0 through 60000")
         }
     }
 }

@@ -40,7 +40,7 @@ struct HotspotCommand: ParsableCommand {
     }
 }
 
-/// `kiln bench stampede`: measures keys that expire under many readers.
+/// `kiln bench stampede`: measures the load on the origin when a key with many readers expires.
 struct StampedeCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "stampede",

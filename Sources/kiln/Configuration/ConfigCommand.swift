@@ -10,7 +10,7 @@ struct ConfigCommand: ParsableCommand {
         subcommands: [Print.self, Check.self],
         defaultSubcommand: Print.self)
 
-    /// `kiln config print`.
+    /// `kiln config print`: shows every setting and where it was set.
     struct Print: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "print",
@@ -39,7 +39,7 @@ struct ConfigCommand: ParsableCommand {
         }
     }
 
-    /// `kiln config check`.
+    /// `kiln config check`: validates a configuration file.
     struct Check: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "check",

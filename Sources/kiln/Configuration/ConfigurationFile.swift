@@ -1,7 +1,7 @@
 // Parses the `--config` file, which has one `name = value` per line.
 //
-// The format is our own. Parsers for other formats either don't report the line of a wrong value or
-// need Foundation, which would add 10 MB and so double an empty node's memory use.
+// Kiln has its own format because parsers for standard formats either do not report line numbers or
+// need Foundation. Foundation would add 10 MB, doubling an empty node's memory use.
 import TextFiles
 
 /// An error in the configuration, with its location.
@@ -16,7 +16,7 @@ struct ConfigurationProblem: Error, Equatable, CustomStringConvertible {
     var description: String { line == 0 ? "\(place): \(text)" : "\(place):\(line): \(text)" }
 }
 
-/// The settings of a file, in their order.
+/// The settings in a configuration file, in the order in which they appear.
 struct ConfigurationFile {
     /// A line that sets an option.
     struct Entry: Equatable {

@@ -3,8 +3,8 @@ import NodeTransport
 
 /// Translates Debian's /etc/memcached.conf, which has a command-line option on each line.
 ///
-/// Kiln prints the translation and does not use the file, because the file names memcached's own
-/// user, log and pid file, and the operator has to decide what to do with them.
+/// Kiln only prints the translation and does not apply it. The file names memcached's own user, log
+/// file and pid file, so the operator must review it first.
 enum MemcachedFile {
     /// Returns the equivalent lines of a kiln.conf; nil if `lines` are not in memcached's format.
     static func translation(of lines: [String]) -> [String]? {
@@ -42,7 +42,8 @@ enum MemcachedFile {
             .map { printable($0) }
     }
 
-    /// Options that only suit memcached's own service, each with the reason it is not translated.
+    /// The options that are specific to memcached's service setup, each with the reason why it is
+    /// not translated.
     private static let leftOut = [
         "daemon": "Kiln stays in the foreground",
         "user": "kiln.service runs as the user kiln",

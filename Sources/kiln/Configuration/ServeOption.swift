@@ -22,7 +22,7 @@ struct ServeOption: Equatable, Sendable {
     let kind: Kind
     /// The help text without the default.
     let summary: String
-    /// The default as in the help text, or nil.
+    /// The default value as stated in the help text, or nil if none is stated.
     let defaultText: String?
     /// The allowed values, if the option has a fixed set of them.
     let words: [String]
@@ -47,14 +47,14 @@ struct ServeOption: Equatable, Sendable {
 
     /// All options that can be set, in the order of the help text.
     ///
-    /// Computing the list takes a few milliseconds, so it is skipped if a node is configured only
-    /// on the command line.
+    /// The list is computed lazily because that takes a few milliseconds. A node that is configured
+    /// only on the command line never needs it.
     static let all: [ServeOption] = {
         do {
             return try ParserDescription(json: Array(ServeCommand._dumpHelp().utf8))
                 .command.arguments.compactMap(ServeOption.init)
         } catch {
-            preconditionFailure("the parser's own description cannot be read: \(error)")
+            preconditionFailure("cannot decode the argument parser's option list: \(error)")
         }
     }()
 
@@ -73,7 +73,7 @@ struct ServeOption: Equatable, Sendable {
         (summary, defaultText) = Self.parts(argument.abstract ?? "")
     }
 
-    /// Splits a help text into the text and the default at its end.
+    /// Splits a help text into its description and the value in its trailing `(default: ...)`.
     static func parts(_ abstract: String) -> (summary: String, defaultText: String?) {
         let opening = " (default: "
         guard abstract.hasSuffix(")") else { return (abstract, nil) }

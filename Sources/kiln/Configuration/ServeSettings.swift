@@ -10,7 +10,7 @@ import NodeViews
 /// Each layer is converted to arguments for the same parser, so every option can be set everywhere
 /// with the same meaning.
 struct ServeSettings {
-    /// The layer that set an option.
+    /// The place where an option was set: the command line, an environment variable or a file.
     enum Source: Equatable {
         case commandLine
         case environment(String)
@@ -33,11 +33,11 @@ struct ServeSettings {
     /// Warnings about environment variables that look like misspelled settings.
     private(set) var warnings: [String] = []
 
-    /// Reads all layers.
+    /// Reads the settings from the command line, the environment and the configuration file.
     ///
     /// - Parameters:
     ///   - arguments: The arguments after `serve`, rewritten by ``ServeArguments``.
-    ///   - environment: All variables.
+    ///   - environment: The process's environment variables.
     init(arguments: [String], environment: [String: String]) {
         readCommandLine(arguments)
         let file = Self.value(of: "config", in: arguments) ?? environment["KILN_CONFIG"]
@@ -45,12 +45,13 @@ struct ServeSettings {
         if let file, !file.isEmpty { read(ConfigurationFile(path: file)) }
     }
 
-    /// Reads only a file.
+    /// Reads the settings from a configuration file alone, ignoring the command line and the
+    /// environment.
     init(file: ConfigurationFile) {
         read(file)
     }
 
-    /// Returns true if something other than the command line may have set an option.
+    /// Returns true if a configuration file or a `KILN_` environment variable is in use.
     static func hasLayers(arguments: [String], environment: [String: String]) -> Bool {
         value(of: "config", in: arguments) != nil
             || environment.contains { $0.key.hasPrefix("KILN_") && !$0.value.isEmpty }
@@ -66,7 +67,8 @@ struct ServeSettings {
         try ServeCommand.parse(arguments).nodeConfiguration(cores: cores)
     }
 
-    /// Returns the options whose values differ from those in `others`, in the order of the help.
+    /// Returns the names of the options whose values differ from those in `others`, in help-text
+    /// order.
     func changes(since others: ServeSettings) -> [String] {
         ServeOption.all.map(\.name).filter {
             settings[$0]?.values != others.settings[$0]?.values
@@ -156,8 +158,9 @@ struct ServeSettings {
         return "there is no option \(name); \(hint)"
     }
 
-    /// Sets an option unless a higher layer has set it, and returns an error message if the value
-    /// is invalid.
+    /// Sets an option unless a source with higher precedence has already set it.
+    ///
+    /// Returns an error message if the value is invalid.
     private mutating func set(
         _ option: ServeOption, _ value: String, _ source: Source
     ) -> String? {
@@ -185,7 +188,8 @@ struct ServeSettings {
         return problem(with: setting).map { "\(name) = \(setting.text): \($0)" }
     }
 
-    /// Returns the first invalid option of a command line as it was typed, with the reason.
+    /// Returns an error message for the first invalid option on a `kiln serve` command line, or nil
+    /// if there is none.
     static func mistake(in arguments: [String]) -> String? {
         guard arguments.first == "serve" else { return nil }
         for argument in arguments.dropFirst() {
@@ -223,11 +227,13 @@ struct ServeSettings {
         }
         let command: ServeCommand
         do { command = try ServeCommand.parse(arguments(setting)) } catch {
-            // Keep a validation error, but replace the parser's generic "The value ..." message.
+            // The parser's "The value ..." message does not say what is allowed, so replace it.
+            // Other messages are kept.
             let reason = ServeCommand.message(for: error)
             return reason.hasPrefix("The value ") ? number(option) ?? option.allowed : reason
         }
-        // Conflicts between options are checked once all are known.
+        // Ignore conflicts between options here, because they are checked after all options have
+        // been read.
         guard let node = try? command.nodeConfiguration(cores: 1) else { return nil }
         do throws(NodeError) {
             try node.validate()
@@ -249,7 +255,7 @@ struct ServeSettings {
 
     /// Returns a message that states the allowed range of a numeric option; nil for other options.
     private static func number(_ option: ServeOption) -> String? {
-        // Try a number above every limit, so that the resulting error contains the range.
+        // Validate a deliberately huge value, because the resulting error states the allowed range.
         let command = try? ServeCommand.parse(["--\(option.name)=999999999"])
         guard option.words.isEmpty, let command else { return nil }
         do {

@@ -15,6 +15,8 @@ struct ServeStart {
     let arguments: [String]
     let environment: [String: String]
 
+    /// Prepares to start a node, and captures the process's environment variables.
+    ///
     /// - Parameters:
     ///   - command: The parsed command line.
     ///   - arguments: The unparsed arguments of `command`; nil to use those of this process.
@@ -39,7 +41,8 @@ struct ServeStart {
         let format = command.process.logFormat
         let logger = Logger(label: "kiln") { _ in NodeLog(verbosity: verbosity, format: format) }
         var warnings = settings?.warnings ?? []
-        // An invalid configuration is reported as an error below.
+        // Add warnings only for a valid configuration, because an invalid one fails with an error
+        // below.
         if (try? node.validate()) != nil { warnings += Self.warnings(for: node) }
         for warning in warnings { logger.warning("\(warning)") }
         do {
@@ -115,7 +118,9 @@ struct ServeStart {
         "peer-tls-ca", "peer-tls-mode",
     ]
 
-    /// Logs the changes; returns the new configuration, or nil if nothing has to change.
+    /// Validates the reloaded settings, logs what changed, and returns the new configuration.
+    ///
+    /// Returns nil if the settings are invalid or no change can be applied without a restart.
     private func reload(
         from before: ServeSettings, to after: ServeSettings, _ logger: Logger
     ) -> NodeConfiguration? {

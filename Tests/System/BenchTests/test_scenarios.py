@@ -219,7 +219,7 @@ def test_commands_change_the_nodes_of_another_cluster() -> None:
     [
         (["--phases", "1,2"], "5 numbers of seconds"),
         (["--join-command", "true"], "--join-command and --leave-command must be given together"),
-        (["--nodes", "1"], "--nodes: 2 through 16"),
+        (["--nodes", "1"], "--nodes must be from 2 through 16"),
     ],
 )
 def test_a_change_that_makes_no_sense_is_refused(flags: list[str], complaint: str) -> None:
