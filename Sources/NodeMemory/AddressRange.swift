@@ -3,10 +3,10 @@ internal import CLinux
 internal import Glibc
 package import NodeTransport
 
-/// A reserved range of addresses whose first part is usable.
+/// A reserved address range, of which only the first part is readable and writable.
 ///
-/// The rest is mapped without access rights. With strict overcommit accounting
-/// (`vm.overcommit_memory` 2), only writable memory counts.
+/// The rest is mapped without access rights, so that strict overcommit accounting
+/// (`vm.overcommit_memory` 2) does not count it.
 package struct AddressRange: Sendable {
     /// The first address, aligned to a huge page if the range uses huge pages.
     package let start: UInt
@@ -16,11 +16,11 @@ package struct AddressRange: Sendable {
     private(set) var usableBytes = 0
     /// The whole mapping, including the padding for alignment.
     private let mapping: (start: UInt, byteCount: Int)
-    /// The file in which the usable part is allocated, and the range's offset in that file.
+    /// The file that backs the range, and the range's offset in that file.
     private var file: (descriptor: Int32, offset: Int)?
 
     package static let hugePageBytes = 2 << 20
-    /// The granularity of access rights, which is the largest page size that Linux uses.
+    /// The unit in which access rights are changed, equal to the largest Linux page size.
     private static let pageBytes = 64 << 10
 
     /// Reserves `bytes` of address space without making any of it usable.

@@ -7,7 +7,7 @@
 internal import CLinux
 internal import Glibc
 
-/// Space allocated past the end of a memory file.
+/// A marker that identifies the original memory file: space allocated past the file's end.
 enum CopyMark {
     /// The result of placing the mark.
     enum Outcome {
@@ -17,7 +17,8 @@ enum CopyMark {
     }
 
     static let byteCount = 64 << 10
-    /// The distance from the end of the file, which keeps the mark out of the last huge page.
+    /// The gap between the file's end and the mark, so that the mark lies outside the last huge
+    /// page.
     private static let gapBytes = 2 * AddressRange.hugePageBytes
 
     /// Places the mark on a file of `length` bytes, and uses the block count to detect an existing

@@ -28,15 +28,15 @@ package final class IndexRanges: Sendable {
 
     private struct State {
         var pairs: [Pair]
-        /// The size limit of each index, and separately of its overflow buckets.
+        /// The size limit that applies separately to each index and to its overflow buckets.
         var limitBytes: Int
     }
 
     /// The minimum number of bytes committed at a time.
     private static let stepBytes = 1 << 20
-    /// An index's memory is extended once it has less free space than this.
+    /// More memory is committed for an index once its free space falls below this size.
     ///
-    /// An index reports its growth to the pool every 64 KiB.
+    /// Free space is checked each time the index has grown by 64 KiB.
     private static let leastRoomBytes = stepBytes / 2
 
     /// The memory of each shard.

@@ -12,7 +12,9 @@ extension ServiceManager {
     /// The first descriptor that systemd passes to a process (`SD_LISTEN_FDS_START`).
     private static let firstDescriptor: Int32 = 3
 
-    /// Returns the previous process's memory file or a new stored one, or -1 with `errno` set.
+    /// Returns the memory file that systemd kept, or creates one and hands it to systemd.
+    ///
+    /// On failure, it returns -1 and sets `errno`.
     func keptMemory() -> Int32 {
         let kept = Self.takeDescriptors()
         // The node stores only one descriptor; any others came from another program.
@@ -25,7 +27,7 @@ extension ServiceManager {
         return descriptor
     }
 
-    /// Frees the previous process's memory and removes it from the store.
+    /// Frees the previous process's memory and removes it from systemd's file descriptor store.
     func forgetMemory(_ logger: Logger) {
         let kept = Self.takeDescriptors()
         guard !kept.isEmpty else { return }

@@ -6,8 +6,7 @@ package import Primitives
 package import Storage
 
 extension MemoryFile {
-    /// The file is synced after this many bytes, so that the final sync does not overrun the
-    /// timeout.
+    /// The number of bytes between syncs, which keeps the final sync short enough for the timeout.
     private static let syncBytes = 32 << 20
     /// Space left free on the file system, which may also hold the cluster's log.
     private static let spareBytes = 64 << 20
@@ -72,7 +71,7 @@ extension MemoryFile {
         var magic = SavedFile.magic
         try SavedFile.check(
             withUnsafeBytes(of: &magic) { SavedFile.write(descriptor, $0, at: 0) })
-        // Reserve space for the list before the items fill the disk.
+        // Reserve space for the list of segments now, because the items may fill the disk.
         var list = [UInt8](repeating: 0, count: segments.count * SavedFile.entryBytes)
         try SavedFile.check(
             list.withUnsafeBytes { SavedFile.write(descriptor, $0, at: file.list) })
@@ -126,7 +125,7 @@ extension MemoryFile {
         return free >= bytes + spareBytes + overheadBytes
     }
 
-    /// Writes the list and then the first page, which makes the file valid.
+    /// Completes the file by writing the list of segments and then the first page.
     private func finish(
         _ file: SavedFile, _ list: ArraySlice<UInt8>, _ count: Int,
         _ descriptor: Int32

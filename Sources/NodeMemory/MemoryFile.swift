@@ -7,7 +7,7 @@ internal import Primitives
 package import Storage
 internal import Synchronization
 
-/// The memory for the segments of a node whose items survive a restart.
+/// The segment memory of a node that keeps its items across restarts.
 ///
 /// It is either a mapped file, locked against other nodes, or process memory that is saved to disk
 /// when the node stops. The file is sparse and as long as the segments' address range. Space is
@@ -49,7 +49,7 @@ package final class MemoryFile: Sendable {
     /// The items that the previous process saved to disk, if they are to be loaded.
     package var saved: SavedItems? { isWarm ? savedItems : nil }
 
-    /// True for a file; process memory has huge pages from the start if they are available.
+    /// True if the memory is a mapped file, which starts out without huge pages.
     var hasSmallPages: Bool { descriptor != nil }
 
     /// The header at the start of the memory.
@@ -66,7 +66,7 @@ package final class MemoryFile: Sendable {
         range.start + UInt(LastingShape.record(of: shard))
     }
 
-    /// The table of segment infos.
+    /// The address range of the table that holds each segment's metadata.
     package var infos: AddressRange {
         range.part(shape.infos, shape.segments - shape.infos, of: descriptor)
     }
@@ -78,7 +78,9 @@ package final class MemoryFile: Sendable {
 
     // MARK: Opening
 
-    /// The number of attempts to lock the file while a previous process exits, and their interval.
+    /// The number of attempts to lock the file, and the pause between them.
+    ///
+    /// Retries are needed because the previous process may still be exiting.
     private static let (lockTries, lockMicroseconds) = (200, useconds_t(10_000))
 
     /// Opens the memory file, or reserves process memory if items are only saved to disk.
@@ -93,7 +95,7 @@ package final class MemoryFile: Sendable {
         if let path = settings.saveFile {
             lock = try SaveLock.acquire(for: path, stopSeconds: settings.stopSeconds, logger)
         }
-        // Memory kept under earlier settings is stale from now on.
+        // If systemd kept items but is no longer the configured store, those items will go stale.
         if settings.memoryFile != ServiceManager.name { manager?.forgetMemory(logger) }
         if let path = settings.memoryFile,
             let file = try open(path, settings, manager, lock, logger)
@@ -128,8 +130,7 @@ package final class MemoryFile: Sendable {
             logger.warning(
                 "items won't survive a restart: cannot use \(path) because \(error.reason)")
             guard descriptor >= 0 else { return nil }
-            // The node will serve without the file, so its items would be stale for the next
-            // process.
+            // Empty the file, because it will miss this process's writes and so become stale.
             if isOwn(descriptor), ftruncate(descriptor, 0) != 0 {
                 logger.warning("\(path) has stale items and could not be emptied: delete it")
             }
@@ -185,7 +186,7 @@ package final class MemoryFile: Sendable {
                 clock = NodeClock(origin: origin)
                 savedItems = nil
                 warmFlag.store(true, ordering: .relaxed)
-                // The saved items are no newer than those in the memory file.
+                // Delete the `--save-to` file, because the memory file is at least as recent.
                 if let path = settings.saveFile {
                     SavedItems.discard(path, logger)
                     SavedItems.discard(path + SavedFile.temporarySuffix, logger)
@@ -264,7 +265,7 @@ package final class MemoryFile: Sendable {
     }
 
     private static func begin(_ file: Int32, _ shape: LastingShape) throws(Problem) {
-        // The magic number is written first, or a crash could leave a file that looks foreign.
+        // Write the magic number first, so that Kiln still recognizes the file after a crash.
         var mark = LastingHeader.magic
         guard ftruncate(file, 0) == 0, pwrite(file, &mark, 8, 0) == 8,
             ftruncate(file, off_t(shape.byteCount)) == 0
@@ -284,7 +285,7 @@ package final class MemoryFile: Sendable {
     package func heritage(in cluster: UInt64, _ logger: Logger) -> UInt64 {
         let owner = header.owner
         if isWarm, cluster != 0, owner.cluster == cluster { return owner.bootID }
-        // This keeps a standalone node from using the items that will be stored here.
+        // Mark the memory as a cluster node's, so that a standalone node never reuses its items.
         defer { header.owner = (.max, 0) }
         guard isWarm else { return 0 }
         logger.notice("the cache starts empty: \(path) is not from this cluster")
@@ -299,7 +300,7 @@ package final class MemoryFile: Sendable {
         return 0
     }
 
-    /// The number of the last cluster flush that all shards know, or 0 after a cold start.
+    /// The number of the last cluster-wide flush that every shard has recorded; 0 on a cold start.
     ///
     /// Read this before the shards are opened.
     package var knownFlush: UInt64 { isWarm ? shape.knownFlush(in: range.start) : 0 }
@@ -311,7 +312,7 @@ package final class MemoryFile: Sendable {
         logger.warning("\(count) items are lost: the previous process ended before it loaded them")
     }
 
-    // MARK: Using it
+    // MARK: Using the memory
 
     /// Allocates file space for part of the segments, and returns false if there is none.
     package func allocate(_ offset: Int, _ count: Int) -> Bool {
@@ -319,7 +320,7 @@ package final class MemoryFile: Sendable {
         return kiln_allocate(descriptor, shape.segments + offset, count) == 0
     }
 
-    /// The space available for segments and their infos: their current size plus the free space.
+    /// The bytes available for segments and their metadata, both allocated and still free on disk.
     ///
     /// It is nil without a file, or if the file system has no size limit.
     var capacityBytes: Int? {
@@ -340,16 +341,16 @@ package final class MemoryFile: Sendable {
         }
     }
 
-    /// Records the time of the last use; called a few times a second.
+    /// Records the current time in the header; called a few times a second.
     package func recordLastUse() { header.recordTime(NodeClock.machine) }
 
-    /// Records a graceful stop, after which the items don't change and the file may be copied.
+    /// Records a graceful stop, so that a copy of the now unchanging file is accepted later.
     package func markStopped() {
         header.isMarked = false
         saveLock?.release()
     }
 
-    /// Unmaps and unlocks the file, whose addresses must not be used afterwards.
+    /// Unmaps and unlocks the file; its memory must not be accessed afterwards.
     package func release() {
         range.release()
         saveLock?.release()
@@ -358,7 +359,7 @@ package final class MemoryFile: Sendable {
 }
 
 extension LastingRefusal {
-    /// The reason as the rest of a sentence that starts with the file's path.
+    /// The reason, worded to follow the file's path in a log line.
     package var reason: String {
         switch self {
         case .foreign: "was not written by Kiln"

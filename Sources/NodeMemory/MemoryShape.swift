@@ -39,22 +39,24 @@ package struct MemoryShape {
     package let limitBytes: Int
     package private(set) var shards = 4
     package private(set) var segmentBytes = largestSegmentBytes
-    /// The number of slots for which address space is reserved.
+    /// The number of segment-sized slots for which address space is reserved.
     package private(set) var mostSlots = 0
-    /// The address space reserved for each shard's index, and again for its overflow buckets.
+    /// The address space reserved for each shard's index; its overflow buckets get the same amount.
     private(set) var mostIndexBytes = 0
 
     /// The maximum segment size, chosen so that a merge does not hold a shard's lock for long.
     private static let largestSegmentBytes = 256 << 10
     private static let smallestSegmentBytes = 32 << 10
-    /// The ratio of reserved slots to those that fit in the memory limit.
+    /// The address space reserved for segments, as a multiple of the memory limit.
     ///
     /// The surplus lets large values find adjacent free slots without moving anything.
     private static let slotFactor = 4
     private static let spareSlots = 64
-    /// An index entry has 24 bits for the slot number.
+    /// The highest slot number, limited by the 24 bits that an index entry has for it.
     private static let slotNumbers = 1 << 24 - 1
-    /// Address space left for code, the heap and helper threads, and for each event loop's stack.
+    /// The address space set aside for the process itself, and for each event loop's stack.
+    ///
+    /// The first covers code, the heap and helper threads.
     private static let (processBytes, stackBytes) = (768 << 20, 8 << 20)
 
     package init(_ settings: MemorySettings) {
@@ -101,7 +103,7 @@ package struct MemoryShape {
         min(limit / segmentBytes * Self.slotFactor + Self.spareSlots, mostSlots)
     }
 
-    /// Returns the size limit of a shard's index, and separately of its overflow buckets.
+    /// Returns the size limit that applies separately to a shard's index and its overflow buckets.
     ///
     /// The limit allows for a shard that holds twice its fair share of the smallest items.
     package func indexBytes(for limit: Int) -> Int { max(1 << 20, limit / shards) }

@@ -4,7 +4,10 @@ internal import Glibc
 package import NearRegion
 package import NodeTransport
 
-/// A region's two files: the copies, which only this process writes, and the readers' counts.
+/// The two shared memory files through which a node serves clients on the same machine.
+///
+/// One holds cached items and is written only by this process. The other holds the clients'
+/// counters.
 ///
 /// `@unchecked Sendable`: the mappings live as long as this object, and their users synchronize
 /// their own writes.

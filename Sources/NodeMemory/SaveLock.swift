@@ -9,10 +9,10 @@ internal import NodeTransport
 internal import Storage
 internal import Synchronization
 
-/// An exclusive lock on `PATH.lock`, held from before the saved items are read until after they are
-/// written.
+/// An exclusive lock on `PATH.lock` that protects the `--save-to` file.
 ///
-/// The saved file can't carry the lock itself, because it does not exist while the node runs.
+/// A process takes it before loading the saved items and releases it after saving its own. The
+/// saved file can't carry the lock itself, because it does not exist while the node runs.
 package final class SaveLock: Sendable {
     /// The contents of the lock file.
     private struct Record {
@@ -22,7 +22,7 @@ package final class SaveLock: Sendable {
         var magic = Record.magic
         /// The date at which the holder took the lock, in nanoseconds since 1970.
         var date: Int64 = 0
-        /// 1 once the holder is stopping.
+        /// 1 if the process that holds the lock is shutting down, otherwise 0.
         var isStopping: UInt64 = 0
 
         /// Reads the record, or returns nil if the file holds none.
@@ -37,8 +37,9 @@ package final class SaveLock: Sendable {
 
     private static let suffix = ".lock"
     private static let triesPerSecond = 100
-    /// The time to wait for a lock holder that is not stopping yet, but may have just been
-    /// signalled.
+    /// The time to wait for the lock if its holder has not announced a shutdown.
+    ///
+    /// The holder may have been signalled only a moment ago.
     private static let shortWaitSeconds = 2
 
     /// True if the previous holder ended without releasing the lock.
@@ -112,8 +113,8 @@ package final class SaveLock: Sendable {
         return (descriptor, isCurrent)
     }
 
-    /// Removes the saved items if they were written after a process that later crashed took the
-    /// lock.
+    /// Deletes the saved file if it is stale because a crashed process was already running when the
+    /// file was written.
     ///
     /// Only an older release, which does not use the lock, can have written such a file.
     private static func discardIfOvertaken(_ savedPath: String, by holder: Record, _ log: Logger) {
@@ -130,7 +131,7 @@ package final class SaveLock: Sendable {
 
     deinit { release() }
 
-    /// Tells a process that waits for the lock that it will be free soon.
+    /// Records in the lock file that this process is stopping, so that its successor waits longer.
     package func announceStop() { write(Record(date: date, isStopping: 1)) }
 
     private func write(_ record: Record) {

@@ -66,7 +66,8 @@ struct SavedContents {
         init(_ descriptor: Int32) throws(SavedFile.Problem) {
             let isRead = words.withUnsafeMutableBytes { SavedFile.read(descriptor, $0, at: 0) }
             guard isRead else { throw .refused(.damaged) }
-            // The layout is checked first, because another layout may keep its checksum elsewhere.
+            // Check the format version first, because other versions may store the checksum
+            // elsewhere.
             guard self[.layout] == LastingHeader.layout else {
                 throw .refused(.otherLayout(self[.layout]))
             }
@@ -103,7 +104,7 @@ struct SavedContents {
         }
     }
 
-    /// Copies all pages except those that are all zero, so that these take no memory.
+    /// Copies `bytes` to `target`, skipping all-zero pages so that they use no physical memory.
     private static func copyNonzeroPages(_ bytes: UnsafeRawBufferPointer, to target: UInt) {
         for place in stride(from: 0, to: bytes.count, by: SavedFile.pageBytes) {
             let page = UnsafeRawBufferPointer(

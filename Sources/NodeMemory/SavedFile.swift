@@ -22,7 +22,7 @@ package struct SavedFile {
         case system(String, code: Int32)
         case refused(LastingRefusal)
 
-        /// The reason as the rest of a sentence that starts with the file's path.
+        /// The reason, worded to follow the file's path in a log line.
         package var reason: String {
             switch self {
             case .system(let what, let code): "\(what) (\(NodeError.text(code)))"
@@ -63,7 +63,7 @@ package struct SavedFile {
         return status.st_size > 0 && (pread(descriptor, &first, 8, 0) != 8 || first != magic)
     }
 
-    /// Returns the date at which a saved file's items were last served, or nil if there is none.
+    /// Returns the date when the node that saved this file last ran; nil if the file is unreadable.
     static func lastUse(_ path: String) -> Int64? {
         let descriptor = open(path)
         guard descriptor >= 0 else { return nil }

@@ -6,13 +6,17 @@ package import Primitives
 package import Storage
 internal import Synchronization
 
-/// The items of a saved file, which is deleted when opened because later writes make it stale.
+/// Loads the items that the previous process saved to disk.
 ///
-/// A thread reads the segments, most read first, while the node serves. Each shard indexes its own
-/// segments as they arrive (``Arrival``).
+/// The file is deleted as soon as it is opened, because later writes make it stale. A thread reads
+/// the segments, most read first, while the node serves. Each shard indexes its own segments as
+/// they arrive (``Arrival``).
 package final class SavedItems: Sendable {
     private struct State {
-        /// The segments that each shard has yet to index; the memory limit bounds their number.
+        /// The segments that each shard has yet to index.
+        ///
+        /// The queues need no limit of their own, because the segments count toward the memory
+        /// limit.
         var waiting: [[(slot: UInt32, count: Int)]]
         /// The shards that accept no more segments.
         var refusing: Set<Int> = []
@@ -27,7 +31,7 @@ package final class SavedItems: Sendable {
     private let contents: SavedContents
     /// The shape of the memory that receives the items.
     private let shape: LastingShape
-    /// The old shards' records if the items need repacking; nil if the segments fit as they are.
+    /// The saved shard records, needed only if the segment size or the shard count has changed.
     private let records: SavedRecords?
     private let path: String
     /// The open file; -1 once it is no longer needed.
@@ -37,17 +41,7 @@ package final class SavedItems: Sendable {
 
     // MARK: Opening
 
-    /// Opens a saved file and removes its name.
-    ///
-    /// - Parameters:
-    ///   - path: The file.
-    ///   - shape: The shape of the memory that receives the items.
-    ///   - isAlone: True if the node is standalone.
-    ///   - clocks: The current time.
-    ///   - head: The zeroed memory that receives the header and the records.
-    ///   - logger: Receives the reason if a file exists but can't be used.
-    /// - Returns: The items and the reading of the machine's clock at which the node's clock was 0,
-    ///   or nil if there are no usable items.
+    /// Opens a saved file and unlinks it.
     package static func open(
         _ path: String, _ shape: LastingShape, isAlone: Bool, _ clocks: MachineClocks,
         into head: UInt, _ logger: Logger
@@ -110,7 +104,7 @@ package final class SavedItems: Sendable {
 
     // MARK: Reading
 
-    /// Tells each shard what it will receive; call this before the shards are opened.
+    /// Tells each shard which segments to expect from disk; call this before opening the shards.
     package func announce(to remains: inout [InheritedSegments]) {
         if records == nil {
             for segment in contents.segments { remains[segment.shard].expect(segment) }
@@ -188,9 +182,10 @@ package final class SavedItems: Sendable {
         }
     }
 
-    /// Calls `body` with each segment until it returns a reason to end.
+    /// Calls `body` with each segment, and stops early if `body` returns a non-nil value.
     ///
-    /// Its second argument reads the segment to an address, and returns false if it is damaged.
+    /// `body` also receives a function that reads the segment into memory. That function returns
+    /// false if the segment is damaged.
     private func forEachSegment(
         _ body: (SavedSegment, (UnsafeMutableRawPointer) -> Bool) -> Ending?
     ) -> (Ending, bytes: Int) {

@@ -6,9 +6,9 @@ internal import NodeTransport
 package import Storage
 internal import Synchronization
 
-/// The segment pool with its lock and address ranges.
+/// A thread-safe segment pool, together with the memory that backs it.
 ///
-/// Shards acquire a segment a few times a second, not on every request.
+/// The lock is rarely contended, because shards acquire a segment only a few times a second.
 package final class SharedPool: Sendable {
     private struct State {
         var pool: SegmentPool
@@ -16,14 +16,13 @@ package final class SharedPool: Sendable {
         var infos: AddressRange
         /// The parts of the file that the pool has already tried to convert to huge pages.
         var collapsed: Set<Int> = []
-        /// The next huge page to consider.
+        /// The next candidate for conversion to a huge page.
         var nextPage = 0
         /// The number of consecutive failures to create a huge page.
         var refusals = 0
         /// Decides when a shortage of space in the file system is logged.
         var shortage = SpaceShortage()
-        /// The reasons for discarding items that are already logged, since several shards may
-        /// report each.
+        /// The reasons for discarding items that have been logged, kept to avoid duplicate lines.
         var losses: Set<LoadingLoss> = []
 
         /// Makes the slots before `end` usable, and returns false if the system is out of memory.
@@ -43,7 +42,9 @@ package final class SharedPool: Sendable {
     /// The minimum spares a new node's clients the first page faults. The maximum is what clients
     /// can store in a tenth of a second.
     private static let (leastPreparedBytes, mostPreparedBytes) = (4 << 20, 8 << 20)
-    /// Segments are committed in large steps, because page faults block during each step.
+    /// The extra memory committed whenever the segments need more.
+    ///
+    /// It is large because each commit briefly blocks the process's page faults.
     private static let usableAheadBytes = 32 << 20
 
     package init(
@@ -119,14 +120,15 @@ package final class SharedPool: Sendable {
         return (slot, start)
     }
 
-    /// Adjusts the pool to the space in the memory file's file system, which other programs share.
+    /// Updates the pool's capacity from the file system's free space, which other programs also
+    /// use.
     private func updateCapacity() {
         guard let file, file.hasSmallPages else { return }
         let capacity = file.capacityBytes
         let (change, limit) = state.withLock { state in
             // A failed allocation may have lowered the capacity since the last update.
             let before = state.pool.usableSlots
-            // Slot 0 is never used, but it may have pages.
+            // Subtract one for slot 0, which holds no items but may still occupy space.
             state.pool.capacitySlots =
                 capacity.map { max(0, ($0 - state.infos.usableBytes) / segmentBytes - 1) } ?? .max
             let slots = min(before, state.pool.usableSlots, Int.max / segmentBytes)
@@ -208,7 +210,8 @@ package final class SharedPool: Sendable {
         let (least, most) = (Self.leastPreparedBytes, Self.mostPreparedBytes)
         let (start, end) = state.withLock { state in
             let next = state.pool.upcoming(least / segmentBytes...most / segmentBytes)
-            // A huge page that already holds a segment needs no preparing. Slot 0 is never used.
+            // Skip a huge page that already holds a segment, because it is already faulted in. Slot
+            // 0 never holds a segment.
             let first =
                 next.lowerBound == 1
                 ? segments : (address(of: next.lowerBound) + size - 1) & ~(size - 1)
@@ -232,7 +235,7 @@ package final class SharedPool: Sendable {
     private static let pagesAtOnce = 4
     /// The number of candidates examined in one search for a huge page to create.
     private static let pagesPerSearch = 512
-    /// Attempts to create huge pages stop after this many failures in a row.
+    /// The number of consecutive failures after which the pool stops trying to create huge pages.
     ///
     /// The kernel is then assumed to lack huge pages or to be older than Linux 6.1.
     private static let mostRefusals = 16
@@ -265,8 +268,9 @@ package final class SharedPool: Sendable {
         state.withLock { $0.refusals = isDone ? 0 : $0.refusals + 1 }
     }
 
-    /// Changes the pool, and then frees the pages of dropped slots before those slots can be
-    /// reused.
+    /// Runs `body` under the lock, and then returns surplus pages to the system.
+    ///
+    /// The pages are returned before unlocking, so that no shard can reuse their slots meanwhile.
     private func change<R: Sendable>(_ body: (inout State) -> R) -> R {
         state.withLock { state in
             let result = body(&state)

@@ -10,7 +10,7 @@ package struct SpaceShortage {
         case recovered
     }
 
-    /// A shortage is over after this many updates in a row with enough space (ten seconds).
+    /// The number of consecutive updates with enough space (ten seconds) that ends a shortage.
     package static let recoveryUpdates = 100
 
     /// The size in the last warning; nil if there is no shortage.
@@ -29,7 +29,7 @@ package struct SpaceShortage {
             return .recovered
         }
         goodUpdates = 0
-        // The warning is repeated when another quarter is lost.
+        // Warn again only if the space has shrunk by more than a quarter since the last warning.
         if let reportedBytes, usableBytes >= reportedBytes - reportedBytes / 4 { return nil }
         reportedBytes = usableBytes
         return .shrunk(usableBytes)

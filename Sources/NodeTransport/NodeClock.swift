@@ -22,7 +22,7 @@ package struct NodeClock: Sendable {
 
     package var now: Instant { Instant(nanoseconds: Self.nanoseconds(CLOCK_BOOTTIME) - origin) }
 
-    /// The nanoseconds by which the system's clock is ahead of this clock.
+    /// The offset from this clock to CLOCK_BOOTTIME, in nanoseconds.
     package var systemDistance: Int64 { origin }
 
     /// Converts an instant to CLOCK_BOOTTIME, for use by other processes.
@@ -31,7 +31,9 @@ package struct NodeClock: Sendable {
         return isBeyond ? .max : UInt64(max(0, sum))
     }
 
-    /// A reading of both clocks; the date comes from the coarse clock, as only seconds are needed.
+    /// The current monotonic time and date.
+    ///
+    /// The date comes from the coarse system clock, because only whole seconds are needed.
     package var reading: ClockReading {
         ClockReading(
             instant: now, unixSeconds: Self.nanoseconds(CLOCK_REALTIME_COARSE) / 1_000_000_000)
@@ -43,7 +45,7 @@ package struct NodeClock: Sendable {
     /// The date in microseconds, for the output of `watch`.
     package var wallMicroseconds: Int64 { Self.nanoseconds(CLOCK_REALTIME) / 1000 }
 
-    /// The date at which ``now`` was 0, to the nearest second, for converting instants to dates.
+    /// The Unix time, in seconds, at which this clock was 0; used to convert instants to dates.
     package var originSeconds: Int64 {
         let distance = Self.nanoseconds(CLOCK_REALTIME) - now.nanoseconds
         return (distance + 500_000_000) / 1_000_000_000
@@ -58,7 +60,7 @@ package struct NodeClock: Sendable {
         return count == text.count ? KeyHash(of: text.span.bytes).value : 0
     }()
 
-    /// The machine's clocks, for memory that survives a restart.
+    /// The machine's boot ID, uptime and date, used to validate items kept across a restart.
     package static var machine: MachineClocks {
         MachineClocks(
             machineBootID: machineBootID, sinceBoot: nanoseconds(CLOCK_BOOTTIME),

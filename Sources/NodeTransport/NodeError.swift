@@ -15,15 +15,13 @@ public enum NodeError: Error, Equatable, Sendable {
     case nothingToListenOn
     /// An `-l` address requires TLS, but the node has no certificate.
     case listenNeedsTLS(address: String)
-    /// A listen address is not a name or address this machine can resolve.
-    ///
-    /// `code` is getaddrinfo's.
+    /// A listen address cannot be resolved; `code` is the error from `getaddrinfo`.
     case unknownAddress(address: String, code: Int32)
     /// The kernel refused to open the address; `code` is its errno.
     case cannotListen(address: String, code: Int32)
     /// The node cannot listen on the admin HTTP address.
     indirect case cannotListenForHTTP(address: String, NodeError)
-    /// The admin HTTP server failed to start on its open port.
+    /// The admin HTTP server failed to start, although its port was opened.
     case cannotServeHTTP(reason: String)
     /// The user given with `-u` does not exist.
     case unknownUser(String)
@@ -35,7 +33,7 @@ public enum NodeError: Error, Equatable, Sendable {
     case tooFewDescriptors(needed: Int, allowed: Int)
     /// The requested memory cannot be reserved.
     case cannotReserveMemory(bytes: Int)
-    /// The shared memory for near clients cannot be allocated; `code` is the errno.
+    /// The memory shared with clients on this machine cannot be allocated; `code` is the errno.
     case cannotShareMemory(bytes: Int, code: Int32)
     /// A file of the consensus log is corrupt.
     case damagedLog(path: String, RaftError)
@@ -55,7 +53,7 @@ public enum NodeError: Error, Equatable, Sendable {
     case needsClusterKey(address: String)
     /// Clients must authenticate, but the peer port is open to anyone without a cluster key.
     case needsClusterKeyForAccounts(address: String)
-    /// The derived peer port is above 65535.
+    /// The default peer port (the client port + 10000) is above 65535.
     case peerPortOutOfRange(port: Int)
     /// A cluster node has no TCP address for clients.
     case clusterNeedsTCP

@@ -1,7 +1,7 @@
 package import CLinux
 internal import Glibc
 
-/// Starts a node's threads, each of which runs one closure under a name that `top -H` shows.
+/// Starts threads with names that are visible in `top -H`.
 package enum NodeThread {
     /// The maximum number of event loops on a node.
     ///

@@ -21,11 +21,11 @@ package struct UnsafeSwitches: OptionSet, Sendable {
 
     package init(rawValue: UInt16) { self.rawValue = rawValue }
 
-    /// Serve keys without a valid serve lease, and before a change of ownership has settled.
+    /// Serve keys without a valid serve lease, and without waiting after a change of owner.
     static let servesWithoutLease = UnsafeSwitches(rawValue: 1)
     /// Acknowledge a write while other nodes may still serve copies of the old value.
     package static let answersBeforeRound = UnsafeSwitches(rawValue: 2)
-    /// Serve copies after their session has ended.
+    /// Serve cached copies of other nodes' items after their read lease has ended.
     package static let servesOldCopies = UnsafeSwitches(rawValue: 4)
     /// Serve items from an earlier epoch.
     static let ignoresEpochs = UnsafeSwitches(rawValue: 8)
@@ -36,8 +36,8 @@ package struct UnsafeSwitches: OptionSet, Sendable {
 
     /// Readmit flapping nodes quickly, without lengthening their probation each time.
     ///
-    /// Without this, a long test would soon have few owners left. Holders that acknowledged late
-    /// also get copies again almost immediately.
+    /// Without this, a long test would soon have few owners left. Nodes that acknowledged an
+    /// invalidation late may also cache hot keys again almost immediately.
     static let forgivesAtOnce = UnsafeSwitches(rawValue: 64)
 
     /// Use the peer protocol of an older release.
@@ -89,10 +89,10 @@ package struct UnsafeSwitches: OptionSet, Sendable {
             """)
     }
 
-    /// The first value of a shard's counter in each epoch.
+    /// The value at which a shard's version counter starts in each epoch.
     package var firstCounter: UInt64 { contains(.hasFewVersions) ? Version.counterLimit - 100 : 0 }
 
-    /// The shortest and longest time for which a holder that delayed writes gets no copies.
+    /// The range of times for which a node gets no hot-key copies after it has delayed writes.
     package var bans: ClosedRange<Int64> {
         contains(.forgivesAtOnce) ? 200_000_000...400_000_000 : ReadSessions.usualBans
     }
@@ -114,7 +114,7 @@ package struct UnsafeSwitches: OptionSet, Sendable {
         return settings
     }
 
-    /// Returns the topology to use; `ignoresEpochs` removes its lowest valid versions.
+    /// Returns the topology to use; with `ignoresEpochs`, it accepts items of any version.
     package func topology(_ topology: Topology) -> Topology {
         guard contains(.ignoresEpochs) else { return topology }
         let records = topology.records.map {

@@ -18,7 +18,7 @@ public struct Expiry: Comparable, Hashable, Sendable {
     /// Tenths of a second since the node started; 0 for ``never``.
     public var tick: UInt32
 
-    /// Wraps a stored tick.
+    /// Creates an expiry from its stored tick count.
     @inlinable
     public init(tick: UInt32) {
         self.tick = tick
@@ -66,7 +66,9 @@ public struct Expiry: Comparable, Hashable, Sendable {
         lhs.tick &- 1 < rhs.tick &- 1
     }
 
-    /// Returns the ticks since the node started, at least 1 so that tick 1 has always passed.
+    /// Returns the ticks since the node started.
+    ///
+    /// The result is at least 1, so that an expiry of tick 1 is always in the past.
     static func ticks(at now: Instant) -> Int64 {
         max(1, now.nanoseconds / nanosecondsPerTick)
     }

@@ -18,7 +18,7 @@ struct FlushedPrefixes: Sendable {
     fileprivate struct Bound {
         /// The lowest version that is still valid.
         var minVersion = Version.lowest
-        /// The highest number among those flushes.
+        /// The highest sequence number of the matching flushes.
         var number: UInt64 = 0
 
         mutating func rise(to other: Bound) {
@@ -31,8 +31,9 @@ struct FlushedPrefixes: Sendable {
         /// The hash of the slot's prefix; 0 if the slot is free.
         var hash: UInt64 = 0
         var bound = Bound()
-        /// The index in ``flushes`` of a flush whose prefix equals the slot's, or else starts with
-        /// it.
+        /// The index in ``flushes`` of a flush whose prefix starts with this slot's prefix.
+        ///
+        /// An exact match is preferred.
         var place: Int32 = 0
         /// The length of the slot's prefix.
         var length: Int32 = 0
@@ -53,7 +54,7 @@ struct FlushedPrefixes: Sendable {
     private var usedSlots = 0
     /// The prefix lengths in use, in ascending order.
     private var lengths: [Int] = []
-    /// The highest bound; no flush affects items with this version or later.
+    /// The lowest version that no prefix flush affects.
     private(set) var newest = Version.lowest
     /// The highest flush number seen.
     private(set) var latest: UInt64 = 0
@@ -86,7 +87,7 @@ struct FlushedPrefixes: Sendable {
     /// Returns the maximum number of probes per key for this many prefix lengths.
     static func steps(_ lengths: Int) -> Int { Int.bitWidth - lengths.leadingZeroBitCount }
 
-    /// Returns the newest bound of all flushes that match a key.
+    /// Returns the combined effect of all flushes that match a key.
     private func bound(under key: UnsafeRawBufferPointer) -> Bound {
         var (low, high, found) = (0, lengths.count, Bound())
         while low < high {
@@ -152,7 +153,7 @@ struct FlushedPrefixes: Sendable {
             flushes[known] = entry
         } else {
             flushes.append(entry)
-            // A flush needs at most one slot per search step.
+            // Inserting a flush takes at most one slot for each step of the binary search.
             let steps = Self.steps(lengths.count)
             guard lengths.contains(flush.prefix.count), (usedSlots + steps) * 2 <= slots.count
             else { return arrange() }
@@ -174,7 +175,7 @@ struct FlushedPrefixes: Sendable {
         newest = flushes.map(\.minVersion).max() ?? .lowest
         let steps = Self.steps(lengths.count)
         var count = Self.leastSlots
-        // Start small: related prefixes share markers, so the worst case is rare.
+        // Start with a small table, which usually suffices because related prefixes share slots.
         while count < flushes.count * 2 + steps * 2 { count *= 2 }
         repeat {
             slots = flushes.isEmpty ? [] : Array(repeating: Slot(), count: count)
@@ -197,7 +198,7 @@ struct FlushedPrefixes: Sendable {
         return true
     }
 
-    /// Inserts a flush, and a marker at each length that a search for it visits.
+    /// Inserts a flush, plus a marker at each shorter length that the binary search probes.
     private mutating func enter(_ place: Int) {
         let entry = flushes[place]
         var (low, high) = (0, lengths.count)
@@ -236,10 +237,10 @@ struct FlushedPrefixes: Sendable {
         usedSlots += 1
     }
 
-    /// Raises the bound of a prefix and of all longer prefixes under it.
+    /// Applies a flush to the slot of its prefix and to the slots of longer prefixes under it.
     ///
-    /// Longer prefixes can remain only after an unnumbered flush, because such a flush does not
-    /// replace numbered ones.
+    /// Such longer prefixes exist only after a local flush, which has no sequence number and so
+    /// does not replace cluster-wide flushes.
     private mutating func raise(under prefix: [UInt8], to bound: Bound) {
         prefix.withUnsafeBytes { prefix in
             if let slot = slot(of: prefix) { slots[slot].bound.rise(to: bound) }

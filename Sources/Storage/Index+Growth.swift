@@ -43,7 +43,7 @@ extension Index {
         kiln_prefetch_write(bucket(split | Int(levelMask + 1)))
     }
 
-    /// Takes every item word out of a chain and frees its overflow buckets.
+    /// Moves all item entries of a bucket chain into `words`, and frees its overflow buckets.
     private mutating func drain(_ chain: Word, into words: inout InlineArray<48, UInt64>) -> Int {
         var count = 0
         var current: Word? = chain
@@ -67,7 +67,7 @@ extension Index {
 
     // MARK: Walking
 
-    /// Calls `body` with every item word of one bucket's chain.
+    /// Calls `body` with each item entry in a bucket and its overflow buckets.
     func forEach(bucket number: Int, _ body: (Word) -> Void) {
         var current: Word? = bucket(number)
         while let words = current {

@@ -31,14 +31,16 @@ extension Index {
         return word
     }
 
-    /// The result of looking for a new item's place in its chain.
+    /// The result of searching a bucket chain for an entry to hold a new item.
     private struct Place {
         /// The last bucket inspected.
         var last: Word
-        /// The word to use: the key's own ghost if any, else the first empty word, else the oldest
-        /// ghost.
+        /// The index entry to overwrite.
+        ///
+        /// In order of preference: this key's eviction marker, an empty entry, or the oldest
+        /// marker.
         var word: Word?
-        /// The age of the key's own ghost; `.max` if it has none.
+        /// The time since this key was evicted; `.max` if the index has no record of that.
         var ghostAge = UInt64.max
     }
 
@@ -73,7 +75,10 @@ extension Index {
         return place
     }
 
-    /// Stores `value` in the first empty word of a chain without ghosts, extending a full chain.
+    /// Stores `value` in the first empty entry of a bucket chain, extending the chain if it is
+    /// full.
+    ///
+    /// The chain must contain no eviction markers.
     mutating func insert(_ value: UInt64, chain: Word) -> Word? {
         var current = chain
         while true {
@@ -88,9 +93,10 @@ extension Index {
         }
     }
 
-    /// Links a new overflow bucket after `last`, and stores `value` and the displaced word in it.
+    /// Appends an overflow bucket to a chain and stores `value` in it.
     ///
-    /// Call this only if every word of the chain is an item or a link.
+    /// The final entry of `last` moves there too, to make room for the link. Call this only if
+    /// every entry of the chain is an item or a link.
     private mutating func extend(_ last: Word, with value: UInt64, chain: Word) -> Word? {
         guard chainLength(chain) < Self.chainLimit, let number = takeOverflow() else { return nil }
         let fresh = overflowBase + Int(number) * Self.wordsPerBucket

@@ -20,7 +20,7 @@
 internal import CIntrinsics
 internal import Primitives
 
-/// A position in segment memory, as an index word holds it.
+/// An item's location in segment memory, as stored in an index entry.
 struct ItemPosition: Equatable {
     var slot: UInt32
     /// The byte offset in the segment, a multiple of 4.
@@ -50,19 +50,20 @@ struct Index {
     static let bucketBytes = 64
     /// The maximum number of buckets in a chain, including the main bucket.
     static let chainLimit = 6
-    /// The table grows above an average of 5.5 items per bucket; this is that number doubled.
+    /// Twice the average number of items per bucket (5.5) above which the table grows.
     static let doubledLoad = 11
 
     static let tagShift: UInt64 = 52
     static let frequencyShift: UInt64 = 44
     static let tagMask: UInt64 = 0xFFF << 52
     static let slotMask: UInt64 = 0xFF_FFFF << 20
-    /// Bits of a ghost's eviction time.
+    /// The bits that hold the eviction time in the entry of an evicted item.
     static let timeMask: UInt64 = (1 << 19) - 1
-    /// `traceBit` marks a ghost as a trace; `flushBit` marks its item as flushed, not expired.
+    /// Flags in the entry of a removed item: `traceBit` means expired or flushed rather than
+    /// evicted, and `flushBit` means flushed.
     static let traceBit: UInt64 = 1 << 19
     static let flushBit: UInt64 = 1 << 18
-    /// Bits of the hash in a trace.
+    /// The bits that hold part of the key's hash in the entry of an expired or flushed item.
     static let traceMask: UInt64 = (1 << 18) - 1
     static let frequencyMask: UInt64 = 0xFF << 44
     static let positionMask: UInt64 = (1 << 44) - 1
@@ -77,12 +78,14 @@ struct Index {
     let geometry: Word
     var levelMask: UInt64
     var split = 0
-    /// Overflow bucket 0 is never used: a link of 0 would be an empty word.
+    /// The next unused overflow bucket, starting at 1 because a link to 0 would look empty.
     var overflowUsed = 1
-    /// Head of the free list, linked by each bucket's first word.
+    /// The first free overflow bucket; each free bucket's first word holds the number of the next.
     var overflowFree: UInt64 = 0
     var itemCount = 0
-    /// True once any item has left a trace; until then, lookups skip the search for traces.
+    /// True once the index has held a marker for an expired or flushed item.
+    ///
+    /// Until then, lookups skip the search for such markers.
     private(set) var hasTraces = false
 
     /// The number of buckets in a new index.
@@ -104,7 +107,7 @@ struct Index {
     /// Buckets in use, overflow buckets not counted.
     var bucketCount: Int { Int(levelMask) + 1 + split }
 
-    /// Bytes of buckets that have been touched.
+    /// The memory that the main and overflow buckets have used so far, in bytes.
     var bytes: Int { (bucketCount + overflowUsed) * Self.bucketBytes }
 
     func publishGeometry() {
@@ -136,13 +139,13 @@ struct Index {
         return overflowBase + Int(truncatingIfNeeded: last) &* Self.wordsPerBucket
     }
 
-    /// Returns true if a word points to an item; a ghost, a link and an empty word don't.
+    /// Returns true if an entry points to an item, and false for markers, links and empty entries.
     @inline(__always)
     static func isItem(_ word: UInt64) -> Bool { word >> tagShift != 0 && word & slotMask != 0 }
 
-    /// Returns true if a word points to an item with this tag.
+    /// Returns true if an entry points to an item with this tag.
     ///
-    /// One comparison is enough, because a ghost has slot 0 and an item has a higher slot.
+    /// One comparison is enough, because markers of removed items have slot 0 and items never do.
     @inline(__always)
     static func isItem(_ word: UInt64, tagged tag: UInt64) -> Bool {
         (word ^ tag) &- (1 << 20) < (1 << tagShift) - (1 << 20)
@@ -211,7 +214,7 @@ struct Index {
 
     // MARK: Changes
 
-    /// Replaces an evicted item's word with a ghost, which records the eviction time.
+    /// Replaces an evicted item's entry with a marker (a ghost) that records the eviction time.
     mutating func bury(_ word: Word, at time: UInt64) {
         let old = kiln_load_relaxed(word)
         assert(Self.isItem(old), "an empty word or a link became a ghost")
@@ -219,8 +222,7 @@ struct Index {
         itemCount -= 1
     }
 
-    /// Replaces the word of an expired or flushed item with a trace, which records why it was
-    /// removed.
+    /// Replaces an expired or flushed item's entry with a marker (a trace) that records the cause.
     mutating func end(_ word: Word, _ mixed: UInt64, isFlushed: Bool) {
         let old = kiln_load_relaxed(word)
         assert(Self.isItem(old), "an empty word or a link became a trace")
@@ -233,9 +235,9 @@ struct Index {
     /// Returns hash bits that are in neither the tag nor the bucket number.
     private static func trace(_ mixed: UInt64) -> UInt64 { mixed >> 32 & traceMask }
 
-    /// Removes the trace left by an item with this hash.
+    /// Removes the marker that an expired or flushed item with this hash left in the index.
     ///
-    /// - Returns: True if the item was flushed, false if it expired, nil if there is no trace.
+    /// - Returns: True if the item was flushed, false if it expired, nil if there is no marker.
     @inline(never)
     func takeTrace(_ mixed: UInt64) -> Bool? {
         let wanted = Self.tag(mixed) | Self.traceBit | Self.trace(mixed)
@@ -252,17 +254,17 @@ struct Index {
         }
     }
 
-    /// Empties a word of the index.
+    /// Removes an item's entry from the index.
     mutating func remove(_ word: Word) {
         assert(Self.isItem(kiln_load_relaxed(word)), "an empty word or a link was removed")
         kiln_store_relaxed(word, 0)
         itemCount -= 1
     }
 
-    /// Returns the word to evict from a full chain.
+    /// Returns the entry to evict from a full bucket chain.
     ///
-    /// It is the least-read word with the same tag, so that colliding keys evict each other, or
-    /// else the least-read word of the chain.
+    /// It is the least-read entry with the same tag, so that colliding keys evict each other. If no
+    /// entry has that tag, it is the least-read entry of the chain.
     func coldest(_ mixed: UInt64) -> Word? {
         let tag = Self.tag(mixed)
         var best: Word?

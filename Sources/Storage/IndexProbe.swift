@@ -1,4 +1,5 @@
-// Prefetches cache lines before the shard lock is taken, the data path's main speedup.
+// Prefetches cache lines before the shard lock is taken. This is the most effective optimization on
+// the request path.
 internal import CIntrinsics
 public import Primitives
 
@@ -31,7 +32,7 @@ public struct IndexProbe: Sendable {
         return UnsafePointer(bitPattern: index &+ UInt(number &* UInt64(Index.bucketBytes)))
     }
 
-    /// Fetches the hash's index bucket.
+    /// Prefetches the index bucket for a key hash.
     public func prefetchBucket(_ hash: KeyHash) {
         if let words = bucket(hash.mixed(with: secret)) { kiln_prefetch_write(words) }
     }

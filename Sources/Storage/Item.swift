@@ -8,7 +8,7 @@ internal import Primitives
 /// ``Store/maintain(at:)``.
 public struct Item {
     let layout: ItemLayout
-    /// The index word that points to it.
+    /// The index entry that points to the item.
     let word: UnsafeMutablePointer<UInt64>
 }
 

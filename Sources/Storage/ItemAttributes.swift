@@ -1,12 +1,12 @@
 // An item's data besides its key and value.
 public import Primitives
 
-/// The lease state of an item, set and cleared by the rules of the meta commands.
+/// An item's stale, win and placeholder flags, as used by memcached's meta commands.
 public struct ItemState: OptionSet, Hashable, Sendable {
-    /// The bits; four are stored.
+    /// The flag bits, of which only the low four are stored with the item.
     public let rawValue: UInt8
 
-    /// Wraps stored bits.
+    /// Creates a state from its stored bits.
     @inlinable
     public init(rawValue: UInt8) {
         self.rawValue = rawValue

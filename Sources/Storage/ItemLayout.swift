@@ -13,7 +13,7 @@
 internal import CIntrinsics
 internal import Primitives
 
-/// The optional fields that an item has, and its liveness.
+/// Flags that tell which optional fields an item has, and whether it is dead or incomplete.
 struct ItemOptions: OptionSet {
     let rawValue: UInt8
 
@@ -24,7 +24,7 @@ struct ItemOptions: OptionSet {
     static let fence = ItemOptions(rawValue: 16)
     /// Replaced, removed or moved; the index no longer points to the item.
     static let dead = ItemOptions(rawValue: 32)
-    /// Still being uploaded; the index does not point to the item yet.
+    /// The value is still being received, so the index does not point to the item yet.
     static let pending = ItemOptions(rawValue: 64)
 
     static let layout: ItemOptions = [.flags, .expiry, .long, .clientCAS, .fence]
@@ -44,7 +44,7 @@ struct ItemShape: Equatable {
     var valueCount: Int
     var options: ItemOptions
 
-    /// Computes the shape.
+    /// Computes the fields and size that an item needs.
     ///
     /// `hasRoomForEnd` reserves the expiry field, so that a later command can set it in place.
     init(keyCount: Int, valueCount: Int, attributes: ItemAttributes, hasRoomForEnd: Bool = false) {
@@ -157,7 +157,8 @@ struct ItemLayout {
         address.load(fromByteOffset: 8, as: UInt32.self) & Self.accessMask
     }
 
-    /// Records a read, writing at most once a minute because readers share the cache line.
+    /// Records a read, updating the access time at most once a minute to avoid cache line
+    /// contention.
     @inline(__always)
     func noteRead(second: UInt32) {
         let first = address.loadUnaligned(as: UInt64.self)

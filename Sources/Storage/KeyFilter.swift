@@ -36,8 +36,9 @@ public struct KeyFilter: Equatable, Sendable {
             == 1
     }
 
-    /// Returns a key's two bits, from the low hash bits because keys of one arc share the high
-    /// ones.
+    /// Returns the positions of a key's two filter bits.
+    ///
+    /// They come from the low hash bits, because keys in one range of the ring share the high bits.
     private func bits(of hash: KeyHash) -> (Int, Int) {
         let mask = words.count * 64 - 1
         return (Int(hash.value & 0xFFFF_FFFF) & mask, Int(hash.value >> 24 & 0xFFFF_FFFF) & mask)

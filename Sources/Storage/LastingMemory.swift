@@ -34,7 +34,7 @@ public struct LastingShape: Equatable, Sendable {
     /// Returns the offset of a shard's record.
     public static func record(of shard: Int) -> Int { records + shard * LastingRecord.byteCount }
 
-    /// The offset of the segments' infos.
+    /// The offset of the segment metadata table.
     public var infos: Int { Self.record(of: shardCount) }
 
     /// The offset of the segments, aligned to a huge page.
@@ -80,9 +80,10 @@ public enum LastingRefusal: Error, Equatable, Sendable {
     case machineRestarted
     /// The wall clock is earlier than the memory's last use, so expiry cannot be determined.
     case dateWentBack
-    /// The node has since run without this memory and saved its items elsewhere.
+    /// The memory is stale, because the node has since run without it and saved newer items to
+    /// disk.
     case outdated
-    /// The memory is a file on a disk, and without a boot ID a reboot can't be ruled out.
+    /// The kernel's boot ID is unknown, so the file may have lost changes in an undetected reboot.
     case unknownBoot
     /// The memory is a copy made while its node was running, so it lacks the later changes.
     case copiedWhileInUse
@@ -129,7 +130,7 @@ public struct LastingHeader {
         return KeyHash(of: bytes.bytes).value
     }
 
-    /// Mixed into the hashes that choose a key's shard.
+    /// The random seed of the hash that assigns keys to shards.
     public var secret: UInt64 { self[.secret] }
 
     /// The machine's clock reading at which the node's clock was 0.
@@ -156,7 +157,7 @@ public struct LastingHeader {
         nonmutating set { self[.flushDue] = UInt64(bitPattern: newValue) }
     }
 
-    /// True while the file carries the mark that distinguishes it from a copy.
+    /// True while the file has space allocated past its end, which distinguishes it from a copy.
     public var isMarked: Bool {
         get { self[.isMarked] != 0 }
         nonmutating set { self[.isMarked] = newValue ? 1 : 0 }
@@ -210,7 +211,7 @@ public struct LastingHeader {
         self[.date] = UInt64(bitPattern: clocks.date)
     }
 
-    /// Reinitializes the header but keeps its secret and owner, for items that are loaded later.
+    /// Reinitializes the header before saved items are loaded, keeping its secret and owner.
     public func takeOver(_ shape: LastingShape, since origin: Int64, _ clocks: MachineClocks) {
         let former = owner
         begin(shape, secret: secret, origin: origin, clocks)
@@ -247,7 +248,7 @@ public struct LastingHeader {
         return try origin(by: clocks)
     }
 
-    /// Returns true if the machine has certainly not rebooted; an unknown boot ID matches none.
+    /// Returns true if the machine has certainly not rebooted, which requires a known boot ID.
     private func isSameBoot(_ clocks: MachineClocks) -> Bool {
         clocks.machineBootID != 0 && clocks.machineBootID == self[.machineBootID]
     }

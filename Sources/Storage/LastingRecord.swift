@@ -1,7 +1,7 @@
 // The state that a shard needs after a crash, besides its items: flushes and the latest version.
 internal import Primitives
 
-/// A shard's record in memory that outlives its process.
+/// A shard's flushes and latest version, stored in memory that survives a restart.
 ///
 /// Prefix flushes are appended to one of two logs. When the active log is full, the flushes still
 /// in effect are written to the other log, and a single word write then makes that one active.
@@ -39,9 +39,9 @@ struct LastingRecord {
         nonmutating set { setWord(1, newValue.value) }
     }
 
-    /// The latest cluster flush that the shard knows.
+    /// The sequence number of the latest cluster-wide flush that the shard has applied.
     ///
-    /// The log contains the flushes up to that number that the cluster still tracked at the time.
+    /// The log holds all flushes up to that number, except those the cluster had already dropped.
     var knownFlush: UInt64 {
         get { word(4) }
         nonmutating set { setWord(4, newValue) }
@@ -91,7 +91,7 @@ struct LastingRecord {
         lacksFlushes = false
     }
 
-    /// The flushes that may still be in effect, sorted by bound; nil if they are unknown.
+    /// The flushes that may still be in effect, oldest first; nil if the log is full or damaged.
     var flushes: [FlushedPrefixes.Entry]? {
         let (half, byteCount) = log
         guard !lacksFlushes, byteCount <= Self.logBytes else { return nil }
@@ -113,7 +113,7 @@ struct LastingRecord {
         return flushes.sorted { $0.minVersion < $1.minVersion }
     }
 
-    /// Bound, number, epoch and length come before the prefix.
+    /// The offset of the prefix in a log entry, after the version, flush number, epoch and length.
     private static let prefixStart = 25
 
     /// Returns an entry's size, padded to 8 bytes.

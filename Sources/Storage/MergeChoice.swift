@@ -1,6 +1,6 @@
 // Chooses the items of a segment that survive an eviction.
 
-/// The cutoff that keeps the most valuable items within a byte budget.
+/// Selects the most valuable items of a segment, up to a byte budget.
 struct MergeChoice {
     /// The total size of the items of each rank.
     typealias Histogram = InlineArray<64, Int>

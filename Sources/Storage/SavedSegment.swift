@@ -4,16 +4,16 @@ internal import Primitives
 
 /// The metadata of a saved segment, without its items.
 public struct SavedSegment: Sendable {
-    /// The size of a segment's info, both in memory and in the saved list.
+    /// The size of a segment's metadata, both in memory and in the saved file.
     public static let infoBytes = StoreMemory.infoBytes
 
     var info: SegmentInfo
 
     init(_ info: SegmentInfo) { self.info = info }
 
-    /// The shard that it belongs to.
+    /// The shard that owns the segment.
     public var shard: Int { Int(info.owner) }
-    /// The number of its slots.
+    /// The number of adjacent slots that the segment occupies.
     public var slotCount: Int { Int(info.runCount) }
     /// The number of bytes in use, from the start of the segment.
     public var usedBytes: Int { Int(info.usedBytes) }
@@ -35,7 +35,7 @@ public struct SavedSegment: Sendable {
         }
     }
 
-    /// Adds the segment to the info table as unread, so that its shard can load its items.
+    /// Writes the segment's metadata to the table at `infos`, marked as not yet indexed.
     public func enter(at slot: UInt32, infos: UInt) {
         let address = infos + UInt(slot) * UInt(StoreMemory.infoBytes)
         guard let place = UnsafeMutableRawPointer(bitPattern: address) else { return }
@@ -52,13 +52,13 @@ extension InheritedSegments {
         highest = max(highest, segment.info.maxVersion)
     }
 
-    /// Records that segments may arrive from a ``SegmentRepacker``.
+    /// Records that more segments may be loaded from disk through a ``SegmentRepacker``.
     public mutating func expectRepackedSegments() { awaitsMore = true }
 }
 
 /// The result of asking for a shard's next segment from disk.
 public enum Arrival: Equatable, Sendable {
-    /// The segment in this slot, already in the info table (``SavedSegment/enter(at:infos:)``).
+    /// A segment was read into this slot, and its metadata is already in place.
     case segment(UInt32)
     /// The next segment is still being read.
     case later
@@ -72,14 +72,14 @@ public enum Arrival: Equatable, Sendable {
 public enum LoadingLoss: Hashable, Sendable {
     /// Too many keys changed during loading to tell which of the remaining items are stale.
     case tooManyChanges
-    /// The previous process had more prefix flushes pending than its record could hold.
+    /// The previous process had too many pending prefix flushes to record them all.
     case tooManyFlushes
 }
 
 extension Store {
     /// Discards a segment that was read from disk but not indexed yet; false if there is none.
     ///
-    /// A put may find memory full before the store has anything else to evict.
+    /// This lets a write proceed when such segments fill the memory and nothing else is evictable.
     mutating func dropArrival() -> Bool {
         guard reopening?.awaitsMore == true, case .segment(let slot) = source.nextArrival() else {
             return false
@@ -98,7 +98,7 @@ extension Store {
             if isStopping { keep(slot, at: now) } else { read(slot, at: now) }
         case .over: reopening = nil
         case .damaged:
-            // All versions of the previous process are lower than those of this one.
+            // Invalidate all loaded items by raising the minimum version above all of theirs.
             let bound = reopening?.bound ?? .lowest
             reopening = nil
             minVersion = max(minVersion, Version(value: bound.value + 1))

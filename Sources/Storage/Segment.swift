@@ -6,11 +6,11 @@ enum SegmentState: UInt8 {
     case free
     /// Items are being appended.
     case open
-    /// Full; in the queue of its class.
+    /// Full, and queued for eviction with the other segments of its TTL class.
     case sealed
 }
 
-/// One entry of the info table; at most ``StoreMemory/infoBytes`` long.
+/// A segment's metadata, which must fit in ``StoreMemory/infoBytes``.
 struct SegmentInfo {
     /// Bytes appended so far.
     var usedBytes: UInt32 = 0
@@ -20,12 +20,12 @@ struct SegmentInfo {
     var liveBytes: Int = 0
     /// The number of live items.
     var liveItems: UInt32 = 0
-    /// The number of sends and uploads in progress that prevent the segment from being reused.
+    /// The number of values being sent from or received into the segment, which block its reuse.
     var pins: UInt32 = 0
-    /// Neighbours in the class's queue; 0 for none.
+    /// The adjacent segments in the eviction queue; 0 for none.
     var next: UInt32 = 0
     var previous: UInt32 = 0
-    /// The order of sealing; the oldest segment has the lowest number.
+    /// A sequence number assigned when the segment is queued, so that the oldest has the lowest.
     var sequence: UInt64 = 0
     /// The highest version of its items.
     var maxVersion: UInt64 = 0
@@ -35,14 +35,15 @@ struct SegmentInfo {
     var hasImmortal = false
     var ttlClass: UInt8 = 0
     var state = SegmentState.free
-    /// True if the segment's items have survived an eviction; other segments are on probation.
+    /// True if the segment's items have survived an eviction pass, and false if they are new.
     var isMain = false
     /// True if the segment is from a previous process and its items are not indexed yet.
     var isUnread = false
     /// The shard that owns the segment.
     var owner: UInt16 = 0
 
-    /// The index of the segment's queue; fresh queues come first, then main queues.
+    /// The index of the segment's eviction queue: one per TTL class for new items, then one per TTL
+    /// class for items that survived an eviction.
     var queue: Int { Int(ttlClass) + (isMain ? TTLClass.count : 0) }
 }
 
@@ -61,7 +62,7 @@ enum TTLClass {
     }
 }
 
-/// The sealed segments of one class, oldest first: a list through the info table.
+/// The full segments of one TTL class, oldest first, linked through their metadata.
 struct SegmentQueue {
     var head: UInt32 = 0
     var tail: UInt32 = 0

@@ -7,7 +7,7 @@
 /// slot is *backed* from its first allocation until the caller releases its pages
 /// (``takeDropped()``). Every call costs at most O(slots / 64).
 public struct SegmentPool: Sendable {
-    /// The bytes of all segments, indexes and connection buffers may not exceed this.
+    /// The memory limit, which covers all segments, indexes and connection buffers.
     public var limitBytes: Int
     /// Bytes of a segment.
     public let segmentBytes: Int
@@ -54,7 +54,7 @@ public struct SegmentPool: Sendable {
         let words = (slotCount + 1 + 63) / 64
         used = Array(repeating: 0, count: words)
         backed = Array(repeating: 0, count: words)
-        used[0] = 1  // Slot 0 is never handed out: an index word of 0 is an empty one.
+        used[0] = 1  // Reserve slot 0, because index entries use it to mean "no item".
         held = Array(repeating: 0, count: shardCount)
     }
 
@@ -72,7 +72,7 @@ public struct SegmentPool: Sendable {
 
     /// The part of ``capacitySlots`` that the shards may fill.
     ///
-    /// The rest is a reserve for shards that hold too little to make room by evicting.
+    /// The rest is reserved for shards that have too few items to make room by evicting.
     public var usableSlots: Int { capacitySlots - min(workingSlots, capacitySlots / 4) }
 
     /// The number of slots guaranteed to each shard.
@@ -92,13 +92,14 @@ public struct SegmentPool: Sendable {
     /// cache.
     private var displacedBytes: Int { min(chargedBytes, limitBytes / 2) }
 
-    /// True while the shards hold more than the limit allows, for example after a new charge.
+    /// True while the shards exceed the memory limit, for example because an index has grown.
     public var isOvercommitted: Bool {
         usedSlots * segmentBytes + displacedBytes > limitBytes || usedSlots > usableSlots
     }
 
-    /// Returns true if a shard must release slots, which applies to shards with above-average
-    /// usage.
+    /// Returns true if the pool is over its limit and this shard must release slots.
+    ///
+    /// Only shards with at least average usage, and more than their guaranteed share, must do so.
     public func mustGiveBack(_ shard: Int) -> Bool {
         isOvercommitted && held[shard] * held.count >= usedSlots && held[shard] > floorPerShard
     }
@@ -113,7 +114,7 @@ public struct SegmentPool: Sendable {
     public mutating func acquire(_ count: Int, shard: Int) -> UInt32? {
         let wanted = (usedSlots + count) * segmentBytes + displacedBytes
         let fits = wanted <= limitBytes && usedSlots + count <= usableSlots
-        // Even if a small capacity lowers its guaranteed share, a shard must fit one item.
+        // Always allow a shard enough slots for one item, even if the file system is nearly full.
         let floor = max(floorPerShard, min(count + 2, workingSlots))
         guard fits || held[shard] + count <= floor else { return nil }
         guard let first = findRun(count) else { return nil }
@@ -143,8 +144,8 @@ public struct SegmentPool: Sendable {
         freshStart = max(freshStart, slots.upperBound)
     }
 
-    /// Schedules all free slots for release, because the previous process may have left pages
-    /// there.
+    /// Schedules the pages of all free slots for release, since the previous process may have used
+    /// them.
     mutating func dropFree() {
         var first = 1
         for slot in 1...slotCount + 1 where slot > slotCount || !isFree(slot) {
@@ -187,7 +188,7 @@ public struct SegmentPool: Sendable {
 
     /// Returns the unused slots that will be allocated next, so that the caller can prefault them.
     ///
-    /// Their number is half the number of backed slots, clamped to `counts` and to the memory
+    /// It returns half as many slots as already have pages, clamped to `counts` and to the memory
     /// limit.
     public func upcoming(_ counts: ClosedRange<Int>) -> Range<Int> {
         let room = backingLimit - backedSlots
@@ -209,7 +210,7 @@ public struct SegmentPool: Sendable {
         used[slot >> 6] >> UInt64(slot & 63) & 1 == 0
     }
 
-    /// Returns true if all of these slots are in use; slot 0 counts as such.
+    /// Returns true if all of these slots are in use, treating the reserved slot 0 as used.
     public func areUsed(_ slots: Range<Int>) -> Bool {
         slots.upperBound <= slotCount + 1 && slots.allSatisfy { !isFree($0) }
     }

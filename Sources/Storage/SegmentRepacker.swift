@@ -5,12 +5,12 @@
 // above all the old ones.
 public import Primitives
 
-/// The records of the shards that saved their items.
+/// The flushes and versions that each shard of the previous process saved with its items.
 public struct SavedRecords: Sendable {
-    /// Each shard's flush bounds; nil if its record had no room for all of its flushes.
+    /// Each shard's `flush_all` version and prefix flushes; nil if not all flushes were recorded.
     private var bounds: [(minVersion: Version, prefixes: FlushedPrefixes)?] = []
     private var highest = Version.lowest
-    /// The cluster's flushes, taken from the shard that knew of the fewest.
+    /// The cluster-wide flushes, as recorded by the shard that was furthest behind.
     private var cluster: (known: UInt64, flushes: [PrefixFlush])?
 
     /// Reads the records that follow the header at `head`, for a file with these segments.
@@ -41,8 +41,8 @@ public struct SavedRecords: Sendable {
 
     /// Initializes the records of `shardCount` new shards, in zeroed memory that starts at `head`.
     public func write(to head: UInt, shardCount: Int) {
-        // These flushes invalidate no local item, but items from other nodes are checked against
-        // them.
+        // Keep the cluster-wide flushes, which are needed to check items that arrive from other
+        // nodes. They invalidate no local item.
         let flushes = (cluster?.flushes ?? []).map {
             FlushedPrefixes.Entry(flush: $0, minVersion: .lowest)
         }
@@ -101,9 +101,9 @@ public struct SegmentRepacker {
         }
     }
 
-    /// This many TTL classes share a segment, which limits the partly filled segments per shard.
+    /// The number of TTL classes that share a segment, so that few segments are left partly filled.
     private static let classesPerGroup = 16
-    /// Items that never expire have a group of their own.
+    /// The number of TTL groups, including one for items that never expire.
     private static let groupCount = TTLClass.count / classesPerGroup + 1
 
     private let records: SavedRecords

@@ -11,25 +11,26 @@ struct Compaction {
     var slot: UInt32 = 0
     /// The number of bytes of the segment processed so far.
     var offset = 0
-    /// The value of `usedBytes` at which the next step is due.
+    /// The value of the store's `usedBytes` at which the next compaction step runs.
     var nextStep = 0
 }
 
 extension Store {
-    /// The number of bytes stored between two steps.
+    /// The number of bytes stored between two compaction steps.
     static let stepBytes = 8 << 10
-    /// The maximum number of newly stored bytes that one step covers; a large value takes several
-    /// steps.
-    private static let stepLimit = 32 << 10
-    /// A step processes this many bytes per byte stored.
+    /// The maximum number of newly stored bytes that one compaction step accounts for.
     ///
-    /// Segments with the most dead bytes go first, so this rate keeps up with replaced items.
+    /// The work caused by a larger value is spread over several steps.
+    private static let stepLimit = 32 << 10
+    /// The number of bytes compacted for each byte stored.
+    ///
+    /// This rate keeps up with overwrites, because segments with the most dead bytes go first.
     private static let stepFactor = 4
 
     /// True if replaced and removed items take more than an eighth of the used bytes.
     private var wantsCompaction: Bool {
         let dead = usedBytes - counts.liveBytes - counts.pendingBytes
-        // Without eviction, compaction is a small store's only way to get memory.
+        // Start earlier if eviction is off, because only compaction can then free memory.
         let least = configuration.segmentBytes * (configuration.evicts ? 4 : 1)
         return dead * 8 > usedBytes && dead > least
     }
@@ -42,7 +43,7 @@ extension Store {
         }
         let stored = usedBytes - compaction.nextStep + Self.stepBytes
         let paid = min(stored, Self.stepLimit)
-        // A merge needs somewhere to copy to.
+        // Compaction needs a spare segment to copy items into.
         keepSpare()
         let hasFound = compact(paid * Self.stepFactor)
         let owed = min(stored - paid, configuration.segmentBytes)

@@ -22,7 +22,7 @@ extension Store {
         return isSweeping
     }
 
-    /// Seals open segments whose items have all expired, so that they can be freed.
+    /// Closes open segments whose items have all expired or been flushed, so they can be freed.
     private mutating func sealEnded(at now: Instant) {
         for entry in 0..<Self.openLimit where open[entry].slot != 0 {
             let known = info(open[entry].slot).pointee
@@ -68,7 +68,7 @@ extension Store {
     /// The number of segments that one call of ``maintain(at:)`` inspects.
     static let sweepLimit = 64
 
-    /// Continues the sweep over the queues; true if it freed a segment.
+    /// Continues the search for fully expired or flushed segments; true if it freed one.
     private mutating func sweep(at now: Instant) -> Bool {
         var looked = 0
         var queuesLooked = 0
@@ -94,9 +94,9 @@ extension Store {
 
     /// Removes expired items from the next few segments, so that compaction can reclaim the space.
     ///
-    /// Only a full store without eviction needs this; eviction drops such items anyway.
+    /// This is needed only if memory is full and eviction is off, as eviction drops such items too.
     ///
-    /// - Returns: True if any item was removed. The search then pauses, unless that made room.
+    /// - Returns: True if any item was removed. The next search is delayed unless room was made.
     mutating func clearEnded(at now: Instant) -> Bool {
         guard now >= clearing.next else { return false }
         clearing.next = now.advanced(by: Clearing.rest)
@@ -128,7 +128,7 @@ extension Store {
 struct Clearing {
     /// The number of segments that one put may search while its client waits.
     static let limit = 16
-    /// The pause between searches, which keeps refusing a put cheap in a store that stays full.
+    /// The pause between searches, so that writes to a full store are rejected cheaply.
     static let rest: Duration = .milliseconds(100)
 
     var queue = 0

@@ -11,14 +11,14 @@
 internal import Primitives
 
 extension Store {
-    /// Fresh segments are evicted first while they hold more than 1 / `freshShare` of the slots.
+    /// Segments of new items are evicted first while they exceed 1 / `freshShare` of the slots.
     private static let freshShare = 10
 
     /// Evicts the least valuable items of one segment; false if there is nothing to evict.
     mutating func evict(at now: Instant) -> Bool {
         if dropUnread() { return true }
-        // Skip any number of pinned segments, inspecting each only once. If all fresh segments are
-        // pinned, evict from main ones.
+        // Skip pinned segments, inspecting each only once. If all segments of new items are pinned,
+        // evict from the main queues instead.
         let end = nextSequence
         for _ in 0...counts.slots {
             guard let slot = nextToWeigh(before: end) else { break }
@@ -27,7 +27,7 @@ extension Store {
                 requeue(slot)
                 continue
             }
-            // An item too large for a merge's budget is either kept in place or evicted.
+            // An item larger than half a segment is never copied: it either stays or is evicted.
             let isSingle = known.liveItems == 1 && known.liveBytes > configuration.segmentBytes / 2
             if known.runCount > 1 || isSingle {
                 weighSingle(slot, at: now)
@@ -39,10 +39,10 @@ extension Store {
         return sealForEviction() || dropArrival()
     }
 
-    /// Returns the segment to evict among those queued before `end`.
+    /// Returns the next segment to evict, considering only sequence numbers below `end`.
     ///
-    /// It is the oldest fresh segment if fresh ones exceed their share, and else the oldest main
-    /// one.
+    /// It is the oldest segment of new items if those exceed their share of memory, and otherwise
+    /// the oldest segment of the main queues.
     private func nextToWeigh(before end: UInt64) -> UInt32? {
         let fresh = oldest(in: 0..<TTLClass.count, before: end)
         let isCrowded = (counts.slots - mainSlots) * Self.freshShare > counts.slots
@@ -69,7 +69,7 @@ extension Store {
         enqueue(slot)
     }
 
-    /// Seals the fullest open segment, so that the next round has something to evict.
+    /// Closes and queues the fullest open segment, so that there is something to evict.
     private mutating func sealForEviction() -> Bool {
         var best: Int?
         for entry in 0..<Self.openLimit where open[entry].slot != 0 {
@@ -88,8 +88,9 @@ extension Store {
     /// The maximum number of large items that eviction may skip in a row while a put is waiting.
     private static let spareLimitInARow = 16
 
-    /// Evicts a segment's single large item or, if it was read since the last round, halves its
-    /// frequency.
+    /// Evicts the single large item of a segment, unless the item was read recently.
+    ///
+    /// An item that stays has its read count halved.
     private mutating func weighSingle(_ slot: UInt32, at now: Instant) {
         dequeue(slot)
         let info = info(slot)
@@ -140,7 +141,9 @@ extension Store {
         freeSegment(slot)
     }
 
-    /// Returns the bytes of servable items by rank, sampling every fourth item if there are many.
+    /// Returns the total size of a segment's valid items for each eviction rank.
+    ///
+    /// If there are many items, only every fourth is sampled.
     private mutating func histogram(of slot: UInt32, at now: Instant) -> MergeChoice.Histogram {
         var bytes = MergeChoice.Histogram(repeating: 0)
         let stride = info(slot).pointee.liveItems > 400 ? 4 : 1

@@ -12,8 +12,9 @@ struct Extent {
 
 /// The most recently freed extents, newest on top.
 struct ExtentStack {
-    /// The stack's capacity: more than uploads free in one event loop iteration, but quick to
-    /// search.
+    /// The stack's capacity, enough for the values replaced in one event loop iteration.
+    ///
+    /// It is kept small because the stack is searched linearly.
     static let limit = 32
 
     private var extents = InlineArray<32, Extent>(repeating: Extent())
@@ -53,7 +54,7 @@ struct ExtentStack {
 }
 
 extension Store {
-    /// Returns a free extent of exactly this size in an unpinned segment of the TTL class.
+    /// Returns the space of a dead item of exactly this size and TTL class, if any can be reused.
     mutating func reuse(_ bytes: Int, ttlClass: Int) -> ItemPosition? {
         guard bytes >= Self.pinnableBytes && extents.count > 0 else { return nil }
         let (infos, compacted) = (infos, compaction.slot)

@@ -19,9 +19,9 @@ struct FlushSweep {
 
     /// The next bucket to sweep; nil between sweeps.
     var bucket: Int?
-    /// The highest flush bound that the current sweep covers.
+    /// The version below which the current sweep removes flushed items.
     var goal = Version.lowest
-    /// The highest flush bound that has been swept completely.
+    /// The version below which all flushed items have been removed.
     var done = Version.lowest
     var began = Instant(nanoseconds: 0)
     /// The earliest start of the next sweep.
@@ -32,10 +32,10 @@ extension Store {
     /// The number of prefix flushes in the table.
     public var flushCount: Int { flushed.count }
 
-    /// The highest flush bound whose items have all been removed.
+    /// The version below which all flushed items have been removed.
     public var sweptVersion: Version { flushSweep.done }
 
-    /// True while some flush has not been swept.
+    /// True while flushed items may still be waiting for removal.
     public var hasUnsweptFlushes: Bool { flushed.newest > flushSweep.done }
 
     /// Returns true if the table has room for a flush of this prefix.
@@ -45,7 +45,7 @@ extension Store {
 
     /// Invalidates the items under a prefix, given a `minVersion` newer than every stored item.
     ///
-    /// An empty prefix matches all items. Unlike ``minVersion``, the bound applies only to the
+    /// An empty prefix matches all items. Unlike setting ``minVersion``, this affects only the
     /// items stored now, so an older item may still arrive from another node later.
     ///
     /// - Precondition: The table has room, see ``hasRoom(forFlushOf:)``.
@@ -133,7 +133,7 @@ extension Store {
         }
         let end = min(index.bucketCount, bucket + FlushSweep.bucketsPerStep)
         for number in bucket..<end { removeFlushed(from: number) }
-        // The index may have grown, but splits only move items to new buckets at its end.
+        // Index growth cannot hide items from the sweep, because they only move to later buckets.
         guard end >= index.bucketCount else {
             flushSweep.bucket = end
             return true
@@ -150,7 +150,7 @@ extension Store {
                 || flushed.count > limit
                     && flushed.flushes.count(where: { $0.minVersion > done }) > limit
         else { return nil }
-        // Sweep only the flushes whose bounds are below the versions of all future items.
+        // Leave a flush for a later sweep if items below its version could still be stored.
         let latest = latestVersion
         let goal = flushed.flushes.map(\.minVersion).filter { $0 <= latest }.max()
         guard let goal, goal > flushSweep.done else { return nil }

@@ -28,7 +28,7 @@ extension Store {
         }
     }
 
-    /// Prefetches a bucket's items for ``visit(bucket:at:_:)``, which is otherwise memory-bound.
+    /// Prefetches a bucket's items, so that ``visit(bucket:at:_:)`` does not stall on cache misses.
     public mutating func prefetch(bucket: Int) {
         guard bucket < index.bucketCount else { return }
         let (segments, shift) = (segments, segmentShift)

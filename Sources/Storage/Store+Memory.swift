@@ -2,10 +2,10 @@
 internal import Primitives
 
 extension Store {
-    /// The maximum number of spare segments, which ensure that a merge always has a target.
+    /// The maximum number of empty segments kept for eviction and compaction to copy items into.
     static let spareLimit = 8
 
-    /// Allocates like `allocate(_:_:at:)`, but keeps `item` in place meanwhile.
+    /// Allocates like `allocate(_:_:at:)`, but ensures that `item` is not moved or evicted.
     mutating func allocate(
         _ bytes: Int, _ expiry: Expiry, keeping item: Item, at now: Instant
     ) throws(StoreError) -> ItemPosition {
@@ -175,7 +175,7 @@ extension Store {
 
     /// Releases at least one slot to the pool; false if nothing can be freed.
     ///
-    /// The last spare is released last, because merges need it as their target.
+    /// One spare segment is kept as long as possible, because eviction copies items into it.
     mutating func releaseSomething(at now: Instant) -> Bool {
         let before = counts.slots
         compactForSpare()
@@ -196,7 +196,7 @@ extension Store {
 
     // MARK: Acquiring and releasing segments
 
-    /// Returns a segment to append to, taken from the pool or freed by a merge.
+    /// Returns an empty segment, taken from the pool or freed by compaction or eviction.
     private mutating func takeSegment(at now: Instant) -> UInt32? {
         moves &+= 1
         keepSpare()
@@ -205,7 +205,7 @@ extension Store {
             return slot
         }
         compactForSpare()
-        // The last spare stays: a merge needs somewhere to copy to.
+        // Keep one spare segment, because eviction and compaction copy items into it.
         if spareSlots.count > 1 { return spareSlots.popLast() }
         for _ in 0..<Self.evictionTries {
             guard freeEndedSegment(at: now) || (configuration.evicts && evict(at: now)) else {
@@ -228,7 +228,7 @@ extension Store {
         return lastSpare()
     }
 
-    /// Takes the spare reserved for merges; nil if eviction is disabled.
+    /// Takes the last spare segment; nil if eviction is disabled.
     ///
     /// Without eviction the spare must stay, or compaction could never reclaim removed items.
     private mutating func lastSpare() -> UInt32? {
@@ -243,7 +243,7 @@ extension Store {
         compact(count * configuration.segmentBytes, needsSpare: true)
     }
 
-    /// Acquires a spare segment for merges, if there is none and the pool has one.
+    /// Acquires a spare segment to copy items into, unless the store already has one.
     mutating func keepSpare() {
         guard spareSlots.isEmpty, let slot = source.acquire(1) else { return }
         counts.slots += 1
@@ -255,7 +255,7 @@ extension Store {
     /// Every round frees a segment, unless it finds only pinned segments or spares a large value.
     private static let evictionTries = 64
 
-    /// Takes an unpinned segment out of use; its items are gone from the index already.
+    /// Frees an unpinned segment whose items have already been removed from the index.
     mutating func freeSegment(_ slot: UInt32) {
         let info = info(slot)
         assert(info.pointee.pins == 0, "segment \(slot) is freed under \(info.pointee.pins) pins")
@@ -287,14 +287,14 @@ extension Store {
         info.pointee.liveBytes &-= bytes
         info.pointee.liveItems &-= 1
         counts.liveBytes &-= bytes
-        // In persistent memory, item lengths in the middle of a segment must not change.
+        // Never reuse the space in persistent memory, where recovery needs stable item lengths.
         if bytes >= Self.pinnableBytes && info.pointee.runCount == 1 && record == nil {
             extents.push(Extent(position: position, bytes: bytes))
         }
         freeIfEmpty(position.slot)
     }
 
-    /// Frees a segment with nothing left in it, unless a send or an upload still needs its bytes.
+    /// Frees a segment that has no live items, unless a value in it is being sent or received.
     mutating func freeIfEmpty(_ slot: UInt32) {
         let info = info(slot)
         guard info.pointee.liveItems == 0 && info.pointee.pins == 0 else { return }

@@ -2,13 +2,13 @@
 internal import Primitives
 
 extension Store {
-    /// The maximum number of target segments open at once.
+    /// The maximum number of open segments that eviction and compaction copy items into.
     static let targetLimit = 8
 
-    /// Returns a merge target with room for `bytes`; nil if there is no spare slot.
+    /// Returns a segment to copy `bytes` of surviving items into; nil if no spare is left.
     ///
-    /// Targets stay open between merges, so that they are not left half empty. A merge opens at
-    /// most one new target, because one segment's remaining items always fit in an empty segment.
+    /// Such segments stay open between passes, so that they are not left half empty. A pass opens
+    /// at most one, because one segment's surviving items always fit in an empty segment.
     mutating func target(for bytes: Int, ttlClass: Int, isMain: Bool) -> UInt32? {
         let entry = targetEntry(ttlClass, isMain)
         if let entry {
@@ -28,8 +28,7 @@ extension Store {
         preconditionFailure("no place for a merge target; a full table shares its classes")
     }
 
-    /// Returns true if all live items of a segment fit into the target that they would be copied
-    /// to.
+    /// Returns true if a segment's live items all fit into the open segment they would move to.
     func hasTarget(for slot: UInt32) -> Bool {
         let known = info(slot).pointee
         guard let entry = targetEntry(Int(known.ttlClass), known.isMain) else { return false }
@@ -37,7 +36,7 @@ extension Store {
         return used + known.liveBytes <= configuration.segmentBytes
     }
 
-    /// Returns the class's target, or the target of the nearest class if no more can be opened.
+    /// Returns the index in `targets` for a TTL class, or for the nearest class if it is full.
     private func targetEntry(_ ttlClass: Int, _ isMain: Bool) -> Int? {
         var best: Int?
         var shortest = Int.max
@@ -61,7 +60,7 @@ extension Store {
         return isFull ? best : nil
     }
 
-    /// Queues a target, or frees it if it is empty.
+    /// Closes a destination segment and queues it for eviction, or frees it if it is empty.
     mutating func sealTarget(_ entry: Int) {
         let slot = targets[entry].slot
         targets[entry] = OpenSegment()
@@ -69,7 +68,7 @@ extension Store {
         if known.liveItems > 0 || known.pins > 0 { enqueue(slot) } else { freeSegment(slot) }
     }
 
-    /// Queues the fullest unpinned target; false if there is none.
+    /// Closes the fullest unpinned destination segment; false if there is none.
     mutating func sealTarget() -> Bool {
         var best: Int?
         for entry in 0..<Self.targetLimit where targets[entry].slot != 0 {
@@ -83,7 +82,7 @@ extension Store {
         return true
     }
 
-    /// Copies an item to a target and points the index there.
+    /// Copies an item to the segment `target` and updates its index entry.
     mutating func move(_ item: WalkedItem, to target: UInt32, frequency: Int) {
         let bytes = item.layout.bytes
         let info = info(target)
@@ -102,7 +101,7 @@ extension Store {
         Index.setFrequency(item.word, frequency)
     }
 
-    /// Marks a dropped or moved item as dead, leaving the merge to free its segment.
+    /// Marks a dropped or moved item as dead, but does not free its segment.
     mutating func discard(_ item: WalkedItem) {
         let bytes = item.layout.bytes
         item.layout.options.insert(.dead)

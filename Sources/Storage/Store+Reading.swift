@@ -2,7 +2,7 @@
 internal import CIntrinsics
 public import Primitives
 
-/// An item with all that a reply needs; valid for as long as its ``item``.
+/// An item with the fields needed to answer a `get`; valid as long as ``item`` is.
 public struct RetrievedItem {
     /// The item's handle.
     public let item: Item
@@ -10,7 +10,9 @@ public struct RetrievedItem {
     public let value: UnsafeRawBufferPointer
     /// The client's opaque 32-bit flags.
     public let flags: UInt32
-    /// The lease state; retrieving a stub does not count as a read.
+    /// The item's stale, win and placeholder flags.
+    ///
+    /// Retrieving a placeholder does not count as a read.
     public let state: ItemState
 }
 

@@ -22,7 +22,9 @@ struct Reopening {
     var slots: [UInt32]
     /// Keys that were changed since the process began.
     var changed = KeyFilter()
-    /// Counts down, so that each loaded segment is queued before those loaded earlier.
+    /// The sequence number of the last loaded segment.
+    ///
+    /// It decreases, so that the colder segments, which load later, are evicted first.
     var sequence = Self.firstSequence
     /// True while more segments are being read from disk.
     var awaitsMore = false
@@ -40,9 +42,9 @@ struct Reopening {
 
 /// The segments that the previous process left for one shard.
 public struct InheritedSegments: Sendable {
-    /// The first slots of its segments.
+    /// The first slot of each segment.
     var slots: [UInt32] = []
-    /// The highest version recorded in the segments' infos.
+    /// The highest item version recorded in the segments' metadata.
     var highest: UInt64 = 0
     /// True if more segments will arrive from disk.
     var awaitsMore = false
@@ -64,7 +66,7 @@ extension SegmentPool {
     public mutating func reopen(infos: UInt, slotEnd: Int) -> [InheritedSegments] {
         var remains = Array(repeating: InheritedSegments(), count: shardCount)
         guard let start = UnsafeMutableRawPointer(bitPattern: infos) else { return remains }
-        // The memory limit may have been higher for a while.
+        // Slots beyond the current range may be in use if the memory limit was once higher.
         extend(to: slotEnd - 1)
         var slot = 1
         while slot < slotEnd {
@@ -117,8 +119,7 @@ extension SegmentInfo {
 }
 
 extension Store {
-    /// A margin for versions issued since the last record was written, at most a tenth of a second
-    /// ago.
+    /// The gap left above the last recorded version, which can be a tenth of a second out of date.
     private static let versionMargin: UInt64 = 1 << 20
 
     /// True while the previous process's items are loading, so key changes must be recorded.
@@ -147,8 +148,8 @@ extension Store {
         reopening?.awaitsMore = remains.awaitsMore
         reopening?.bound = latestVersion
         if flushes == nil {
-            // Learn the cluster's flushes again, because items from other nodes are checked against
-            // them.
+            // Reset the flush number, so that the shard fetches the cluster-wide flushes again. It
+            // needs them to check items from other nodes.
             record.knownFlush = 0
             dropAllUnread(.tooManyFlushes)
             record.replaceFlushes(by: [])
@@ -163,7 +164,7 @@ extension Store {
 
     private mutating func noteChangeWhileReopening(_ hash: KeyHash) {
         reopening?.changed.insert(hash)
-        // A full filter would reject nearly half of the remaining items.
+        // Stop loading, because a full Bloom filter would reject nearly half of the other items.
         if reopening?.changed.isFull == true { dropAllUnread(.tooManyChanges) }
     }
 
@@ -203,7 +204,7 @@ extension Store {
         return true
     }
 
-    /// Makes an unread segment valid for the next process by marking its stale items as dead.
+    /// Preserves a segment for the next process without indexing it, marking stale items as dead.
     func keep(_ slot: UInt32, at now: Instant) {
         let left = info(slot).pointee
         if reopening?.changed.count != 0 {
@@ -282,14 +283,14 @@ extension Store {
     private mutating func indexLoadedItem(_ position: ItemPosition, _ mixed: UInt64) {
         let layout = layout(at: position)
         let known = locate(layout.key, mixed)
-        // A duplicate: the item was being moved or replaced when the process was killed.
+        // If the process was killed while moving or replacing an item, its key appears twice.
         if let known, known.layout.version >= layout.version {
             layout.options.insert(.dead)
             return
         }
         let item = link(
             position, layout, layout.bytes, replacing: known, mixed, layout.attributes)
-        counts.totalItems &-= 1  // It was counted by the process that stored it.
+        counts.totalItems &-= 1  // The previous process already counted this item.
         if layout.wasFetched { noteUse(item) }
     }
 

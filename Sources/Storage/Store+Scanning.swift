@@ -7,8 +7,8 @@ extension Store {
 
     /// Calls `body` with each servable item of one index bucket.
     ///
-    /// A scan from bucket 0 to ``scanEnd`` visits every item that exists throughout at least once,
-    /// and possibly twice if the index grows meanwhile.
+    /// A scan from bucket 0 to ``scanEnd`` visits every item that is stored for the whole scan. An
+    /// item may be visited twice if the index grows meanwhile.
     ///
     /// - Returns: The number of items in the bucket, including expired and flushed ones.
     @discardableResult
@@ -34,7 +34,7 @@ extension Store {
     public func bytes(of item: Item) -> Int { item.layout.bytes }
 }
 
-/// An item that was evicted while a client was watching.
+/// An evicted item, as reported to clients that run `watch`.
 public struct EvictionRecord: Sendable {
     /// The key's bytes.
     public var key: [UInt8]
@@ -50,7 +50,7 @@ public struct EvictionRecord: Sendable {
     public var accessSecond: UInt32
 }
 
-/// Recent evictions for watching clients; those beyond ``limit`` are only counted.
+/// Recent evictions for clients that run `watch`; those beyond ``limit`` are only counted.
 struct EvictionLog {
     /// The capacity of the log, which is enough for a segment full of small items.
     static let limit = 8_192

@@ -4,8 +4,8 @@ public import Primitives
 extension Store {
     /// Keeps an item's bytes in place, unchanged, until ``unpin(_:)``.
     ///
-    /// - Precondition: The value has at least ``pinnableBytes``: shorter ones are overwritten in
-    ///   place.
+    /// - Precondition: The value has at least ``pinnableBytes``, because shorter values may be
+    ///   overwritten even in a pinned segment.
     public mutating func pin(_ item: Item) -> PinnedValue {
         precondition(
             item.layout.valueCount >= Self.pinnableBytes, "a value is too short to be pinned")
@@ -25,7 +25,7 @@ extension Store {
         freeIfEmpty(token.slot)
     }
 
-    /// The most bytes that incomplete uploads may hold: half of the store, and at least one value.
+    /// The memory limit for values still being received: half the store, but at least one item.
     private var pendingLimit: Int {
         max(
             itemSizeLimit,
@@ -34,7 +34,7 @@ extension Store {
 
     /// Reserves space for an incoming value, until ``commit`` or ``abort(_:)``.
     ///
-    /// - Throws: ``StoreError``, also if the uploads in flight already hold their share of memory.
+    /// - Throws: ``StoreError``, including when values still being received use too much memory.
     public mutating func reserve(
         _ key: RawSpan, valueCount: Int, attributes: ItemAttributes, at now: Instant
     ) throws(StoreError) -> Reservation {

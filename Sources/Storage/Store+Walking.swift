@@ -7,7 +7,7 @@ struct WalkedItem {
     var layout: ItemLayout
     var position: ItemPosition
     var word: UnsafeMutablePointer<UInt64>
-    /// The mixed hash of its key.
+    /// The key's hash, mixed with the store's secret.
     var mixed: UInt64
 }
 

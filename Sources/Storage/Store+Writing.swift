@@ -87,7 +87,7 @@ extension Store {
         fresh.writeHeader(shape, attributes, second: access)
         if fetched { fresh.noteRead(second: access) }
         fresh.keyStart.copyMemory(from: old.keyStart, byteCount: old.keyCount + old.valueCount)
-        counts.totalItems &-= 1  // `link` counts a stored item; this one was counted before.
+        counts.totalItems &-= 1  // `link` counts the item as newly stored, but it is not.
         return link(position, fresh, shape.bytes, replacing: item, mixed(hash), attributes)
     }
 
@@ -100,7 +100,7 @@ extension Store {
 
     // MARK: Steps
 
-    /// Points the index at a written item, in place of the key's old one.
+    /// Adds a newly written item to the index, replacing the key's old item if there is one.
     mutating func link(
         _ position: ItemPosition, _ fresh: ItemLayout, _ bytes: Int, replacing old: Item?,
         _ mixed: UInt64, _ attributes: ItemAttributes
@@ -122,7 +122,7 @@ extension Store {
         let word = insert(mixed, position)
         guard index.wantsToGrow else { return Item(layout: fresh, word: word) }
         grow()
-        // Growing may have moved the word to another bucket.
+        // Look the entry up again, because growing the index may have moved it.
         return Item(layout: fresh, word: index.find(mixed, at: position) ?? word)
     }
 
@@ -160,7 +160,7 @@ extension Store {
         chargeIndex()
     }
 
-    /// Charges the index's growth to the pool, in batches rather than per bucket.
+    /// Counts the index's growth against the memory limit, in batches rather than per bucket.
     private mutating func chargeIndex() {
         let growth = index.bytes - chargedIndexBytes
         guard growth >= Self.indexChargeBytes else { return }
@@ -168,7 +168,7 @@ extension Store {
         chargedIndexBytes += growth
     }
 
-    /// The index growth, in bytes, between two charges to the pool.
+    /// The number of bytes by which the index grows before the growth is reported to the pool.
     private static let indexChargeBytes = 64 << 10
 
     @inline(__always)

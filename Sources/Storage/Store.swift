@@ -15,13 +15,13 @@ public struct Store: ~Copyable {
     /// The minimum size of a value that is sent directly from segment memory.
     public static let pinnableBytes = 16 << 10
 
-    /// The maximum number of open segments; further TTL classes share a neighbour's.
+    /// The maximum number of open segments; beyond it, similar TTL classes share a segment.
     static let openLimit = 16
 
     /// The maximum value of an item's read count.
     static let frequencyLimit = 15
 
-    /// The bound set by `flush_all`; items below this version are misses.
+    /// The lowest valid version, raised by `flush_all`; older items are misses.
     public var minVersion = Version.lowest {
         didSet {
             record?.minVersion = minVersion
@@ -32,8 +32,7 @@ public struct Store: ~Copyable {
     /// The highest version issued so far.
     public var latestVersion = Version.lowest
 
-    /// Items with this version or a higher one are not flushed; see ``isFlushed(_:)`` for older
-    /// items.
+    /// The lowest version that is certainly not flushed; older items need ``isFlushed(_:)``.
     var floor = Version.lowest
     /// Prefixes that were flushed.
     var flushed: FlushedPrefixes
@@ -56,9 +55,9 @@ public struct Store: ~Copyable {
     var open = InlineArray<16, OpenSegment>(repeating: OpenSegment())
     /// The index in ``open`` of the segment last appended to.
     var latestOpen = 0
-    /// The segments that merges copy to.
+    /// The open segments into which eviction and compaction copy surviving items.
     var targets = InlineArray<8, OpenSegment>(repeating: OpenSegment())
-    /// The number of slots in sealed main segments, whose items have survived an eviction.
+    /// The number of slots in full segments whose items have survived an eviction.
     var mainSlots = 0
     /// A counter that increases whenever storing an item may have moved other items.
     var moves: UInt64 = 0
@@ -212,8 +211,7 @@ public struct Store: ~Copyable {
         Index.setFrequency(item.word, frequency &+ 1)
     }
 
-    /// Records a use other than a read, so that active counters and contended locks are not
-    /// evicted.
+    /// Marks an item as used without a read, to protect counters and locks from eviction.
     @inline(__always)
     public mutating func noteUse(_ item: Item) {
         if Index.frequency(item.word) == 0 { Index.setFrequency(item.word, 1) }
@@ -257,6 +255,6 @@ public enum Absence: Equatable, Sendable {
     case unknown
     /// The item has expired.
     case expired
-    /// Its item is older than a flush.
+    /// The item was flushed.
     case flushed
 }

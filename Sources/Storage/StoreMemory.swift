@@ -8,7 +8,7 @@ internal import CIntrinsics
 public struct StoreMemory: Sendable {
     /// Start of the segments' range; slot `n` is at offset `n * segmentBytes`.
     public var segments: UInt
-    /// Start of the table of segment infos, ``infoBytes`` for each slot.
+    /// The start of the segment metadata table, which has ``infoBytes`` for each slot.
     public var infos: UInt
     /// Start of this shard's index.
     public var index: UInt
@@ -20,10 +20,10 @@ public struct StoreMemory: Sendable {
     public var overflowBytes: Int
     /// The address of a cache line for the index state that is accessed without the shard's lock.
     public var geometry: UInt
-    /// The shard's record (``LastingShape/record(of:)``) in persistent memory; otherwise 0.
+    /// The address of the shard's record in persistent memory; 0 if the memory is not persistent.
     public var record: UInt = 0
 
-    /// Bytes of one entry of the info table.
+    /// The size of one segment's metadata in bytes.
     public static let infoBytes = 64
 
     /// Creates the description from its addresses and sizes.
@@ -76,7 +76,7 @@ public struct SegmentSource: Sendable {
     public var acquire: @Sendable (_ count: Int) -> UInt32?
     /// Releases adjacent slots.
     public var release: @Sendable (_ first: UInt32, _ count: Int) -> Void
-    /// Charges index memory to the pool.
+    /// Counts index memory against the pool's memory limit.
     public var charge: @Sendable (_ bytes: Int) -> Void
     /// Returns true while the pool exceeds its current limit.
     public var isOvercommitted: @Sendable () -> Bool
@@ -113,7 +113,8 @@ public struct StoreConfiguration: Sendable {
     public var evicts: Bool
     /// The shard's fair share of memory.
     ///
-    /// Uploads may use half of this share or half of the shard's actual size.
+    /// Values still being received may use half of this share or half of the shard's actual size,
+    /// whichever is larger.
     public var shareBytes: Int
     /// The store's number among the shards that share the segments.
     public var shard: Int

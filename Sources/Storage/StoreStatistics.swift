@@ -4,15 +4,15 @@
 public struct StoreStatistics: Equatable, Sendable {
     /// Items stored now.
     public var items = 0
-    /// Bytes of those items, headers and padding included.
+    /// The current size of all stored items in bytes, including headers and padding.
     public var liveBytes = 0
-    /// Bytes of segments that hold replaced or removed items now.
+    /// The segment bytes currently taken up by replaced or removed items.
     public var deadBytes = 0
-    /// Slots held now.
+    /// The number of segment slots that the store currently holds.
     public var slots = 0
     /// Bytes of the index now.
     public var indexBytes = 0
-    /// Bytes reserved by uploads that are still arriving.
+    /// The bytes reserved for values that are still being received.
     public var pendingBytes = 0
     /// Items ever stored.
     public var totalItems: UInt64 = 0
@@ -24,7 +24,7 @@ public struct StoreStatistics: Equatable, Sendable {
     public var evictedSeconds: UInt32 = 0
     /// Evicted items that were never read.
     public var evictedUnfetched: UInt64 = 0
-    /// Evicted items that were read since their last eviction round.
+    /// Evicted items that had a nonzero read count.
     public var evictedActive: UInt64 = 0
     /// Expired or flushed items whose memory was reclaimed.
     public var reclaimed: UInt64 = 0
@@ -32,18 +32,18 @@ public struct StoreStatistics: Equatable, Sendable {
     public var expiredUnfetched: UInt64 = 0
     /// Items evicted because their index chain was full.
     public var chainEvictions: UInt64 = 0
-    /// Merges run by eviction.
+    /// The number of segments that eviction has processed.
     public var merges: UInt64 = 0
-    /// Merges that only removed dead bytes.
+    /// The number of segments compacted to reclaim the space of replaced or removed items.
     public var compactions: UInt64 = 0
-    /// Bytes that merges of either kind have moved.
+    /// The bytes that eviction and compaction have copied.
     public var copiedBytes: UInt64 = 0
     /// Segments freed because all their items had expired or were flushed.
     public var segmentsExpired: UInt64 = 0
     /// Requests refused for lack of memory.
     public var outOfMemory: UInt64 = 0
 
-    /// All zero.
+    /// Creates statistics with all values zero.
     public init() {}
 
     /// Adds another store's numbers.

@@ -6,7 +6,7 @@
 struct HandshakeSizeCheck {
     /// The maximum size of a ClientHello; real ones are a few kilobytes.
     static let clientHelloLimitBytes = 16 << 10
-    /// The maximum size of any other message; those that carry certificates are the largest.
+    /// The maximum size of handshake messages other than ClientHello, chosen to fit certificates.
     static let limitBytes = 64 << 10
 
     /// The number of bytes remaining in the current record and in the current message.
@@ -38,8 +38,8 @@ struct HandshakeSizeCheck {
                 isOver = !(20...22).contains(recordHead[0]) || recordHead[0] == 20 && !isNewest
                 recordHead = []
             } else if isHandshake && messageLeft == 0 {
-                // No real client splits the ClientHello's header across records, although later
-                // messages may be split that way.
+                // Reject a ClientHello whose header is split across records, because no real client
+                // sends one. Later messages may be split.
                 if !hasBegun && messageHead.isEmpty && recordLeft < 4 { return false }
                 let count = Self.fill(
                     &messageHead, to: 4, from: bytes[position...].prefix(recordLeft))

@@ -2,8 +2,7 @@
 internal import COpenSSL
 internal import TextFiles
 
-/// One endpoint's identity and trusted certificate authorities, from which any thread may open
-/// sessions.
+/// One endpoint's certificate, keys and trusted authorities, shared by sessions on any thread.
 public final class TLSContext: Sendable {
     /// The address of an `SSL_CTX`.
     ///
@@ -73,7 +72,7 @@ public final class TLSContext: Sendable {
 
     /// Reads a PEM file and strips byte-order marks and surrounding whitespace from each line.
     ///
-    /// OpenSSL would skip a certificate whose first line starts with either.
+    /// Otherwise OpenSSL would skip a certificate whose first line starts with such characters.
     private static func pem(_ path: String) throws(TextProblem) -> [UInt8] {
         do throws(TextProblem) {
             let file = try TextFile(path: path, limitBytes: fileLimitBytes)

@@ -10,12 +10,14 @@ public import Glibc
 /// Only one thread may use a stream at a time. Errors are reported in `errno`, as for system calls.
 /// A broken or rejected session sets `EPROTO`, and ``failure`` gives the reason.
 public final class TLSStream {
-    /// The maximum number of encrypted bytes buffered for a peer that is not reading; only an
-    /// attack exceeds it.
+    /// The maximum number of encrypted bytes buffered for a peer that is not reading.
+    ///
+    /// Only a malicious peer can cause more to accumulate.
     private static let unsentLimit = TLSWorkspace.outputBytes
 
-    /// The address of the OpenSSL method table for ``pipe``, which all sessions share and which is
-    /// never freed.
+    /// The address of the OpenSSL BIO method table for ``pipe``.
+    ///
+    /// All sessions share the table, and it is never freed.
     private static let methods = UInt(bitPattern: kiln_pipe_methods())
 
     /// The memory of an idle session, as measured with OpenSSL 3.0: 14 KiB.
@@ -33,8 +35,9 @@ public final class TLSStream {
     private var unsent: [UInt8] = []
     /// The number of buffered bytes that ``takeGrowth()`` has reported so far.
     private var reportedBytes = 0
-    /// The number of plaintext bytes that ``unsent`` represents; they count as sent once `unsent`
-    /// is empty.
+    /// The number of plaintext bytes whose ciphertext is in ``unsent``.
+    ///
+    /// They are reported as sent only after `unsent` has drained.
     private var covered = 0
     /// True once the handshake is complete.
     public private(set) var isReady = false
@@ -43,8 +46,7 @@ public final class TLSStream {
     /// OpenSSL's reason for the session's failure, or an empty string if it has not failed.
     public private(set) var failure = ""
     private var isOver = false
-    /// True if the peer closed the session right after its last data, which the next `receive`
-    /// reports.
+    /// True if the peer has closed the session, so that the next `receive` must return 0.
     private var hasEnded = false
     /// Checks the sizes of a client's handshake messages until the handshake is complete.
     private var opening: HandshakeSizeCheck?
@@ -172,8 +174,8 @@ public final class TLSStream {
             result = kiln_tls_read(session, base + count, part)
             guard result > 0 else { break }
             count += Int(result)
-            // Stop now, because a read that finds nothing costs as much as decrypting a short
-            // record.
+            // Stop once the input is used up, because an empty read costs as much as decrypting a
+            // short record.
             if pipe.pointee.unread == 0 && kiln_tls_waiting(session) == 0 { break }
         }
         if pipe.pointee.unread > 0 {
@@ -263,7 +265,7 @@ public final class TLSStream {
                 if errno == EINTR { continue }
                 return false
             }
-            // Emptying the array with `removeFirst` would keep its memory.
+            // Assign a new array once everything is sent, because `removeFirst` keeps the capacity.
             if count == unsent.count { unsent = [] } else { unsent.removeFirst(count) }
         }
         return true

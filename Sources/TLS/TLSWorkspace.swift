@@ -11,7 +11,8 @@ public final class TLSWorkspace {
 
     let input = UnsafeMutableRawPointer.allocate(byteCount: inputBytes, alignment: 64)
     let output = UnsafeMutableRawPointer.allocate(byteCount: outputBytes, alignment: 64)
-    /// Small buffers are combined here, because an extra record costs more than a copy.
+    /// Scratch space for combining small buffers, because copying is cheaper than extra TLS
+    /// records.
     let record = UnsafeMutableRawPointer.allocate(byteCount: recordBytes, alignment: 64)
 
     /// Allocates about 150 KiB.

@@ -86,10 +86,13 @@ extension ClusterKey {
     private static let tagBytes = 16
     /// The maximum number of bytes that sealing adds.
     static let overheadBytes = 1 + nonceBytes + tagBytes
-    /// Associated data for every message, so that one sealed for another purpose fails to open.
+    /// The AEAD associated data, which makes messages encrypted for another purpose fail to
+    /// decrypt.
     private static let context: [UInt8] = Array("kiln control 1".utf8)
 
-    /// Encrypts and authenticates a message with AES-256-GCM, or only frames it if there is no key.
+    /// Encrypts and authenticates a message with AES-256-GCM.
+    ///
+    /// Without a key, it only prepends a format byte.
     package func seal(_ text: [UInt8]) -> [UInt8] {
         guard !isNone else { return [Self.plain] + text }
         var output = [UInt8](repeating: 0, count: text.count + Self.overheadBytes)
@@ -143,7 +146,7 @@ extension ClusterKey {
     /// The pre-shared key for TLS links, or nil if there is no cluster key.
     ///
     /// The key's name and secret are HMACs of fixed labels, so TLS never uses the cluster key
-    /// itself. The labels cannot be confused with a greeting transcript.
+    /// itself. The labels differ from any text that the peer greeting authenticates.
     var linkKey: TLSSharedKey? {
         guard !isNone else { return nil }
         return TLSSharedKey(

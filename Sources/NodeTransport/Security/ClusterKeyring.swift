@@ -3,15 +3,15 @@ internal import Primitives
 internal import Synchronization
 internal import TLS
 
-/// A set of cluster keys, of which the first seals messages and any can open them.
+/// A node's cluster keys: the first encrypts outgoing messages, and all are tried for decryption.
 ///
 /// This allows rotating the key without downtime: add the new key after the old one on every node,
 /// then move it first on every node, then remove the old one. Each message carries its sender's
 /// boot ID and a sequence number, and is accepted only once.
 ///
-/// Messages are sealed with a per-process key (``ProcessSalt``), except to older releases,
-/// which only support the cluster key itself. Nodes start out using the old format, and signal
-/// within it that they support the new one.
+/// There are two message formats. The new one uses a per-process key (``ProcessSalt``). The old one
+/// uses the cluster key itself, and is all that older releases support. A node sends the old format
+/// until the recipient has signalled support for the new one.
 package final class ClusterKeyring: Sendable {
     /// The transport of a message.
     ///
@@ -27,12 +27,15 @@ package final class ClusterKeyring: Sendable {
     /// The maximum number of replay windows; the least recently used one is evicted.
     private static let senderLimit = 4_096
     private static let headBytes = 25
-    /// The maximum number of nodes known to support the new format; others get the old format.
-    private static let listenerLimit = 4_096
-    /// Signals in an old-format message that the sender supports the new format.
+    /// The maximum number of peers remembered as supporting per-process keys.
     ///
-    /// It replaces the upper half of the name hash, which older releases use only to distinguish
-    /// senders.
+    /// Messages to all other peers are encrypted with the cluster key itself.
+    private static let listenerLimit = 4_096
+    /// A marker in old-format messages that tells the recipient that per-process keys are
+    /// supported.
+    ///
+    /// It replaces the upper half of the sender's name hash. That is harmless, because older
+    /// releases use the hash only to distinguish senders.
     private static let newerMark: UInt64 = 0x6B69_6C6E
     /// The maximum number of bytes that sealing adds.
     static let overheadBytes = ClusterKey.overheadBytes + headBytes
@@ -46,11 +49,10 @@ package final class ClusterKeyring: Sendable {
     private struct State {
         package var keys: [ClusterKey]
         package var windows: [Sender: (window: ReplayWindow, heard: UInt64)] = [:]
-        /// The number of messages opened so far, used as a clock to find the least recently used
-        /// window.
+        /// The number of messages decrypted so far, which serves as the LRU clock for `windows`.
         package var opened: UInt64 = 0
         package var salt = ProcessSalt()
-        /// The addresses of the nodes that support the new format.
+        /// The addresses of the nodes that support per-process keys.
         package var listeners: Set<String> = []
     }
 
@@ -59,7 +61,7 @@ package final class ClusterKeyring: Sendable {
     private let name: UInt64
     private let bootID: UInt64
     private let sealed = Atomic<UInt64>(0)
-    /// True if this node uses only the old format.
+    /// True if this node never uses per-process keys, like an older release.
     private let usesOldFormat: Bool
 
     /// Loads the keys for one process of a node; without a file, the cluster has no key.
@@ -109,10 +111,9 @@ package final class ClusterKeyring: Sendable {
         return key.seal(bytes + text)
     }
 
-    /// Decrypts a message, or returns nil if no key opens it, it was sealed for another transport,
-    /// or it is a replay.
+    /// Decrypts a message; nil for a replay, an unknown key or the wrong transport.
     ///
-    /// Pass the sender's `address` if messages to that node are sent to the same address.
+    /// Pass the sender's `address` only if it is also the address that this node sends to.
     package func open(_ bytes: ArraySlice<UInt8>, _ way: Transport, from address: String? = nil)
         -> [UInt8]?
     {
@@ -146,14 +147,14 @@ package final class ClusterKeyring: Sendable {
         bytes.dropFirst(index * 8).prefix(8).reversed().reduce(0) { $0 << 8 | UInt64($1) }
     }
 
-    /// Falls back to the old format for an address until its node signals support for the new one.
+    /// Stops using per-process keys for an address until its node signals support for them again.
     package func forgetForm(at address: String) {
         state.withLock { state in
             _ = state.listeners.remove(address)
         }
     }
 
-    /// Records which format the node at an address supports, which can change when it restarts.
+    /// Records whether a peer supports per-process keys, which can change when the peer restarts.
     private static func recordFormat(_ address: String?, isNewer: Bool, _ state: inout State) {
         guard let address, state.listeners.contains(address) != isNewer else { return }
         guard isNewer else {
@@ -184,8 +185,7 @@ package final class ClusterKeyring: Sendable {
 
     // MARK: Greetings
 
-    /// Returns the proof that answers a challenge, or nil if the challenge uses a key this node
-    /// lacks.
+    /// Returns this node's HMAC reply to a peer's challenge; nil if none of the keys matches.
     package func proof(_ challenge: UnsafeRawBufferPointer, _ greeting: PeerGreeting) -> [UInt8]? {
         for key in keys {
             if let proof = PeerChallenge.proof(challenge, greeting, key) { return proof }

@@ -18,7 +18,7 @@ package struct PeerGreeting: Equatable {
         case control
     }
 
-    /// Magic bytes that immediately identify a connection to the wrong port.
+    /// Magic bytes that let the receiver detect a connection from anything other than a Kiln node.
     private static let magic = Array("KILNPEER".utf8)
     private static let fixedBytes = 25 + nonceBytes
     /// The size of a nonce in bytes.
@@ -77,7 +77,7 @@ package enum PeerRole: String {
     case caller, listener
 }
 
-/// A listener's answer to a greeting.
+/// The nonce and HMAC that the accepting node sends in reply to a `hello` frame.
 package enum PeerChallenge {
     /// The size of a challenge, which is a nonce followed by an HMAC.
     package static let byteCount = PeerGreeting.nonceBytes + 32

@@ -3,11 +3,11 @@ internal import Primitives
 internal import Routing
 package import TLS
 
-/// The caller's side of the TLS handshake on a link between nodes.
+/// The connecting node's side of the TLS handshake between two nodes.
 package enum PeerHandshake {
     /// The maximum number of handshakes that advance in one event loop iteration.
     ///
-    /// An RSA signature takes as long as a thousand reads.
+    /// The limit is low because one RSA signature takes as long as a thousand cache reads.
     package static let limitPerTurn = 4
 
     /// The state of the handshake.

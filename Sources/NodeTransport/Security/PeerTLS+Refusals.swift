@@ -4,7 +4,7 @@
 extension PeerTLS {
     private var isByKey: Bool { identity.settings.certificates == nil }
 
-    /// The message to log and send back when a caller does not use TLS.
+    /// The error to log and send back when a connecting node does not use TLS.
     package var plainCaller: String {
         guard isByKey else {
             return "it does not use TLS, which this cluster requires: start it with --peer-tls-cert"
@@ -15,7 +15,7 @@ extension PeerTLS {
             + " other nodes, or start those with --peer-tls-mode prefer until all nodes use TLS"
     }
 
-    /// The message to log when the listener does not use TLS.
+    /// The error to log when this node connects to a peer that does not use TLS.
     package var plainListener: String {
         guard isByKey else {
             return "it does not use TLS, which this node requires: start it with --peer-tls-cert"
@@ -27,7 +27,7 @@ extension PeerTLS {
             + " --peer-tls-mode prefer until all nodes use TLS"
     }
 
-    /// Returns the message for a caller that uses TLS when this node does not.
+    /// Returns the error for a connecting node that uses TLS although this node does not.
     package static func unexpectedCaller(hasKey: Bool) -> String {
         guard !hasKey else {
             return "it uses TLS, but this node does not: start this node without --peer-tls-mode"
@@ -46,8 +46,8 @@ extension PeerTLS {
     }
 
     private static func reasonByKey(_ failure: String) -> String? {
-        // The caller sees a TLS alert. The listener fails because it has no certificate to try
-        // instead of the key.
+        // A key mismatch shows up in two ways. The connecting node receives a TLS alert. The
+        // accepting node falls back to certificates and fails because it has none.
         if failure.contains("alert handshake failure") || failure.contains("signature algorithm") {
             return "its cluster key is different (\(failure)): the first key in the connecting"
                 + " node's --cluster-key-file must also be in the accepting node's, and either all"

@@ -51,8 +51,9 @@ public struct PeerTLSSettings: Equatable, Sendable {
     /// Creates settings that encrypt links with the cluster key.
     public init() {}
 
-    /// The settings for both ends of a link: mutual authentication and TLS 1.3, since nodes have no
-    /// legacy peers to support.
+    /// The TLS settings for both incoming and outgoing links.
+    ///
+    /// They require mutual authentication and TLS 1.3, which every node supports.
     fileprivate var both: TLSSettings {
         guard let certificates else { return TLSSettings() }
         var settings = TLSSettings(
@@ -81,7 +82,7 @@ package final class PeerTLS: Sendable {
     private let wanted: Mutex<PeerTLSSettings>
     private let current: Mutex<Identity>
 
-    /// Loads the TLS files of the node named `node`, which must not start if this throws.
+    /// Loads this node's TLS files; an error must abort startup.
     package init(
         _ settings: PeerTLSSettings, _ keyring: ClusterKeyring, node: String
     ) throws(NodeError) {
@@ -132,8 +133,7 @@ package final class PeerTLS: Sendable {
         return identity
     }
 
-    /// Returns the name that a node's certificate must have: the node's name, without the port if
-    /// it is an address.
+    /// Returns the name that a node's certificate must contain: the node name without any port.
     static func nameToShow(of node: String) -> String {
         NodeAddress(text: node)?.host ?? node
     }
@@ -153,7 +153,7 @@ package final class PeerTLS: Sendable {
 
     // MARK: Detecting TLS
 
-    /// Peeks at the peer's first bytes and returns whether they are TLS, or nil if there are none.
+    /// Returns true if the peer's first bytes are TLS, without consuming them; nil if none arrived.
     package static func isSession(_ descriptor: Int32) -> Bool? {
         var bytes: (UInt8, UInt8) = (0, 0)
         let count = recv(descriptor, &bytes, 2, Int32(MSG_PEEK))

@@ -2,11 +2,11 @@
 // process derives its own from the cluster key.
 internal import COpenSSL
 
-/// The random salt that derives a per-process key from the cluster key; it is sent in plaintext.
+/// The random salt used to derive a per-process key from the cluster key; it is sent in plaintext.
 ///
 /// With random 96-bit nonces, one key can seal 2^32 messages before the probability of a repeated
-/// nonce reaches 2^-32 (NIST SP 800-38D, section 8.3). Fifty nodes together send that many in fifty
-/// days. A single node takes years, and then picks a new salt.
+/// nonce reaches 2^-32 (NIST SP 800-38D, section 8.3). Fifty nodes sharing one key would reach that
+/// limit in fifty days. A single node takes years to reach it, and then picks a new salt.
 struct ProcessSalt {
     /// The size of a salt, large enough that two processes never pick the same one.
     static let byteCount = 16
@@ -16,7 +16,7 @@ struct ProcessSalt {
     private(set) var bytes = SecureRandom.bytes(byteCount)
     private var sealed: UInt64
 
-    /// Creates a random salt that counts as having sealed `sealed` messages.
+    /// Creates a random salt whose message counter starts at `sealed`.
     init(sealed: UInt64 = 0) {
         self.sealed = sealed
     }

@@ -30,8 +30,9 @@ package final class ReloadableTLSContext: Sendable {
         current = Mutex(try Self.read(settings, checks, at: now))
     }
 
-    /// Returns the context for a new connection; `check` is its listener's policy, if it has its
-    /// own.
+    /// Returns the context for a new connection.
+    ///
+    /// `check` is the listener's client certificate policy, or nil for the node's default.
     package func context(_ check: TLSSettings.ClientCheck?) -> TLSContext {
         current.withLock { current in
             guard let context = current.contexts[check ?? current.settings.clientCheck] else {

@@ -4,7 +4,10 @@
 /// This follows RFC 4303, section 3.4.3. A new highest number advances the window, a number inside
 /// the window is checked against a bitmap, and a number below the window is rejected.
 struct ReplayWindow {
-    /// The limit on message reordering; a burst of gossip to one node is a few dozen messages.
+    /// The number of sequence numbers in the window, which limits how far messages may be
+    /// reordered.
+    ///
+    /// This is ample, because a burst of gossip to one node is only a few dozen messages.
     static let width: UInt64 = 1_024
 
     private var highest: UInt64 = 0

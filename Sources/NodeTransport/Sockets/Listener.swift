@@ -7,7 +7,7 @@ package import TLS
 package enum Opening {
     /// Listen on the address, with the given accept backlog.
     case listen(backlog: Int)
-    /// Only check that the address is usable, since another node may be listening on it.
+    /// Only check that the address is usable, without taking a port that a running node may hold.
     case lookUp
 }
 
@@ -118,7 +118,7 @@ extension Listener {
         }
         guard case .listen(let backlog) = opening else {
             close(descriptor)
-            // Report port 1 as a placeholder if the kernel would have chosen the port.
+            // No port was bound, so report 1 as a placeholder if the configured port is 0.
             return Listener(
                 descriptor: -1, name: host, port: max(1, port), isUnix: false, isLocal: isLocal)
         }

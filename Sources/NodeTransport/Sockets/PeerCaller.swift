@@ -1,7 +1,7 @@
 // Per-thread settings for outgoing connections to other nodes.
 package import TLS
 
-/// The settings that all connections of one thread to other nodes share.
+/// The settings shared by all outgoing peer connections of one thread.
 package final class PeerCaller {
     let epoll: Int32
     let purpose: PeerGreeting.Purpose

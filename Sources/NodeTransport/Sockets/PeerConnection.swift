@@ -31,7 +31,7 @@ open class PeerConnection {
         case down, connecting, securing, greeting, proving, open
     }
 
-    /// The outcome of an event.
+    /// The result of handling an epoll event on the connection.
     package enum Progress {
         case waiting
         /// The greeting is complete; the peer's last frame carries its protocol version and clock.
@@ -41,20 +41,22 @@ open class PeerConnection {
     }
 
     private static let greetingTime: Duration = .seconds(2)
-    /// The receive buffer size during the greeting, which exceeds what one TLS read can return.
+    /// The receive buffer size during the greeting, large enough for anything one TLS read returns.
     private static let greetingRoom = 64 << 10
     private static let (shortestRetry, longestRetry): (Int64, Int64) = (10_000_000, 1_000_000_000)
-    /// The delay before an unresolved name is logged, because its first lookup takes a moment.
+    /// The time to wait before logging a host name as unresolved, so that its first lookup can
+    /// finish.
     private static let resolvingTime: Duration = .seconds(3)
     /// The time that sent data may stay unacknowledged before a control connection is closed.
     private static let silenceMilliseconds: Int32 = 1_500
-    /// The output buffer is compacted once this many bytes, and at least half of it, have been
-    /// sent.
+    /// The minimum number of sent bytes worth removing from the front of the output buffer.
+    ///
+    /// They must also make up at least half of the buffer.
     private static let cuttingBytes = 1 << 20
     /// An output buffer larger than this is freed when it becomes empty.
     private static let keptBytes = 4 << 20
 
-    /// The state and the input buffer, which other modules access on every request.
+    /// The connection's state and input buffer, grouped so that other modules can inline access.
     @usableFromInline
     struct Flow: ~Copyable {
         @usableFromInline var state = State.down
@@ -170,7 +172,7 @@ open class PeerConnection {
         case .securing: try secure(asOneOf: names(), at: now)
         case .greeting, .proving: return try receiveGreeting()
         case .open where caller.purpose == .data: return .readable
-        // A control link carries no replies, so the peer can only be sending a refusal.
+        // The peer never replies on a control link, so any data from it must be a refusal.
         case .open: return try receiveGreeting()
         }
         return .waiting
@@ -298,11 +300,11 @@ open class PeerConnection {
         _ = kiln_epoll_modify(caller.epoll, descriptor, interest, identifier)
     }
 
-    /// Reads available data into at least `room` bytes of space, and returns false if there was
-    /// none.
+    /// Reads available data into the input buffer, and returns false if there was none.
     ///
-    /// `room` must exceed what a TLS session can return in one call. Otherwise decrypted data could
-    /// be left in the session, and epoll would not report it.
+    /// `room` is the minimum free space to provide, and must exceed what a TLS session can return
+    /// in one call. Otherwise decrypted data could be left in the session, and epoll would not
+    /// report it.
     package final func receive(_ room: Int) throws(PeerFailure) -> Bool {
         input.reserve(room)
         guard let base = input.base else { return false }
@@ -327,7 +329,7 @@ open class PeerConnection {
         return PeerFailure(tls.explanation(of: stream.failure))
     }
 
-    /// Discards the bytes already sent, so that the buffer cannot grow forever if it never drains.
+    /// Discards bytes that were already sent, so that a buffer that never empties stays bounded.
     package final func dropSent() {
         if sent == output.count { return clearOutput() }
         guard sent >= Self.cuttingBytes, sent * 2 >= output.count else { return }

@@ -18,10 +18,10 @@ package final class Resolver: Sendable {
         package var wanted: [String] = []
     }
 
-    /// The maximum number of names cached; a cluster has at most 1,024 members.
+    /// The maximum number of names cached, twice the maximum number of cluster members.
     private static let limit = 2_048
-    /// Seconds to cache a name that resolved, and seconds to cache one that failed to resolve or
-    /// connect.
+    /// The cache lifetimes in seconds: after a successful lookup, and after a failed lookup or
+    /// connection.
     private static let (knownSeconds, unknownSeconds): (Int64, Int64) = (5, 1)
 
     private let state = Mutex(State())
@@ -47,7 +47,8 @@ package final class Resolver: Sendable {
         state.withLock { state in
             let name = "\(host) \(port)"
             guard var known = state.found[name] else { return }
-            // Rotate only once, even if every event loop reports the same address.
+            // Move the failed address to the end only if it is still first, because several event
+            // loops may report the same failure.
             if let address, known.addresses.first?.text == address.text {
                 known.addresses.append(known.addresses.removeFirst())
             }
