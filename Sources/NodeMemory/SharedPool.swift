@@ -85,7 +85,7 @@ package final class SharedPool: Sendable {
         let reason =
             switch loss {
             case .tooManyChanges: "too many keys were changed while they were loading"
-            case .tooManyFlushes: "it had more prefix flushes pending than it could record"
+            case .tooManyFlushes: "too many prefix flushes were pending to record them all"
             }
         file?.logger.warning("items of the previous process are discarded: \(reason)")
     }

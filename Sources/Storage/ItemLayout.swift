@@ -204,7 +204,7 @@ struct ItemLayout {
     func writeHeader(
         _ shape: ItemShape, _ attributes: ItemAttributes, second: UInt32, extra: ItemOptions = []
     ) {
-        assert(attributes.version.value & Self.fetchedBit == 0, "a version has 63 bits")
+        assert(attributes.version.value & Self.fetchedBit == 0, "the version exceeds 63 bits")
         address.storeBytes(of: attributes.version.value, as: UInt64.self)
         let access = second & Self.accessMask | UInt32(attributes.state.rawValue) << 28
         address.storeBytes(of: access, toByteOffset: 8, as: UInt32.self)

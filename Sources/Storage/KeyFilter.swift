@@ -13,7 +13,9 @@ public struct KeyFilter: Equatable, Sendable {
 
     /// An empty set; `bitCount` is a power of two, at least 64.
     public init(bitCount: Int = Self.bitCount) {
-        precondition(bitCount >= 64 && bitCount & (bitCount - 1) == 0, "\(bitCount) bits")
+        precondition(
+            bitCount >= 64 && bitCount & (bitCount - 1) == 0,
+            "the filter size must be a power of two and at least 64 bits, not \(bitCount)")
         words = [UInt64](repeating: 0, count: bitCount / 64)
     }
 

@@ -115,7 +115,7 @@ public struct LastingHeader {
     /// The header at the beginning of some memory.
     public init(at address: UInt) {
         guard let pointer = UnsafeMutablePointer<UInt64>(bitPattern: address) else {
-            preconditionFailure("a header needs memory, got address 0")
+            preconditionFailure("the memory header has a null address")
         }
         words = pointer
     }

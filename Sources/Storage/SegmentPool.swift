@@ -107,7 +107,7 @@ public struct SegmentPool: Sendable {
     /// Accounts for `bytes` of memory outside segments; a negative value releases it.
     public mutating func charge(_ bytes: Int) {
         chargedBytes += bytes
-        assert(chargedBytes >= 0, "more was given back than charged: \(chargedBytes)")
+        assert(chargedBytes >= 0, "more bytes were released than were charged: \(chargedBytes)")
     }
 
     /// Allocates `count` adjacent slots to a shard and returns the first; nil at the limit.

@@ -19,7 +19,7 @@ public struct SavedRecords: Sendable {
         highest = Version(value: segments.map(\.info.maxVersion).max() ?? 0)
         for shard in 0..<header.shape.shardCount {
             guard let record = LastingRecord(at: head + UInt(LastingShape.record(of: shard))) else {
-                preconditionFailure("a record needs memory, got address 0")
+                preconditionFailure("the shard's record has a null address")
             }
             highest = max(highest, record.latestVersion, record.minVersion)
             guard let flushes = record.flushes else {

@@ -89,7 +89,7 @@ extension Store {
         let offset = walk(slot, from: start, through: bytes) { store, item in
             let target = store.target(
                 for: item.layout.bytes, ttlClass: Int(known.ttlClass), isMain: known.isMain)
-            guard let target else { preconditionFailure("a compaction ran out of segments") }
+            guard let target else { preconditionFailure("compaction has no free segment") }
             store.move(item, to: target, frequency: Index.frequency(item.word))
         }
         compaction.offset = offset

@@ -137,7 +137,7 @@ extension Store {
             }
             store.discard(item)
         }
-        assert(info(slot).pointee.liveItems == 0, "a weighed segment still has items")
+        assert(info(slot).pointee.liveItems == 0, "an evicted segment still has live items")
         freeSegment(slot)
     }
 

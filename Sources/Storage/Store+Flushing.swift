@@ -51,7 +51,7 @@ extension Store {
     /// - Precondition: The table has room, see ``hasRoom(forFlushOf:)``.
     public mutating func flush(_ prefix: [UInt8], below minVersion: Version) {
         precondition(
-            prefix.isEmpty || hasRoom(forFlushOf: prefix), "a flush would be forgotten")
+            prefix.isEmpty || hasRoom(forFlushOf: prefix), "the table of prefix flushes is full")
         add(PrefixFlush(prefix, number: 0, epoch: 0), below: minVersion)
         updateFloor()
     }

@@ -107,7 +107,7 @@ extension Store {
             open[entry] = OpenSegment(slot: slot, ttlClass: UInt8(ttlClass))
             return entry
         }
-        preconditionFailure("no place for an open segment; a full table shares its classes")
+        preconditionFailure("cannot open a segment: the limit of open segments is reached")
     }
 
     func reset(_ slot: UInt32, ttlClass: Int, state: SegmentState, runCount: Int = 1) {
@@ -258,7 +258,7 @@ extension Store {
     /// Frees an unpinned segment whose items have already been removed from the index.
     mutating func freeSegment(_ slot: UInt32) {
         let info = info(slot)
-        assert(info.pointee.pins == 0, "segment \(slot) is freed under \(info.pointee.pins) pins")
+        assert(info.pointee.pins == 0, "segment \(slot) still has \(info.pointee.pins) pins")
         if info.pointee.state == .sealed { dequeue(slot) }
         usedBytes &-= Int(info.pointee.usedBytes)
         counts.liveBytes &-= info.pointee.liveBytes

@@ -25,7 +25,7 @@ extension Store {
             targets[entry] = OpenSegment(slot: slot, ttlClass: UInt8(ttlClass), isMain: isMain)
             return slot
         }
-        preconditionFailure("no place for a merge target; a full table shares its classes")
+        preconditionFailure("cannot open a segment to copy items into: too many are open")
     }
 
     /// Returns true if a segment's live items all fit into the open segment they would move to.

@@ -20,7 +20,7 @@ extension Store {
     /// Releases one ``pin(_:)``.
     public mutating func unpin(_ token: PinToken) {
         let info = info(token.slot)
-        precondition(info.pointee.pins > 0, "segment \(token.slot) is unpinned once too often")
+        precondition(info.pointee.pins > 0, "segment \(token.slot) is not pinned")
         info.pointee.pins -= 1
         freeIfEmpty(token.slot)
     }
@@ -69,7 +69,7 @@ extension Store {
             ItemShape(
                 keyCount: shape.keyCount, valueCount: shape.valueCount, attributes: attributes,
                 hasRoomForEnd: !configuration.evicts) == shape,
-            "an upload's attributes changed their shape")
+            "the item needs different header fields than were reserved for it")
         counts.pendingBytes -= shape.bytes
         let layout = reservation.layout
         layout.writeHeader(shape, attributes, second: Self.second(now))

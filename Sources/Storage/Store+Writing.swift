@@ -135,7 +135,7 @@ extension Store {
                 mixed, position, at: counts.merges, memory: UInt64(counts.slots))
             if let word { return word }
             guard let victim = index.coldest(mixed) else {
-                preconditionFailure("an index chain is full and empty at once")
+                preconditionFailure("a full index bucket chain has no item to evict")
             }
             counts.chainEvictions &+= 1
             evicted(layout(at: Index.position(victim)), frequency: Index.frequency(victim))

@@ -87,7 +87,9 @@ public struct Store: ~Copyable {
         self.source = source
         record = LastingRecord(at: memory.record)
         segments = UnsafeMutableRawPointer(memory.words(memory.segments))
-        precondition(MemoryLayout<SegmentInfo>.stride <= StoreMemory.infoBytes, "an info has grown")
+        precondition(
+            MemoryLayout<SegmentInfo>.stride <= StoreMemory.infoBytes,
+            "SegmentInfo is larger than StoreMemory.infoBytes")
         infos = UnsafeMutableRawPointer(memory.words(memory.infos)).assumingMemoryBound(
             to: SegmentInfo.self)
         segmentShift = configuration.segmentBytes.trailingZeroBitCount

@@ -57,7 +57,7 @@ public struct StoreMemory: Sendable {
 
     func words(_ address: UInt) -> UnsafeMutablePointer<UInt64> {
         guard let pointer = UnsafeMutablePointer<UInt64>(bitPattern: address) else {
-            preconditionFailure("a store needs memory, got address 0")
+            preconditionFailure("the store's memory has a null address")
         }
         return pointer
     }
@@ -126,7 +126,7 @@ public struct StoreConfiguration: Sendable {
     ) {
         precondition(
             segmentBytes.nonzeroBitCount == 1 && segmentBytes >= 1 << 15 && segmentBytes <= 1 << 20,
-            "a segment of \(segmentBytes) bytes; a power of two from 32 KiB to 1 MiB is needed")
+            "segment size \(segmentBytes) is not a power of two from 32 KiB to 1 MiB")
         self.segmentBytes = segmentBytes
         self.itemSizeLimit = itemSizeLimit
         self.secret = secret

@@ -93,7 +93,8 @@ public final class TLSContext: Sendable {
     private static func memory(of keys: [TLSSharedKey]) -> UnsafeMutablePointer<kiln_tls_keys>? {
         guard !keys.isEmpty else { return nil }
         precondition(
-            keys.count <= TLSSharedKey.limit, "\(keys.count) keys, at most \(TLSSharedKey.limit)")
+            keys.count <= TLSSharedKey.limit,
+            "\(keys.count) pre-shared keys exceed the limit of \(TLSSharedKey.limit)")
         let memory = UnsafeMutablePointer<kiln_tls_keys>.allocate(capacity: 1)
         memory.initialize(to: kiln_tls_keys())
         for key in keys { kiln_tls_add_key(memory, key.name, key.secret) }

@@ -19,8 +19,8 @@ public struct TLSSharedKey: Sendable {
     ///
     /// A client sends the key's name in plaintext to identify which key it uses.
     public init(name: [UInt8], secret: [UInt8]) {
-        precondition(name.count == Self.nameBytes, "a name of \(name.count) bytes")
-        precondition(secret.count == Self.secretBytes, "a secret of \(secret.count) bytes")
+        precondition(name.count == Self.nameBytes, "invalid key name length: \(name.count)")
+        precondition(secret.count == Self.secretBytes, "invalid secret length: \(secret.count)")
         self.name = name
         self.secret = secret
     }

@@ -109,7 +109,7 @@ extension ClusterKey {
                 self.bytes, nonce, Self.context, Int32(Self.context.count), text,
                 Int32(text.count), content, content + text.count) == 1
         }
-        precondition(isSealed, "the system has no random bytes, or libcrypto no AES-256-GCM")
+        precondition(isSealed, "libcrypto failed to generate a nonce or to run AES-256-GCM")
         return output
     }
 

@@ -36,7 +36,7 @@ package final class ReloadableTLSContext: Sendable {
     package func context(_ check: TLSSettings.ClientCheck?) -> TLSContext {
         current.withLock { current in
             guard let context = current.contexts[check ?? current.settings.clientCheck] else {
-                preconditionFailure("no certificates were read for a listener")
+                preconditionFailure("no TLS context for the listener's client certificate policy")
             }
             return context
         }
