@@ -28,7 +28,7 @@ final class AddressCounts: Sendable {
         }
     }
 
-    /// Records that a counted connection has closed.
+    /// Decrements an address's connection count after a connection has closed.
     func leave(_ address: PeerAddress) {
         guard limit > 0, let host = address.host else { return }
         counts.withLock { counts in

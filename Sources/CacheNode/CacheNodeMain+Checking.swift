@@ -1,4 +1,4 @@
-// Checks the files and addresses in a configuration before the node opens or consumes anything.
+// Checks the configured files and addresses before the node opens ports or restores saved items.
 internal import Glibc
 internal import Logging
 internal import NodeControl
@@ -25,8 +25,9 @@ extension CacheNodeMain {
         try checkFiles(configuration, listeners, sockets)
     }
 
-    /// Runs the checks that must pass before the previous process's items are restored, because the
-    /// items can be restored only once.
+    /// Checks the configuration before saved items are restored.
+    ///
+    /// The items can be restored only once, so a later startup failure would lose them.
     static func checkBeforeRestoring(
         _ configuration: NodeConfiguration, _ listeners: [Listener], _ sockets: PeerSockets?
     ) throws(NodeError) {

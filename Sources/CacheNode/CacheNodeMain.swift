@@ -73,14 +73,15 @@ public enum CacheNodeMain {
         ProtectedMode.warn(configuration, listeners, logger)
         let threads = try Self.start(shared)
         let reader = try shared.startLoading()
-        // The threads that serve the admin pages inherit this lower priority.
+        // Lower this thread's priority, so that the admin page threads inherit it.
         kiln_give_way()
         let merger = try HotKeyMerger.start(shared)
         let authWorker = try AuthWorker.start(shared)
         let control = try start?.run(shared)
         let endPages = try serve(pages, by: http, shared)
         defer { endPages?() }
-        // Prepare memory now, so that the first requests don't wait and an idle node doesn't grow.
+        // Prefault memory now, so that early requests don't wait for it and an idle node's memory
+        // use stays constant.
         var preparedMemory: UInt = 0
         shared.shards.pool.prepareMemory(&preparedMemory)
         try announce(shared, peers: sockets, pages: pages)
@@ -125,7 +126,7 @@ public enum CacheNodeMain {
             if let pages { lines.append("http \(pages.port)\n") }
             try write(lines.joined(), to: path)
         }
-        // A cluster node serves only after it is admitted, which the control thread announces.
+        // A cluster node cannot serve until it has joined. The control thread logs that later.
         let isAlone = shared.cluster == nil
         shared.announce(isAlone ? "serving on" : "listening on")
         shared.cluster?.isAnnounced.store(true, ordering: .releasing)
@@ -249,8 +250,7 @@ public enum CacheNodeMain {
 
     /// Makes a second stop signal end the process immediately.
     ///
-    /// `isFirst` is true if a client requested the stop; it then takes two signals to end the
-    /// process.
+    /// `isFirst` is true if a `shutdown` command began the stop, so no signal has arrived yet.
     private static func watchForSecondSignal(isFirst: Bool) -> pthread_t? {
         var thread = pthread_t()
         let failure = pthread_create(
@@ -290,11 +290,11 @@ public enum CacheNodeMain {
         if MemoryShape.addressLimitBytes != nil { kiln_limit_arenas(4) }
     }
 
-    /// The number of file descriptors that the node needs for itself, and per loop for peer links.
+    /// The file descriptors reserved for the node itself, and for each event loop's peer links.
     private static let (ownDescriptors, linkDescriptors) = (64, 32)
 
-    /// Returns the number of descriptors withheld from clients, so that peers and the admin pages
-    /// can always connect.
+    /// Returns the number of file descriptors that clients may not use, so that peers and the admin
+    /// pages can always connect.
     static func reservedDescriptors(_ configuration: NodeConfiguration) -> Int {
         let isClustered = configuration.cluster != nil
         return ownDescriptors + (isClustered ? configuration.threads * linkDescriptors : 0)
@@ -311,7 +311,8 @@ public enum CacheNodeMain {
         let reserved = reservedDescriptors(configuration)
         let greetings = configuration.cluster == nil ? 0 : ClusterStart.greetingLimit
         let needed = configuration.connectionLimit + reserved + greetings
-        // The number of peers is not known yet, and each peer has a link to every loop.
+        // A cluster node takes the hard limit, because it needs descriptors for an unknown number
+        // of peers.
         let wanted = configuration.cluster == nil ? rlim_t(needed) : limit.rlim_max
         limit.rlim_cur = min(limit.rlim_max, max(limit.rlim_cur, wanted))
         setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)

@@ -15,7 +15,7 @@ public final class HostedNode: Sendable {
     private struct Running {
         let shared: NodeShared
         let threads: [pthread_t]
-        /// The thread that loads saved items, which outlives the others during a stop.
+        /// The thread that loads saved items; during shutdown it is joined last.
         let reader: pthread_t?
     }
 
@@ -116,7 +116,7 @@ public final class HostedNode: Sendable {
         shared.shards.release()
     }
 
-    /// Prepares memory ahead of use, as the main thread does in ``CacheNodeMain``.
+    /// Prefaults memory in the background, so that event loops do not stall on page faults.
     private static func prepareMemory(_ shared: NodeShared) {
         var prepared: UInt = 0
         var hugePages = Array(repeating: 0, count: shared.shards.count)

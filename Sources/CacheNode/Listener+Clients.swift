@@ -9,7 +9,8 @@ extension Listener {
     ) throws(NodeError) -> [Listener] {
         var open: [Listener] = []
         do throws(NodeError) {
-            // Only a standalone node may skip TCP: remote clients must reach a cluster node.
+            // The Unix socket replaces TCP only on a standalone node, because remote clients must
+            // be able to reach a cluster node.
             if let path = configuration.unixSocketPath, configuration.cluster == nil {
                 return [try openUnix(path, configuration, opening)]
             }

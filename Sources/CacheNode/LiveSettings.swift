@@ -26,7 +26,8 @@ final class LiveSettings: Sendable {
     let dumpEnabled = Atomic(false)
     let watchEnabled = Atomic(false)
 
-    /// Applies `configuration`, with `connections` as the limit that the file descriptors allow.
+    /// Applies reloaded settings; `connections` is the connection limit after capping by `ulimit
+    /// -n`.
     func adopt(_ configuration: NodeConfiguration, connections: Int) {
         connectionLimit.store(connections, ordering: .relaxed)
         idleTimeoutSeconds.store(configuration.idleTimeoutSeconds, ordering: .relaxed)

@@ -21,14 +21,15 @@ enum LoopCounter: Int, CaseIterable {
     case bytesWritten
     /// Times a connection's remaining commands were deferred so that others could run.
     case connectionYields
-    /// Keys read from copies of other nodes' keys.
+    /// Reads served from this node's copies of other nodes' hot keys.
     case copyReads
     /// The estimated number of reads that local programs served from shared memory.
     case nearReads
-    /// The number of copies that this loop's shards hold or are fetching, and the number of their
-    /// own keys that other nodes hold copies of.
+    /// Copies of other nodes' keys held or being fetched here, and local keys copied to other
+    /// nodes.
     case copies, heldKeys
-    /// Invalidation rounds, and the number of times a round had to wait for a lease to expire.
+    /// Invalidations of a key's copies, and the times that one had to wait for a read lease to
+    /// expire.
     case copyRounds, copyRoundsSuspended
     /// Connections closed for being idle.
     case idleKicks
@@ -46,7 +47,7 @@ enum LoopCounter: Int, CaseIterable {
     case keys
     /// The longest event loop iteration so far, in nanoseconds.
     case longestTurn
-    /// Connections waiting for a client to read.
+    /// Connections blocked because the client has not read its replies.
     case blockedConnections
     /// Times accepting paused for lack of file descriptors.
     case acceptPauses
@@ -62,11 +63,11 @@ enum LoopCounter: Int, CaseIterable {
     case resentRequests
     /// The highest latency of a resent request, in nanoseconds.
     case longestResent
-    /// Bytes sent to hand-off targets, including items.
+    /// Bytes sent to nodes that are taking over keys from this node, including the items.
     case handOffBytes
-    /// Requests forwarded to owners that were answered, refused or never answered.
+    /// Requests forwarded to a key's owner, by outcome: answered, refused or unanswered.
     case ownerAnswered, ownerRefused, ownerSilent
-    /// Requests forwarded to holders of a copy that were answered, refused or never answered.
+    /// Requests forwarded to a node with a copy of the key, by outcome.
     case holderAnswered, holderRefused, holderSilent
     /// The highest CPU time of a storage command that grew an index, in nanoseconds.
     case indexGrowthPause
@@ -92,14 +93,15 @@ enum CommandPath: Int, CaseIterable {
 
 /// Counters and latency histograms of one loop, in raw memory that lives as long as the node.
 ///
-/// `@unchecked Sendable`: one loop writes, others read single words, all by relaxed atomic
-/// accesses.
+/// `@unchecked Sendable` is safe because only one event loop writes, and every access is a relaxed
+/// atomic operation on a single word.
 struct LoopCounters: @unchecked Sendable {
     private let words: UnsafeMutablePointer<UInt64>
 
-    /// Histogram buckets per power of two, so an estimate is at most 1/16 too high.
+    /// The number of histogram buckets per power of two, which limits the error to 1/16.
     static let subBuckets = 16
-    /// The number of powers of two covered, up to about 18 minutes.
+    /// The number of powers of two that a histogram spans, enough for latencies of about 18
+    /// minutes.
     static let doublings = 36
     static let histogramWords = doublings * subBuckets
 

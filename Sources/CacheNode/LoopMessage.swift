@@ -8,7 +8,7 @@ internal import Routing
 
 /// A request from another thread to an event loop.
 enum LoopMessage: Sendable {
-    /// Serve this connection, which has already been counted against `peer`'s limit.
+    /// Serve this new connection, which already counts toward the connection limits.
     case adopt(descriptor: Int32, listener: Int, peer: PeerAddress)
     /// Close unauthenticated connections, because the node is at its connection limit.
     case makeRoom
@@ -26,11 +26,11 @@ enum LoopMessage: Sendable {
     case broadcast([UInt8])
     /// Send each payload to its receiver.
     case send([(receiver: NodeID, bytes: [UInt8])])
-    /// Send a hot-key report to a node after adding the item details.
+    /// Add item sizes and TTLs to a hot-key report, then send it to the given node.
     case tellAccount(CoherenceMessage.Account, to: NodeID)
     /// Invalidate all copies of these keys, which are no longer hot.
     case coolDown([KeyHash])
-    /// Notify these holders that their sessions have ended.
+    /// Tell these nodes that their read sessions have ended, so they must drop their copies.
     case recall([(holder: NodeID, session: UInt64)])
     /// Reset the counters that track a maximum.
     case resetMaxima
@@ -47,8 +47,9 @@ extension Mailbox<LoopMessage> {
 
     /// Posts a message, coalescing or dropping periodic updates.
     ///
-    /// Most messages are answers or are naturally few. Periodic updates keep arriving even if the
-    /// loop stalls, so each one either replaces its predecessor or is dropped if the queue is long.
+    /// Most messages need no limit, because they are replies or are rare. Periodic updates keep
+    /// arriving even if the loop stalls, so each one either replaces its predecessor or is dropped
+    /// if the queue is long.
     func post(_ message: LoopMessage) {
         post(message) { waiting in
             switch message {

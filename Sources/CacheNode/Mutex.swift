@@ -1,4 +1,4 @@
-// Under the thread sanitizer, use a mutex that it understands instead of Synchronization's.
+// The thread sanitizer does not understand `Synchronization.Mutex`, so substitute one that it does.
 #if KILN_THREAD_SANITIZER
     package import NodeTransport
 

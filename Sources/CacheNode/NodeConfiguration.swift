@@ -8,8 +8,9 @@ public import TLS
 
 /// The address of a node's admin pages.
 public enum HTTPListening: Equatable, Sendable {
-    /// Listens on 127.0.0.1 at the client port plus ``HTTPListening/portDistance`` (or a free port
-    /// with `-p 0`), and disables the pages if that port is unavailable.
+    /// Listens on 127.0.0.1 at the client port plus ``HTTPListening/portDistance``.
+    ///
+    /// With `-p 0`, a free port is used. If the port is unavailable, the admin pages are disabled.
     case automatic
     /// Disables the admin pages.
     case off
@@ -48,8 +49,8 @@ public struct NodeConfiguration: Equatable, Sendable {
     public var backlog = 1024
     /// The maximum requests that one connection may run per event loop iteration (`-R`).
     ///
-    /// memcached's default is 20. Kiln's is higher, as an iteration reads at most 32 KiB per
-    /// connection.
+    /// The default is higher than memcached's 20, because an iteration already reads at most 32 KiB
+    /// per connection.
     public var requestsPerEvent = 512
     /// The memcached protocols that clients may use (`-B`).
     public var clientProtocol = ClientProtocol.auto
@@ -57,8 +58,10 @@ public struct NodeConfiguration: Equatable, Sendable {
     public var http = HTTPListening.automatic
     /// The path of a Unix socket (`-s`), which replaces TCP unless the node is in a cluster.
     public var unixSocketPath: String?
-    /// Shared memory per account for the copies that local programs read directly, in bytes
-    /// (`--near-memory`, given in MiB); used only by a node of weight 0 with a Unix socket.
+    /// The size of each account's shared-memory region in bytes (`--near-memory`, given in MiB).
+    ///
+    /// Local clients read copies of hot keys directly from it. Only a node of weight 0 with a Unix
+    /// socket has such regions.
     public var nearMemoryBytes = 64 << 20
     /// File mode of the unix socket (`-a`, octal).
     public var unixSocketMask = 0o700
@@ -80,8 +83,9 @@ public struct NodeConfiguration: Equatable, Sendable {
     public var watchEnabled = true
     /// True if items are evicted when memory is full; otherwise writes fail (`-M`).
     public var evicts = true
-    /// The file that stores items so that they survive a restart (`-e`), or `systemd` for a file
-    /// that the service manager keeps.
+    /// The file that keeps items across restarts (`-e`).
+    ///
+    /// The value `systemd` selects a file held by the service manager.
     public var memoryFile: String?
     /// The file that items are saved to at shutdown and restored from at startup (`--save-to`).
     public var saveFile: String?
@@ -109,9 +113,11 @@ public struct NodeConfiguration: Equatable, Sendable {
     public var hotKeys = HotKeysMode.on
     /// Rules for hot keys by their prefixes (`--hot-keys-policy`).
     public var hotKeyRules: [HotKeyRule] = []
-    /// The maximum concurrent fills in newly acquired arcs (`--fill-limit`); 0 means unlimited.
+    /// The maximum number of concurrent cache fills for keys that this node has just taken over
+    /// (`--fill-limit`); 0 means unlimited.
     public var fillLimit = 64
-    /// Rules for plain reads that wait for another client's value (`--fill-wait`).
+    /// Rules that make a `get` that misses wait for another client to store the key
+    /// (`--fill-wait`).
     public var fillRules: [FillRule] = []
     /// The strategy for choosing the node that serves a hot-key read (`--balance`).
     public var balance = ReadBalance.twoChoices
@@ -129,23 +135,28 @@ public struct NodeConfiguration: Equatable, Sendable {
         threads = min(max(cores, 1), Self.defaultThreadsLimit)
     }
 
-    /// The maximum default number of loops; more rarely help, and memcached also defaults to 4.
+    /// The cap on the default number of event loops.
+    ///
+    /// More loops rarely help, and memcached also defaults to 4.
     public static let defaultThreadsLimit = 4
     /// The number of event loops that a node may have.
     public static let threadsRange = 1...NodeThread.loopLimit
-    /// 1 MiB through 4 TiB, because segment numbers have 24 bits and segments are at most 256 KiB.
+    /// The allowed memory limits, 1 MiB through 4 TiB.
+    ///
+    /// The maximum follows from 24-bit segment numbers and segments of at most 256 KiB.
     public static let memoryRangeBytes = (1 << 20)...(1 << 42)
     /// memcached's bounds for `-I`: 1 KiB through 1 GiB.
     public static let itemSizeRangeBytes = (1 << 10)...(1 << 30)
     /// The largest `-I` in a cluster, where a value must fit in one reply to another node.
     public static let sharedItemSizeLimitBytes = 255 << 20
-    /// Each connection needs a descriptor, and Linux allows about a million (`fs.nr_open`).
+    /// The allowed connection limits, capped at Linux's default maximum of open files
+    /// (`fs.nr_open`).
     public static let connectionRange = 1...1_048_576
     /// The allowed save timeouts in seconds, up to one day.
     public static let saveRange = 1...86_400
     /// The allowed `--near-memory` sizes in MiB; the minimum fits the largest shared values.
     public static let nearMemoryRange = 4...65_536
-    /// The memory limit divided by this number is the maximum item size, as in memcached.
+    /// The minimum ratio of the memory limit to the item size limit, as in memcached.
     public static let itemShareOfMemory = 2
 
     /// The node's memory settings.
@@ -156,7 +167,7 @@ public struct NodeConfiguration: Equatable, Sendable {
             stopSeconds: stopSeconds)
     }
 
-    /// True for a near node, which serves only programs on its own machine.
+    /// True for a near node, which owns no keys and serves local clients over a Unix socket.
     var isNear: Bool { cluster?.weight == 0 && unixSocketPath != nil }
     /// True if local programs may read copies directly from shared memory.
     var sharesMemory: Bool { isNear && hotKeys == .on }
@@ -219,7 +230,8 @@ extension NodeConfiguration {
     /// The maximum size of a peer's request in bytes: the largest value plus the longest line.
     var requestLimitBytes: Int { itemSizeLimitBytes + HandOffSource.messageLimit }
 
-    /// The maximum size of a hand-off message in bytes: the largest item that any node can store,
-    /// plus the other items sent with it.
+    /// The maximum size in bytes of a message that transfers items to their new owner.
+    ///
+    /// It allows for the largest item that any node can store, plus the items batched with it.
     static let handOffLimitBytes = itemSizeRangeBytes.upperBound + HandOffSource.messageLimit
 }

@@ -21,7 +21,8 @@ extension NodeShared {
         }
     }
 
-    /// Tells the service manager and a waiting successor that the node has begun to stop.
+    /// Tells the service manager, and any new process waiting to replace this one, that shutdown
+    /// has begun.
     func announceStop(_ manager: ServiceManager?) {
         manager?.notify("STOPPING=1")
         manager?.extendTimeout(seconds: configuration.stopSeconds)
@@ -44,7 +45,9 @@ extension NodeShared {
         memory.markStopped()
     }
 
-    /// Preserves the previous process's items that are not loaded yet, for up to `--save-timeout`.
+    /// Finishes loading the previous process's items, so that they can be saved again.
+    ///
+    /// It gives up after `--save-timeout`.
     private func finishLoading() {
         let end = clock.now.advanced(by: .seconds(configuration.saveSeconds))
         var loading = Array(0..<shards.count)
@@ -59,7 +62,7 @@ extension NodeShared {
                 return logger.warning(
                     "the least read items are lost: they had not loaded within --save-timeout")
             }
-            // The shards are waiting for the reader.
+            // No shard made progress, so wait for the thread that reads the saved items.
             if steps == 0 { usleep(1_000) }
         }
     }
@@ -132,8 +135,8 @@ extension NodeConfiguration {
 extension ClusterShared {
     /// Returns true if the routing table lists this node with the given boot ID.
     ///
-    /// In that case no other node has taken over the keys. Until this process is admitted, the
-    /// table has the previous process's boot ID.
+    /// If it does, no other node has taken over this node's keys. Until this process has rejoined
+    /// the cluster, the routing table lists the previous process's boot ID.
     fileprivate func knows(_ bootID: UInt64) -> Bool {
         let members = table.withLock { $0 }?.topology.members ?? []
         return members.contains { $0.id == member.id && $0.bootID == bootID }

@@ -41,13 +41,13 @@ final class NodeShared: Sendable {
     let verbosity: LogVerbosity
     /// The source of connection numbers that are unique across loops.
     let connectionNumbers = Atomic<Int>(0)
-    /// Clients that watch events.
+    /// The clients that have run `watch`.
     let watchers: WatchHub
     /// The loops' reports on hot keys.
     let hotKeys: HotKeyAggregator
     /// The per-prefix counters for `stats detail`.
     let prefixes: PrefixStatistics
-    /// Samples for estimates by prefix.
+    /// The key samples from which per-prefix usage is estimated.
     let usage: UsageBoard
     /// The settings and counters of key dumps.
     let crawler = CrawlerControl()
@@ -63,15 +63,16 @@ final class NodeShared: Sendable {
     let cluster: ClusterShared?
     /// The state of hot-key copies, both those held here and those held by other nodes.
     let coherence: CoherenceShared?
-    /// The shared memory that local programs read copies from; nil except on near nodes.
+    /// The shared memory from which local clients read hot keys; nil if this node shares none.
     let regions: SharedRegions?
     /// The TLS certificates for client connections; nil if TLS is off.
     let tls: ReloadableTLSContext?
     /// The users who may log in; nil if login is not required.
     let accounts: Accounts?
-    /// The thread for slow work that would block an event loop.
+    /// The thread that checks passwords and reloads certificates, which is too slow for event
+    /// loops.
     let authWorker: AuthWorker
-    /// Held while updating the shards' watch masks; always taken before any shard lock.
+    /// Held while changing which events the shards record; always taken before any shard lock.
     private let watchLock = Mutex<Void>(())
     /// Held while certificates, accounts and keys are reloaded.
     let reloading = Mutex<Void>(())
@@ -124,7 +125,7 @@ final class NodeShared: Sendable {
         registerUsagePrefixes()
         if prefixes.isEnabled { applyWatching() }
         flushDue.store(shards.pool.flushDue, ordering: .relaxed)
-        // In a cluster, a delayed flush that is due must go through consensus instead.
+        // Run an overdue delayed flush now. A cluster node must commit it through Raft instead.
         if cluster == nil, takeDueFlush(at: clock.reading) { flush(at: clock.reading) }
     }
 
@@ -163,7 +164,7 @@ final class NodeShared: Sendable {
         return routes.topology.members[Int(route.owner)].client.text
     }
 
-    /// Returns the last hand-off that moved a key, if this node still has a record of it.
+    /// Returns the most recent transfer of a key to a new owner, if this node still has its record.
     func lastMove(of key: [UInt8]) -> ArcMove? {
         let table = cluster?.table.withLock { $0 }?.gate.table
         let position = table?.position(of: key.span.bytes, KeyHash(of: key.span.bytes))
@@ -196,8 +197,9 @@ final class NodeShared: Sendable {
     /// True once a client has asked the node to stop.
     let stopIsAsked = Atomic<Bool>(false)
 
-    /// Stops the node at a client's request by sending SIGTERM, at most once, because a second
-    /// signal would exit immediately.
+    /// Stops the node at a client's request by sending SIGTERM to this process.
+    ///
+    /// The signal is sent at most once, because a second one would skip the graceful shutdown.
     func askToStop() {
         guard !isLeaving.load(ordering: .relaxed),
             !stopIsAsked.exchange(true, ordering: .relaxed)
@@ -222,8 +224,7 @@ final class NodeShared: Sendable {
     /// The time at which a delayed flush is due, in nanoseconds of the node's clock; 0 for none.
     private let flushDue = Atomic<Int64>(0)
 
-    /// Held during a standalone node's prefix flush, and while a delayed flush is recorded for the
-    /// next process.
+    /// Serializes prefix flushes on a standalone node, and updates to the persisted flush deadline.
     let flushLock = Mutex<Void>(())
 
     /// Invalidates every item stored so far.
@@ -263,7 +264,7 @@ final class NodeShared: Sendable {
     /// The longest relative time; larger values are Unix timestamps.
     private static let relativeSeconds: Int64 = 60 * 60 * 24 * 30
 
-    /// Returns true once for each delayed flush that is due.
+    /// Returns true if a delayed flush is due, and clears its deadline so that it runs only once.
     func takeDueFlush(at now: ClockReading) -> Bool {
         let due = flushDue.load(ordering: .relaxed)
         guard due != 0 && now.instant.nanoseconds >= due else { return false }

@@ -50,15 +50,15 @@ struct ShardAccess: @unchecked Sendable {
         (cells + number &* Self.cellBytes).assumingMemoryBound(to: ShardCell.self)
     }
 
-    /// Prefetches a shard's lock and counters, which another loop may have used last, for
-    /// ``withShard(_:_:)``.
+    /// Prefetches a shard's lock and counters, which may be in another CPU's cache.
     @inline(__always)
     func prefetch(_ number: Int) {
         if isSingleLoop { return }
         kiln_prefetch_write(cells + number &* Self.cellBytes)
     }
 
-    /// Returns a key's shard, chosen from hash bits that the index and the tag barely depend on.
+    /// Returns a key's shard, using hash bits that are nearly independent of those used by the
+    /// index.
     @inline(__always)
     func shard(of hash: KeyHash) -> Int {
         Int(truncatingIfNeeded: hash.mixed(with: secret) &>> 40) & (count &- 1)
@@ -81,7 +81,7 @@ struct ShardAccess: @unchecked Sendable {
 
 /// All shards of a node and their memory.
 struct ShardTable: Sendable {
-    /// The loops' view of the shards, a plain value so that access needs no reference counting.
+    /// A handle to the shards for event loops, stored as a plain value to avoid reference counting.
     let access: ShardAccess
     let pool: SharedPool
     let memories: [StoreMemory]
@@ -92,7 +92,7 @@ struct ShardTable: Sendable {
     private let ranges: [AddressRange]
     let file: MemoryFile?
 
-    /// The ownership epoch of a standalone node.
+    /// The epoch (the high bits of an item version) used by a standalone node.
     ///
     /// With epoch 0, CAS uniques start at 1, which suits clients that read only 32 bits.
     private static let loneEpoch: UInt64 = 0
@@ -134,7 +134,8 @@ struct ShardTable: Sendable {
         let indexes = try IndexRanges(segments, infos, shape)
         memories = indexes.memories
         self.indexes = indexes
-        // The budget is shared, because one large hot value may exceed a single shard's share.
+        // All shards share one budget for copies, because a large hot value may exceed a per-shard
+        // budget.
         let copiedBytes = CopiedBytes()
         let copies = RemoteCopies.Budget { copiedBytes.add($0) }
         for shard in 0..<shards {
@@ -184,7 +185,8 @@ struct ShardTable: Sendable {
         instance.remoteCopies.byteLimit = shape.limitBytes / copyPart
         instance.remoteCopies.budget = copies
         if configuration.cluster != nil && configuration.fillLimit > 0 {
-            // Keys spread evenly, so each shard enforces its share of the limit independently.
+            // Keys spread evenly over shards, so each shard can enforce its own part of
+            // `--fill-limit`.
             instance.fills.shieldLimit = max(1, configuration.fillLimit / shape.shards)
         }
         return instance
@@ -220,13 +222,13 @@ struct ShardTable: Sendable {
         return true
     }
 
-    /// Collapses the fully used parts of the indexes into huge pages, one at a time.
+    /// Converts each fully used 2 MiB part of the hash indexes to a huge page.
     ///
     /// Requesting huge pages up front would spend 2 MiB on an index that needs only a few pages.
     ///
     /// - Parameter done: The number of huge pages created so far for each shard.
     func collapseIndexes(_ done: inout [Int]) {
-        // Retry for any index that could not get memory when it grew.
+        // Retry the allocation for any index that failed to grow for lack of memory.
         indexes.makeRoom()
         for shard in 0..<count {
             let full = memories[shard].indexBytesInUse / AddressRange.hugePageBytes

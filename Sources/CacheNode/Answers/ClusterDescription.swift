@@ -44,8 +44,9 @@ struct ClusterDescription {
         }
     }
 
-    /// Returns this standalone node's address as the client sees it, since the listener may be
-    /// bound to a wildcard address.
+    /// Returns the address at which the client reached this standalone node.
+    ///
+    /// The listener's own address is not enough, because it may be a wildcard address.
     private static func loneNode(
         _ shared: NodeShared, as client: ConnectionPointer
     ) -> ClientNode? {
@@ -59,7 +60,7 @@ struct ClusterDescription {
         return ClientNode(NodeAddress(host: host, port: listener.port), address: near.hostText)
     }
 
-    /// Returns true if a retrieval's key is ``key``.
+    /// Returns true if the requested key is ElastiCache's discovery key.
     @inline(__always)
     static func isAskedFor(by start: UnsafeRawPointer, _ count: Int) -> Bool {
         count == key.utf8CodeUnitCount && isKey(start)

@@ -118,7 +118,7 @@ extension ServerAnswer {
             flag: settings.authFile != nil && settings.clientProtocol != .ascii)
         text.appendStatistic("auth_enabled_ascii", text: settings.authFile ?? "no")
         text.appendStatistic("item_size_max", settings.itemSizeLimitBytes)
-        // A connection over the limit gets an error and is closed.
+        // Kiln always rejects a connection over the limit at once, like `maxconns_fast`.
         text.appendStatistic("maxconns_fast", flag: true)
         text.appendStatistic("hashpower_init", 0)
         let crawler = shared.crawler

@@ -9,7 +9,7 @@ internal import Primitives
 extension ServerAnswer {
     /// Answers `VALUE kiln 0 <bytes>`, the JSON and `END`, or one error line.
     mutating func answerKiln() {
-        // Invalid UTF-8 has been replaced with U+FFFD, so the word would name a different key.
+        // Reject invalid UTF-8, because decoding replaced it with U+FFFD and so changed the key.
         if words.contains(where: { $0.unicodeScalars.contains("\u{FFFD}") }),
             NodeVerb(of: words) != nil
         {
@@ -82,7 +82,7 @@ extension ServerAnswer {
         guard let key = NodeVerb.key(word) else {
             return refuse("why: a key of 1 through 250 bytes, percent-encoded")
         }
-        // Only the key's owner decides on promotion, so ask the owner.
+        // Ask the key's owner, because only the owner decides whether to replicate a hot key.
         if let owner = shared.otherOwner(of: key) {
             return ask(.key(key, owner: owner), .why)
         }

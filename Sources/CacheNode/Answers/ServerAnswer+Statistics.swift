@@ -12,7 +12,7 @@ internal import Synchronization
 /// The counts at the last `stats reset`.
 struct StatisticsBaseline: Sendable {
     var totals = NodeTotals()
-    /// Histograms by ``CommandGroup``; empty before the first reset.
+    /// The latency histograms, indexed by ``CommandGroup``; empty before the first reset.
     var latencies: [[UInt64]] = []
 }
 
@@ -113,7 +113,8 @@ extension ServerAnswer {
                 bytes: Self.cachedumpBytes))
     }
 
-    /// Appends `stats` for an account limited to a prefix, covering only its own keys.
+    /// Appends the `stats` reply for a prefix-restricted account, counting only that account's
+    /// keys.
     mutating func appendOwnStatistics(_ prefix: [UInt8]) {
         let stored = shared.usage.total(under: prefix, at: now.instant)
         let counts = shared.usage.named.first { $0.prefix == prefix }
@@ -206,7 +207,7 @@ extension NodeShared {
         for box in inboxes { box.post(.resetMaxima) }
     }
 
-    /// The counts since the last reset.
+    /// The node's statistics since the last `stats reset`.
     var totals: NodeTotals {
         NodeTotals(of: self).since(baseline.withLock { $0.totals })
     }

@@ -19,7 +19,7 @@ extension ServerAnswer {
 
     /// True if the command has a subcommand with enough arguments.
     private var isTuning: Bool {
-        // The number of arguments per subcommand. Unlisted subcommands need at least the name.
+        // The minimum number of arguments for each subcommand. Other subcommands need none.
         let needed = ["mode": 1, "tune": 3, "temp_ttl": 1, "automove": 1, "reassign": 2]
         return words.first.map { words.count > needed[$0] ?? 0 } ?? false
     }

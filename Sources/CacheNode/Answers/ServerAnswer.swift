@@ -5,13 +5,13 @@ internal import Primitives
 
 /// The reply to a command about the node itself, which the event loop then sends.
 struct ServerAnswer: ~Copyable {
-    /// An action that follows or replaces ``text``.
+    /// An action to take after sending ``text``, or instead of sending it.
     enum Rest {
         /// Streams the reply in chunks.
         case stream(any ReplyStream)
         /// Sends a request to the control thread and relays its answer to the client.
         case question(ControlQuery)
-        /// Flushes a prefix and replies with `success` once all nodes have done so.
+        /// Flushes a key prefix on all nodes, then replies with `success`.
         case flush([UInt8], success: [UInt8])
         /// Closes the connection.
         case end(CloseReason)
@@ -19,7 +19,7 @@ struct ServerAnswer: ~Copyable {
 
     let shared: NodeShared
     let now: ClockReading
-    /// The number of the loop that answers.
+    /// The index of the event loop that serves the client.
     let loop: Int
     /// The client's connection, which this type never modifies.
     let client: ConnectionPointer

@@ -15,7 +15,7 @@ struct Acceptor {
     private let epoll: Int32
     private let counters: LoopCounters
     private var nextLoop = 0
-    /// The time when accepting paused for lack of file descriptors; nil if it is not paused.
+    /// The time when the node ran out of file descriptors and paused accepting; nil if not paused.
     private var pausedAt: Instant?
 
     init(_ shared: NodeShared, epoll: Int32) {
@@ -34,7 +34,9 @@ struct Acceptor {
         }
     }
 
-    /// Accepts a listener's pending connections; those assigned to loop 0 go to `clients`.
+    /// Accepts a listener's pending connections and assigns each to an event loop.
+    ///
+    /// Connections for loop 0 are added directly to `clients`.
     mutating func accept(_ listener: Int, for clients: inout LoopClients) {
         for _ in 0..<Self.limitPerTurn {
             let descriptor = kiln_accept(shared.listeners[listener].descriptor)
@@ -51,7 +53,7 @@ struct Acceptor {
                 askForRoom()
                 continue
             }
-            // Read the address once, now: it is unavailable after the peer disconnects.
+            // Read the address now, because it is unavailable after the client disconnects.
             let peer = PeerAddress(farEndOf: descriptor)
             if !shared.addresses.enter(peer) {
                 refuse(descriptor, isPlain: !shared.listeners[listener].usesTLS)

@@ -3,17 +3,18 @@ internal import Routing
 
 /// The buffer memory used by one loop's clients, and its limits.
 struct ClientMemory {
-    /// The minimum of ``inputLimit``, enough for a few connections.
+    /// The lowest value of ``inputLimit``, enough for a few connections' partial commands.
     private static let leastInputBytes = 1 << 20
-    /// The minimum of ``unreadLimit``, so that even the smallest node can send a few large values.
+    /// The lowest value of ``unreadLimit``, so that even a small node can send a few large values.
     private static let leastUnreadBytes = 16 << 20
-    /// The seconds for which writes may fail for lack of memory before the loop also closes clients
-    /// that are still reading their replies.
+    /// The grace period in a memory shortage, in seconds.
+    ///
+    /// If writes keep failing for longer, the loop closes slow readers as well as stalled ones.
     private static let shortageGraceSeconds: UInt32 = 2
 
     /// The loop's share of the node's memory, in bytes.
     let share: Int
-    /// The total size of all buffers, and the part already charged to the segment pool.
+    /// The total size of all client buffers, and the part already counted against the memory limit.
     var bufferBytes = 0
     private var chargedBytes = 0
     /// The bytes held by partial commands, and their limit.
@@ -24,8 +25,8 @@ struct ClientMemory {
     let unreadLimit: Int
     /// The bytes that cannot be evicted because they are being sent to clients.
     var pinnedBytes = 0
-    /// The number of writes refused for lack of memory as of the last check, and the number of
-    /// consecutive seconds in which it has risen.
+    /// The count of out-of-memory write failures at the last check, and the number of consecutive
+    /// seconds with new failures.
     private var refusedStores: UInt64 = 0
     private var shortSeconds: UInt32 = 0
 
@@ -51,7 +52,7 @@ struct ClientMemory {
         unreadBytes += growth
     }
 
-    /// True if unread replies take more than their share.
+    /// True if replies that clients have not read exceed their memory limit.
     var isOverUnreadLimit: Bool { unreadBytes > unreadLimit }
 
     /// True if unread replies use so much memory that slow readers must be closed, not just stalled
@@ -70,6 +71,6 @@ struct ClientMemory {
         return isShort
     }
 
-    /// True early in a memory shortage, when clients that are still reading replies are not closed.
+    /// True during a memory shortage's grace period, in which slow readers are not closed.
     var sparesReaders: Bool { shortSeconds <= Self.shortageGraceSeconds }
 }

@@ -2,8 +2,9 @@
 internal import MemcacheProtocol
 
 extension Connection {
-    /// The number of consecutive unknown commands or empty lines that a client may send; one is
-    /// forgiven each second.
+    /// The maximum number of consecutive unknown commands or empty lines from a client.
+    ///
+    /// The client's count drops by one each second.
     private static let errorLimit = 32
 
     /// Decides how to handle a line that the parser rejected.
@@ -52,10 +53,10 @@ extension Connection {
         return limits.refusal(of: command, in: bytes, isContinuing: continuing != nil)
     }
 
-    /// Discards the received part of an unwanted data block.
+    /// Discards the received part of a rejected command's data block.
     ///
-    /// - Returns: The number of bytes discarded, and false if the block lacks its terminator, which
-    ///   makes the following input unparsable.
+    /// - Returns: The number of bytes discarded, and whether the block is well formed so far. If
+    ///   its terminator is missing, the following input cannot be parsed.
     mutating func swallow(_ bytes: UnsafeRawBufferPointer) -> (count: Int, isWhole: Bool) {
         let left = swallowBytes
         let part = min(left, bytes.count)

@@ -12,10 +12,10 @@ enum SendResult {
 }
 
 extension Connection {
-    /// Parts per `sendmsg`.
+    /// The maximum number of buffers per `sendmsg` call.
     private static let partLimit = 64
 
-    /// Sends bytes and spliced values, skipping the first `skipped` bytes of the combined output.
+    /// Sends `bytes` with stored values inserted at `splices`, omitting the first `skipped` bytes.
     func transmit(
         _ bytes: UnsafeRawBufferPointer, _ splices: [Splice], from skipped: Int
     ) -> SendResult {

@@ -4,11 +4,12 @@ internal import Glibc
 internal import TLS
 
 extension Connection {
-    /// Seconds without progress after which a client that stopped reading replies or sending a
-    /// value is closed to free its memory.
+    /// The timeout, in seconds, for a client that stops reading replies or stops sending a value.
     private static let stallSeconds: UInt32 = 30
-    /// The seconds allowed for sending a command, so that a slow client cannot hold a buffer
-    /// forever; a value gets extra time based on ``leastRate``.
+    /// The time limit for sending one command, in seconds.
+    ///
+    /// It keeps a slow client from holding a buffer forever. A command with a value gets extra time
+    /// based on ``leastRate``.
     private static let commandSeconds: UInt32 = 10
     /// The minimum upload rate for a value, in bytes per second.
     private static let leastRate = 16 << 10

@@ -13,7 +13,7 @@ internal import TLS
 enum ConnectionPhase: UInt8 {
     /// Between commands, or inside a command line or a short data block.
     case commands
-    /// Discarding an unwanted data block.
+    /// Discarding the data block of a rejected command.
     case swallowing
     /// Inside a data block that is received straight into storage.
     case uploading
@@ -46,7 +46,7 @@ enum DetectedProtocol: UInt8 {
     }
 }
 
-/// The verb and expiry of a partly parsed retrieval line, needed for its remaining keys.
+/// The verb and expiry of a partly parsed multi-key `get` or `gat`, kept for its remaining keys.
 struct LongRetrieval {
     var verb: Verb
     var exptime: Int64
@@ -64,14 +64,16 @@ struct Connection: ~Copyable {
     var interest: UInt32
     /// True if the connection's input is already part of this event loop iteration's batch.
     var isBatched = false
-    /// True while commands in ``input`` wait for the next iteration; nothing is received meanwhile.
+    /// True if buffered commands are waiting for the next event loop iteration.
+    ///
+    /// The socket is not read until they have run.
     var hasYielded = false
-    /// The state of a retrieval line that is too long for the buffer and is only partly answered.
+    /// The state of a multi-key `get` or `gat` that is too long to parse and answer at once.
     var continuing: LongRetrieval?
     var input = InputBuffer()
     /// The total size of the partial command in bytes, if known from its command line.
     var neededBytes = 0
-    /// Bytes of an unwanted data block still to come.
+    /// The number of bytes still to discard from a rejected command's data block.
     var swallowBytes = 0
     var upload: UnsafeMutablePointer<PendingUpload>?
     var output: UnsafeMutablePointer<PendingOutput>?
@@ -88,12 +90,14 @@ struct Connection: ~Copyable {
     var limits: Account? { didSet { needsPermissionCheck = limits != nil } }
     /// True if the next valid command must pass `checkPermission` before it is executed.
     var needsPermissionCheck = false
-    /// The router's number for this connection, assigned on first use.
+    /// The ID of this connection's reply queue in the router; nil until the queue is first needed.
     var routed: ConnectionNumber?
-    /// True if execution is paused because too many replies are pending or a peer has a newer
-    /// table.
+    /// True if command execution is paused.
+    ///
+    /// Either too many replies are pending, or the sending peer has a newer routing table than this
+    /// node.
     var isPaused = false
-    /// The flush that the next command waits for, and the deadline of that wait.
+    /// The sequence number of the flush that blocks the next command, and the deadline for waiting.
     var awaitedFlush: (number: UInt64, end: Instant)?
     /// True if the next command has already waited for a flush and must not wait for another.
     var hasAwaitedFlush = false
@@ -101,10 +105,10 @@ struct Connection: ~Copyable {
     var lastActiveSecond: UInt32
     /// The second in which the current partial command began; 0 if there is none.
     var partialSecond: UInt32 = 0
-    /// The time of the last unknown command or empty line, and the number of those in a row.
+    /// The time of the last invalid line (unknown or empty), and the count of consecutive ones.
     var errorSecond: UInt32 = 0
     var errorCount: UInt8 = 0
-    /// The close reason reported to watchers, unless the caller of `close` gives another.
+    /// The default close reason reported to `watch` clients.
     var closeReason = CloseReason.normal
     var previous: ConnectionPointer?
     var next: ConnectionPointer?
@@ -113,8 +117,10 @@ struct Connection: ~Copyable {
     /// Setting it clears the cached region, so that an idle connection cannot keep a closed region
     /// in memory.
     var account: Account? { didSet { (region, regionGeneration) = (nil, -1) } }
-    /// The account's cached shared-memory region, the region list's generation when it was cached,
-    /// and whether the client has received the region's file descriptors.
+    /// The cached shared-memory region of the client's account.
+    ///
+    /// `regionGeneration` detects a stale cache entry. `hasRegion` is true once the client has
+    /// received the region's file descriptors.
     var region: SharedRegion?
     var regionGeneration = -1
     var hasRegion = false
@@ -156,12 +162,12 @@ typealias ConnectionPointer = UnsafeMutablePointer<Connection>
 
 /// Replies the client has not read yet.
 struct PendingOutput: ~Copyable {
-    /// Bytes and spliced values, as in ``ReplyBuffer``.
+    /// The reply bytes, and the stored values to insert between them (see ``ReplyBuffer``).
     var bytes: [UInt8]
     var splices: [Splice]
     /// The number of bytes already sent, including those of spliced values.
     var sent = 0
-    /// The bytes that cannot be evicted until this output is fully sent.
+    /// The amount of item memory that cannot be evicted until these replies are sent, in bytes.
     var pinnedBytes = 0
     /// The time at which the client last read anything, in seconds of the node's clock.
     var progressSecond: UInt32

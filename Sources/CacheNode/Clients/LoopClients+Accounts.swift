@@ -8,8 +8,9 @@ internal import Primitives
 internal import Synchronization
 
 extension LoopClients {
-    /// Returns a connection's phase after its stream ends, completing the login if the stream was
-    /// one.
+    /// Returns the phase that a connection enters after a streamed reply ends.
+    ///
+    /// If the stream was waiting for a password check, this completes the login.
     mutating func phaseAfterStream(_ connection: ConnectionPointer) -> ConnectionPhase {
         guard shared.accounts != nil, !connection.pointee.isPeer,
             connection.pointee.account == nil
@@ -59,7 +60,7 @@ extension LoopClients {
 
     // MARK: Shared regions
 
-    /// Sends the buffered reply together with a region's file descriptors.
+    /// Sends the buffered reply together with a shared-memory region's file descriptors.
     mutating func handOver(_ region: SharedRegion, to connection: ConnectionPointer) {
         let files = region.files.descriptors
         let bytes = reply.bytes.unsafeBytes

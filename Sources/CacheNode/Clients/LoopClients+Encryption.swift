@@ -13,7 +13,7 @@ struct LoopEncryption {
     let workspace: TLSWorkspace?
     /// Connections with input left in their TLS session, which epoll will not report.
     var waiting: [ConnectionPointer] = []
-    /// The number of handshakes in this iteration.
+    /// The number of TLS handshake steps run in this event loop iteration.
     var handshakes = 0
     /// The version of the account list that this loop's clients were last checked against.
     var accountGeneration = 0

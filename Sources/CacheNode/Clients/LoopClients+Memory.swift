@@ -93,17 +93,17 @@ extension LoopClients {
 
     // MARK: Partial commands
 
-    /// Updates the memory accounting after a connection's input buffer may have changed size.
+    /// Updates the memory accounting for a connection's input buffer.
     mutating func noteInput(_ connection: ConnectionPointer) {
         let growth = connection.pointee.input.takeGrowth()
         memory.bufferBytes += growth
         if !connection.pointee.isPeer { memory.inputBytes += growth }
     }
 
-    /// Returns true if there is memory for a connection's partial command, first closing
-    /// connections with larger buffers if necessary.
+    /// Returns true if there is enough memory to buffer a connection's partial command.
     ///
-    /// Other nodes are exempt, because the item size limit bounds their requests.
+    /// If necessary, connections with larger buffers are closed first. Peer links are exempt,
+    /// because the item size limit already bounds their requests.
     mutating func hasInputRoom(for connection: ConnectionPointer) -> Bool {
         while memory.inputBytes > memory.inputLimit && !connection.pointee.isPeer {
             var worst = connection

@@ -32,7 +32,8 @@ extension LoopClients {
         router.replies.client(of: number).flatMap { ConnectionPointer(bitPattern: $0) }
     }
 
-    /// Returns true if replies are pending from other nodes or queued behind such a reply.
+    /// Returns true if a connection is waiting for remote replies or has replies queued behind
+    /// them.
     @inline(__always)
     func hasOutstanding(_ connection: ConnectionPointer) -> Bool {
         guard let number = connection.pointee.routed else { return false }
@@ -47,7 +48,7 @@ extension LoopClients {
         memory.addUnreadBytes(progress.growth)
         guard let connection = ConnectionPointer(bitPattern: progress.client) else { return }
         guard !progress.isTooLong else { return close(connection, .error) }
-        // The rest is sent once the socket is writable.
+        // If the socket is full, send the remaining replies once it becomes writable.
         guard connection.pointee.output == nil else { return }
         if progress.hasReplies { deliver() }
         while progress.hasReplies, connection.pointee.output == nil,
@@ -68,8 +69,9 @@ extension LoopClients {
         }
     }
 
-    /// Queues the buffered replies behind those pending from other nodes; returns false if none are
-    /// pending.
+    /// Queues the buffered replies behind the replies that other nodes still owe this connection.
+    ///
+    /// - Returns: False if no replies are outstanding, so the buffer can be sent now.
     mutating func holdBack(_ connection: ConnectionPointer) -> Bool {
         guard let number = connection.pointee.routed, router.replies.hasOutstanding(number) else {
             return false
@@ -80,7 +82,7 @@ extension LoopClients {
         return true
     }
 
-    /// Drops a closed connection's reply queue and lets other clients fill the keys it was filling.
+    /// Drops a closed connection's reply queue and releases its fill leases to other clients.
     mutating func dropQueue(_ connection: ConnectionPointer) {
         guard let number = connection.pointee.routed else { return }
         memory.addUnreadBytes(router.disconnect(number))
@@ -117,9 +119,9 @@ extension LoopClients {
 
     // MARK: Waiting commands
 
-    /// Stops waiting for another client's fill if this client has closed its sending side.
+    /// Ends a client's wait for a missing key to be filled if the client has sent EOF.
     ///
-    /// The client is probably gone, and its slot is needed.
+    /// Such a client has probably disconnected, and would otherwise keep occupying a slot.
     mutating func endWaitIfGone(_ connection: ConnectionPointer) {
         // Keep waiting if the client sent more commands after the read.
         guard let queue = connection.pointee.routed, router.awaitsFill(queue),

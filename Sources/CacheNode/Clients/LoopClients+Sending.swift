@@ -12,7 +12,8 @@ extension LoopClients {
     /// The maximum bytes of unread replies per client; above this the connection is closed.
     private static let outputLimitBytes = 8 << 20
 
-    /// Assigns the reply buffer to `connection`, first sending the previous owner's replies.
+    /// Assigns the shared reply buffer to `connection`, first sending any other connection's
+    /// replies.
     @inline(__always)
     mutating func assignReplyBuffer(for connection: ConnectionPointer) {
         if replyOwner == connection { return }
@@ -90,8 +91,8 @@ extension LoopClients {
                     bytes: Array(reply.bytes.unsafeBytes), splices: reply.splices, sent: sent,
                     progressSecond: now.second))
             connection.pointee.output = output
-            // Keep receiving a partial line: the client may not read replies until it has sent the
-            // line.
+            // Keep receiving an unfinished command line, because the client may not read any
+            // replies until it has sent the whole line.
             let isInLine = connection.pointee.continuing != nil
             setInterest(connection, EPOLLOUT.rawValue | (isInLine ? EPOLLIN.rawValue : 0))
             counters.add(.blockedConnections, 1)
@@ -107,7 +108,7 @@ extension LoopClients {
         memory.pinnedBytes += pinned
         connection.pointee.output?.pointee.pinnedBytes += pinned
         reply.removeAll()
-        // A peer link carries many clients' requests, so it is blocked but never closed.
+        // Never close a peer link for unread replies, because many clients depend on it.
         if let output = connection.pointee.output, !connection.pointee.isPeer,
             output.pointee.bytes.count > Self.outputLimitBytes
         {

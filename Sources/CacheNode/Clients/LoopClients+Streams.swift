@@ -41,7 +41,7 @@ extension LoopClients {
         start(stream, for: connection)
     }
 
-    /// Produces one chunk of each stream whose client is keeping up.
+    /// Sends the next chunk of each streamed reply whose client is ready for more.
     mutating func runStreams() {
         hasRunnableStream = false
         for connection in streams
@@ -112,16 +112,18 @@ extension LoopClients {
         if count < 0 && errno != EAGAIN && errno != EINTR { close(connection) }
     }
 
-    /// Handles EOF from a client that has either disconnected or, like `echo "watch fetchers" |
-    /// nc`, closed only its sending side.
+    /// Handles EOF from a client during a streamed reply.
+    ///
+    /// The client may have disconnected, or may have closed only its sending side, as `nc` does.
     private mutating func finishSending(_ connection: ConnectionPointer) {
         guard connection.pointee.tls == nil else { return close(connection) }
         connection.pointee.hasFinishedSending = true
         setInterest(connection, 0)
-        // For Unix sockets, epoll distinguishes the two cases.
+        // On a Unix socket, epoll itself tells a disconnect from a half-close.
         if connection.pointee.peer.isUnix { return }
-        // If the client has disconnected, its kernel answers this byte with a reset. A client that
-        // still reads does not see it, as it is out of band (RFC 9293, section 3.8.5).
+        // Probe for a disconnect with one byte, which a closed socket answers with a TCP reset. A
+        // client that is still reading never sees the byte, because it is sent out of band (RFC
+        // 9293, section 3.8.5).
         var probe: UInt8 = 0
         let flags = Int32(MSG_OOB) | Int32(MSG_NOSIGNAL)
         _ = send(connection.pointee.descriptor, &probe, 1, flags)
@@ -138,7 +140,7 @@ extension LoopClients {
 
     // MARK: Watchers
 
-    /// Publishes this iteration's events to the watchers.
+    /// Publishes this event loop iteration's events to the `watch` clients.
     mutating func publishEvents() {
         shared.watchers.publish(tap, waking: shared.inboxes)
         tap.removeAll()

@@ -39,8 +39,8 @@ extension LoopClients {
 
     /// Detects the progress of slow readers by checking the kernel's send queue.
     ///
-    /// epoll reports a socket as writable only once a third of its buffer (a megabyte or more) is
-    /// free.
+    /// epoll is too coarse for this: it reports a socket as writable only once a third of the send
+    /// buffer is free, which can be a megabyte or more.
     private func noteReaders(_ second: UInt32) {
         guard memory.unreadBytes > 0 || memory.pinnedBytes > 0 else { return }
         for connection in all {
@@ -70,8 +70,9 @@ extension LoopClients {
             && connection.pointee.phase != .streaming
     }
 
-    /// Finds the host with the most unauthenticated connections and closes them, except those
-    /// opened in the current second.
+    /// Closes the unauthenticated connections of the host that has the most of them.
+    ///
+    /// Connections opened in the current second are spared.
     mutating func makeRoom() {
         var strangers: [PeerAddress.Host?: [ConnectionPointer]] = [:]
         for connection in all {

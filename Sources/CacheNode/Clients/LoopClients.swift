@@ -20,7 +20,7 @@ struct LoopClients: ~Copyable {
 
     let shared: NodeShared
     let shards: ShardAccess
-    /// The number of the loop.
+    /// The index of the event loop.
     let number: Int
     let counters: LoopCounters
     let epoll: Int32
@@ -32,7 +32,7 @@ struct LoopClients: ~Copyable {
     private(set) var closed: [ConnectionPointer] = []
     /// Connections with buffered commands to run in this iteration or the next.
     private(set) var yielded: [ConnectionPointer] = []
-    /// Connections that are being sent a stream.
+    /// The connections that are receiving a streamed reply.
     var streams: [ConnectionPointer] = []
     /// True if some stream can produce output immediately.
     var hasRunnableStream = false
@@ -44,7 +44,9 @@ struct LoopClients: ~Copyable {
     /// Forwards requests to other nodes and keeps each connection's replies in order.
     var router: ClusterRouter
     let host: LoopHost
-    /// True if the router runs in every iteration; a standalone node starts it only on demand.
+    /// True if the router must run in every event loop iteration.
+    ///
+    /// A standalone node sets this only once a connection needs a reply queue.
     var isRouting: Bool
     var memory: ClientMemory
     var encryption: LoopEncryption
@@ -71,7 +73,9 @@ struct LoopClients: ~Copyable {
         tap = WatchTap(shared.watchers, shared.prefixes)
     }
 
-    /// All connections, newest first; the current one may be closed during iteration.
+    /// All connections, newest first.
+    ///
+    /// It is safe to close the current connection while iterating.
     var all: ConnectionSequence { ConnectionSequence(upcoming: latest) }
 
     /// True if some connection has work to do without a new epoll event.
@@ -86,7 +90,7 @@ struct LoopClients: ~Copyable {
         return yielded
     }
 
-    /// Schedules a connection's buffered commands.
+    /// Schedules a connection's buffered commands to run without waiting for more input.
     mutating func scheduleBufferedCommands(_ connection: ConnectionPointer) {
         guard connection.pointee.phase != .streaming, !connection.pointee.isBatched,
             !connection.pointee.hasYielded, connection.pointee.input.count > 0
@@ -102,7 +106,7 @@ struct LoopClients: ~Copyable {
         yielded.append(connection)
     }
 
-    /// Charges buffer growth to the segment pool and shrinks an oversized reply buffer.
+    /// Counts buffer growth against the memory limit and shrinks an oversized reply buffer.
     mutating func maintainBuffers() {
         let growth = memory.takeGrowth()
         if growth != 0 { shared.shards.pool.charge(growth) }
@@ -176,8 +180,9 @@ struct LoopClients: ~Copyable {
 
     // MARK: Closing
 
-    /// Closes a connection without freeing it, because this iteration's epoll events and input
-    /// windows may still point to it.
+    /// Closes a connection but defers freeing it.
+    ///
+    /// This iteration's epoll events and unparsed input may still point to the connection.
     mutating func close(_ connection: ConnectionPointer, _ reason: CloseReason? = nil) {
         guard connection.pointee.phase != .closed else { return }
         tap.noteClosed(
@@ -217,7 +222,7 @@ struct LoopClients: ~Copyable {
     /// Frees the memory of closed connections.
     mutating func freeClosed() {
         for connection in closed {
-            // Release the buffer only now, because an input window may have pointed into it.
+            // The buffer was kept until now because the parser may still have pointed into it.
             connection.pointee.input.release()
             noteInput(connection)
             connection.pointee.tls?.drop()

@@ -14,7 +14,7 @@ struct PendingUpload: ~Copyable {
     var key: [UInt8]
     var hash: KeyHash
     var shard: Int
-    /// The original binary request, if any: its header and its bytes before the value.
+    /// For a binary request, the parsed header and the raw bytes that precede the value.
     var request: (head: BinaryHead, bytes: [UInt8])?
     /// Bytes of the value received.
     var received = 0
@@ -52,8 +52,9 @@ extension PendingUpload {
         tailReceived += max(0, count - left)
     }
 
-    /// Stores the value in its shard, or frees its space and returns false if the line terminator
-    /// is missing.
+    /// Commits the received value to its shard.
+    ///
+    /// - Returns: False if the line terminator is missing, in which case the value is discarded.
     consuming func finish(
         shards: ShardAccess, isWhole: Bool, notBefore: Version, at time: ClockReading,
         reply: inout ReplyBuffer,
@@ -92,7 +93,7 @@ extension PendingUpload {
 }
 
 extension Connection {
-    /// Removes and returns the connection's upload in progress.
+    /// Removes and returns the large value that the connection is receiving.
     mutating func takeUpload() -> PendingUpload? {
         guard let pending = upload else { return nil }
         upload = nil

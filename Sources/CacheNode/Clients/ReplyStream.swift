@@ -1,7 +1,7 @@
 // Replies too long to buffer whole, produced in chunks as fast as the client reads.
 internal import Primitives
 
-/// The state of a stream after a step.
+/// The state of a streamed reply after it has produced a chunk.
 enum StreamStep {
     /// More output is available immediately.
     case more
@@ -12,13 +12,13 @@ enum StreamStep {
     /// A `noreply` command failed, so the connection must close.
     case failed
 
-    /// The bytes that a stream produces per step.
+    /// The approximate size of each chunk of a streamed reply, in bytes.
     static let pieceBytes = 64 << 10
 }
 
 /// A reply too long to build at once, such as a key dump, produced in chunks as the client reads.
 protocol ReplyStream {
-    /// True if client input during the stream is discarded instead of kept as later commands.
+    /// True if input that arrives during the stream is discarded rather than run afterwards.
     var discardsInput: Bool { get }
     /// True if the stream needs to know when a waiting client disconnects.
     var watchesClient: Bool { get }

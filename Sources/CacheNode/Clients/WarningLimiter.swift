@@ -66,7 +66,7 @@ extension NodeShared {
         logger.warning("refused a login from \(peer.placeText): \(reason)\(more)")
     }
 
-    /// The number of peer rejections remembered to suppress duplicate warnings.
+    /// The number of recent peer rejections that are remembered, so that each is logged only once.
     private static let refusalLimit = 64
 
     /// Logs why a node was rejected, unless it was already rejected for the same reason.

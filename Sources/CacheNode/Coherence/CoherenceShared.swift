@@ -1,14 +1,14 @@
-// The state for hot-key copies that a node's event loops share.
+// Hot-key replication state shared by a node's event loops.
 internal import Coherence
 internal import NodeTransport
 internal import Primitives
 internal import Synchronization
 
-/// A node's read sessions and read leases, and the hot keys of all other nodes.
+/// The state for replicating hot keys: read sessions, read leases and other nodes' hot keys.
 final class CoherenceShared: Sendable {
     /// The sessions with the nodes that hold copies of this node's keys.
     ///
-    /// A shard's lock may be held when this lock is taken, never the other way round.
+    /// Lock order: take a shard's lock before this lock, never after it.
     let sessions: Mutex<ReadSessions>
     /// The read leases for this node's copies of other nodes' keys.
     let leases = ReadLeases()
@@ -16,8 +16,8 @@ final class CoherenceShared: Sendable {
     private let hotKeys = Mutex<HotDirectory>([])
 
     init(bootID: UInt64) {
-        // There is no need to wait for the previous process's leases here. The leader ignores this
-        // process's table acknowledgements until those leases have expired.
+        // The read leases granted before a restart need no wait here, because the leader ignores
+        // this node's routing table acknowledgements until they have expired.
         let longAgo = Instant(nanoseconds: -ReadSessions.longestLease * 2)
         sessions = Mutex(
             ReadSessions(bootID: bootID, at: longAgo, bans: UnsafeSwitches.active.bans))

@@ -1,16 +1,18 @@
-// A node's read leases, shared by its loops and by programs that read copies from regions.
+// A node's read leases, shared by its event loops and by clients that read from shared memory.
 internal import Coherence
 internal import NearRegion
 internal import NodeTransport
 internal import Primitives
 internal import Synchronization
 
-/// The leases that this node has from the owners of hot keys.
+/// The read leases that allow this node to serve copies of other nodes' hot keys.
 ///
-/// `@unchecked Sendable`: the cells never move, live as long as the process and are atomic.
+/// `@unchecked Sendable` is safe because the lease cells are atomic, never move and are never freed
+/// while the process runs.
 final class ReadLeases: @unchecked Sendable {
-    /// The maximum number of owners that this node holds leases from; it fetches no copies from
-    /// others.
+    /// The maximum number of key owners from which this node can hold read leases.
+    ///
+    /// Hot keys of any further owners are not copied to this node.
     static let ownerLimit = 4_096
 
     private struct Owners {
@@ -20,7 +22,7 @@ final class ReadLeases: @unchecked Sendable {
     }
 
     private let memory: UnsafeMutableRawPointer
-    /// The lease cells, which loops read without a lock.
+    /// The current read leases, in a form that event loops can read without a lock.
     let cells: LeaseCells
     private let owners: Mutex<Owners>
 
@@ -34,8 +36,7 @@ final class ReadLeases: @unchecked Sendable {
 
     deinit { memory.deallocate() }
 
-    /// Calls `body` with the lease table, then publishes any change in `id`'s lease to the loops
-    /// and regions.
+    /// Calls `body` with the lease table, then publishes any change to the lease from node `id`.
     func use<Result: Sendable>(of id: NodeID, _ body: (inout ReadLeaseTable) -> Result) -> Result {
         owners.withLock { owners in
             let slot = owners.table.entries.firstIndex { $0.owner == id }
@@ -53,7 +54,7 @@ final class ReadLeases: @unchecked Sendable {
         }
     }
 
-    /// Copies all leases into a region and keeps them updated.
+    /// Copies all read leases into a shared-memory region and keeps them up to date there.
     func mirror(in region: SharedRegion) {
         owners.withLock { owners in
             for (slot, entry) in owners.table.entries.enumerated() {

@@ -16,13 +16,13 @@ extension ControlAnswer: ClientAnswer {}
 /// A stream that blocks a connection until another thread has answered.
 struct AnswerStream<Question: Sendable, Answer: ClientAnswer>: ReplyStream {
     let request: PendingAnswer<Question, Answer>
-    /// The answer, once it has come.
+    /// The other thread's answer; nil until it arrives.
     private(set) var answer: Answer?
     /// True if the command has `noreply`.
     var isSilent = false
     /// The reply to send on success; nil to send the answer's own text.
     var success: [UInt8]?
-    /// A control request that is posted once the client's earlier commands have finished.
+    /// A request to send to the control thread once the client's earlier commands have finished.
     var question: ControlRequest?
     /// The header of the binary request being answered; nil for a text command.
     var head: BinaryHead?

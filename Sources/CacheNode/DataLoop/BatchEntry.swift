@@ -4,27 +4,27 @@ internal import Placement
 internal import Primitives
 internal import Routing
 
-/// One step of a batch: a key to look up, a command to execute, a line to answer.
+/// One unit of work in a request batch, such as looking up a key or executing a command.
 struct BatchEntry {
     /// The value of ``shard`` for a step that needs no local lookup.
     static let noShard: Int16 = -1
 
     /// The key's hash; 0 if the step has no key.
     var hash = KeyHash(value: 0)
-    /// The index of the input window that the request came from.
+    /// The index of the input window (one connection's received bytes) that holds the request.
     var window: Int32
     /// The shard to prefetch and look up the key in, or ``noShard``.
     var shard = Self.noShard
     var verb: Verb
     var step: Step
 
-    /// The work of an entry, with its data.
+    /// The kind of work that a batch entry performs, with its arguments.
     enum Step {
-        /// One key of a retrieval.
+        /// One key of a `get` or `gat` that this node serves locally.
         case key(LocalKey)
-        /// The key of a meta get that only reads the value.
+        /// A plain `mg key v`, which has a fast path.
         case metaKey(LocalCommand)
-        /// A command on one key.
+        /// A single-key command that this node executes locally.
         case command(LocalCommand)
         /// A command that the node answers itself, given by its index in the batch's commands.
         case node(command: UInt8)
@@ -32,25 +32,25 @@ struct BatchEntry {
         case failure(command: UInt8)
         /// The special retrieval key that returns the node list.
         case clusterKey(isLast: Bool)
-        /// The end of a long retrieval line with no keys left; only `END` remains to be sent.
+        /// The end of a long multi-key read, for which only `END` remains to be sent.
         case end
 
         /// One key of a retrieval, to be forwarded to another node.
         case forwardKey(ForwardedKey)
         /// A command to be forwarded to another node.
         case forward(ForwardedCommand)
-        /// One key of a retrieval that may be answered from a copy.
+        /// One key of a `get` that may be answered from a local copy of a hot key.
         case copyKey(CopyKey)
-        /// A meta get that may be answered from a copy.
+        /// A meta get that may be answered from a local copy of a hot key.
         case copyCommand(CopyCommand)
-        /// One key of a retrieval that this node must not serve now.
+        /// One key of a `get` or `gat` that this node is currently not allowed to serve.
         case withheldKey(WithheldKey)
-        /// A command that this node must not execute now.
+        /// A command that this node is currently not allowed to execute.
         case withheld(WithheldCommand)
 
         /// A binary request on one key.
         case binary(LocalCommand)
-        /// A binary request on one key that this node does not serve now.
+        /// A single-key binary request that must be forwarded, read from a copy or refused.
         case binaryElsewhere(BinaryForward)
         /// A binary request that the node answers itself or rejects.
         case binaryAnswer(command: UInt8)
@@ -59,7 +59,7 @@ struct BatchEntry {
         case requestStart(PeerRequestStart)
         /// The end of a peer's request.
         case requestEnd(PeerRequestEnd)
-        /// A peer's request that is not executed.
+        /// A peer's request that this node refuses to execute.
         case requestRefused(PeerRequestRefusal)
     }
 }
@@ -86,7 +86,7 @@ struct KeyBytes {
     @inline(__always)
     var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: start, count: Int(count)) }
 
-    /// The whole `get key` line around this key, if the client sent exactly that form.
+    /// The complete `get <key>` line that contains this key; nil if the line has any other form.
     var line: UnsafeRawBufferPointer? {
         let get: UInt32 = 0x20_74_65_67
         let end = start + Int(count)
@@ -108,18 +108,18 @@ struct LocalKey {
     let isOnly: Bool
     /// The expiry that `gat` sets, truncated to the significant 32 bits.
     let exptime: Int32
-    /// The lowest item version that is still valid.
+    /// The minimum valid item version; older items are treated as missing.
     let notBefore: Version
 }
 
 /// A command that this node executes on one key.
 struct LocalCommand {
     let key: KeyBytes
-    /// The index in the batch's commands.
+    /// The command's index in `RequestBatch.commands`.
     let command: UInt8
-    /// The offset of the command line in the window.
+    /// The command line's offset in the connection's input window.
     let lineStart: UInt32
-    /// The lowest item version that is still valid.
+    /// The minimum valid item version; older items are treated as missing.
     let notBefore: Version
 }
 
@@ -130,7 +130,7 @@ struct ForwardedKey {
     let isLast: Bool
     /// True if this is the only key on its line.
     let isOnly: Bool
-    /// True if the request goes to a holder of a copy instead of the owner.
+    /// True if the request goes to a node with a copy of the key rather than to the key's owner.
     let isToHolder: Bool
     /// The expiry that `gat` sets, truncated to the significant 32 bits.
     let exptime: Int32
@@ -140,14 +140,14 @@ struct ForwardedKey {
 
 /// A command that another node executes.
 struct ForwardedCommand {
-    /// The offset and length of the command in the window.
+    /// The command's offset and length in the connection's input window.
     let start: UInt32
     let byteCount: UInt32
     /// The destination node's index in the routing table.
     let node: Int32
-    /// The index in the batch's commands.
+    /// The command's index in `RequestBatch.commands`.
     let command: UInt8
-    /// True if the request goes to a holder of a copy instead of the owner.
+    /// True if the request goes to a node with a copy of the key rather than to the key's owner.
     let isToHolder: Bool
 }
 
@@ -157,11 +157,11 @@ struct BinaryForward {
     static let noNode: Int32 = -1
 
     let key: KeyBytes
-    /// The index in the batch's commands.
+    /// The command's index in `RequestBatch.commands`.
     let command: UInt8
-    /// True if the request goes to a holder of a copy instead of the owner.
+    /// True if the request goes to a node with a copy of the key rather than to the key's owner.
     let isToHolder: Bool
-    /// The request's offset in the window.
+    /// The request's offset in the connection's input window.
     let lineStart: UInt32
     /// The destination node's index in the routing table.
     let node: Int32
@@ -180,9 +180,9 @@ struct CopyKey {
 /// A meta get for a key that this node may hold a copy of.
 struct CopyCommand {
     let key: KeyBytes
-    /// The index in the batch's commands.
+    /// The command's index in `RequestBatch.commands`.
     let command: UInt8
-    /// The offset of the command line in the window.
+    /// The command line's offset in the connection's input window.
     let lineStart: UInt32
     let held: HeldKey
 }
@@ -198,7 +198,7 @@ struct WithheldKey {
 
 /// A command that cannot be executed now.
 struct WithheldCommand {
-    /// The index in the batch's commands.
+    /// The command's index in `RequestBatch.commands`.
     let command: UInt8
     let reason: ServeGate.Refusal
 }
@@ -215,7 +215,7 @@ struct PeerRequestStart {
 
 /// The end of another node's request.
 struct PeerRequestEnd {
-    /// The offset and length of the request in the window.
+    /// The request's offset and length in the connection's input window.
     let start: UInt32
     let byteCount: UInt32
 }

@@ -2,28 +2,31 @@
 internal import Glibc
 internal import Primitives
 
-/// Reduces sends and wakeups while a loop forwards requests for many clients (a crowd).
+/// Reduces sends and wakeups while an event loop forwards requests for many clients.
 ///
-/// It batches frames across iterations and stops the thread from preempting others when it wakes. A
-/// send and the wakeup it causes cost more than the rest of a request. Nothing here sleeps: frames
-/// are held only while the loop has other work ready.
+/// A send and the wakeup it causes cost more than the rest of a request. A busy loop therefore
+/// batches frames across iterations, and its thread stops preempting others when it wakes. The loop
+/// never sleeps to fill a batch: it delays frames only while it has other work ready.
 struct CrowdPacing {
-    /// The number of active connections in one iteration that counts as a crowd.
+    /// The number of active connections per iteration at which the loop starts batching sends.
     static let crowdConnections = 6
-    /// With this many active connections, sends are already large, so frames are not held back.
+    /// The number of active connections at which frames stop being delayed, because each send is
+    /// already large.
     static let fullConnections = 32
-    /// The maximum number of iterations for which a frame is held back.
+    /// The maximum number of event loop iterations by which a frame is delayed.
     ///
-    /// With four, the keys' owners ran out of work and throughput fell.
+    /// A limit of four left the receiving nodes idle and reduced throughput.
     static let heldTurnLimit = 2
     /// The measurement period, which matches the usual cgroup CPU quota period.
     static let period: Duration = .milliseconds(100)
-    /// The minimum number of iterations per period for the thread to stay non-preempting.
+    /// The minimum number of iterations per period for the thread to keep using `SCHED_BATCH`.
     ///
-    /// With fewer, it is probably waiting behind a busy thread that yields only every 2 to 4 ms.
+    /// A lower count suggests that the thread is stuck behind a busy thread, which gives up the CPU
+    /// only every 2 to 4 ms.
     static let briskTurns = 60
-    /// The delay before retrying non-preempting mode, so that at most one period in fifty is
-    /// wasted.
+    /// The delay before trying `SCHED_BATCH` again after it slowed the loop down.
+    ///
+    /// This limits the slowdown to one measurement period in fifty.
     static let pause: Duration = .seconds(5)
 
     /// True if the thread should wake up without preempting another.
@@ -37,7 +40,7 @@ struct CrowdPacing {
 
     init(ownsPolicy: Bool = false) { self.ownsPolicy = ownsPolicy }
 
-    /// True if frames are being held, so the next iteration must not block in epoll.
+    /// True if outgoing frames are being delayed, so the next iteration must not block in epoll.
     var isHolding: Bool { heldTurns > 0 }
 
     /// Records the end of an iteration.
@@ -63,8 +66,8 @@ struct CrowdPacing {
 
     /// Sets the calling thread's scheduling policy to match ``isGentle``, ignoring failure.
     ///
-    /// A sender that is not preempted can send all its requests, and one iteration then handles
-    /// them all.
+    /// If the loop does not preempt a local client, the client can send all its requests first. The
+    /// loop then handles them in a single iteration.
     mutating func updateSchedulingPolicy() {
         guard ownsPolicy, isGentle != wasGentle else { return }
         wasGentle = isGentle

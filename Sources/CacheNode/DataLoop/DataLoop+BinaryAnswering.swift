@@ -73,7 +73,8 @@ extension DataLoop {
         }
     }
 
-    /// The `stats` subcommands that memcached's binary protocol lacks or that would take too long.
+    /// The `stats` subcommands that are unavailable over the binary protocol, because memcached
+    /// lacks them there or they take too long.
     private static let textStatistics = ["conns", "cachedump", "extstore", "sizes"]
 
     /// Sends one binary response per `stats` line.

@@ -44,7 +44,7 @@ extension DataLoop {
         }
     }
 
-    /// Executes a binary request other than a read on a key that this node owns.
+    /// Executes any binary request except a read, for a key that this node owns.
     mutating func executeBinary(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ local: LocalCommand
     ) {
@@ -64,7 +64,7 @@ extension DataLoop {
 
     // MARK: Waiting for fills
 
-    /// The binary equivalent of ``waitAfterMiss(_:)``.
+    /// Makes a binary read that missed wait for another client to store the key.
     private mutating func waitForValue(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ connection: ConnectionPointer
     ) -> Bool {
@@ -122,7 +122,7 @@ extension DataLoop {
         let queue = clients.prepareQueue(connection)
         awaitResponse(to: entry, in: queue)
         let isPlainRead = command.verb == .gets && text.starts(with: "gets ".utf8)
-        // Only classic reads may share a frame with another read.
+        // Only a plain `gets` may share a frame with other reads.
         let failure =
             command.verb == .gets && !isPlainRead ? .metaMiss : ForwardFailure(command)
         var sent = PeerCommand(entry.pointee.verb, entry.pointee.hash, failure)

@@ -1,4 +1,4 @@
-// Parses a window of binary requests into batch entries.
+// Parses binary protocol requests into batch entries.
 internal import DataPlane
 internal import Glibc
 internal import MemcacheProtocol
@@ -105,7 +105,7 @@ extension DataLoop {
         }
         let key = bytes(of: command.pointee.key, window)
         let hash = KeyHash(of: key.bytes)
-        // Buffer the whole value if it must be forwarded or wait for a flush.
+        // Buffer the whole value if it must be forwarded or must wait for a flush.
         connection.pointee.neededBytes = needed
         guard !traffic.flushes.isInFlight,
             case .here(let notBefore) = place(key, hash, connection, byRead: false)
@@ -118,7 +118,7 @@ extension DataLoop {
         return true
     }
 
-    /// Returns a binary request's key as a slice of its window.
+    /// Returns a binary request's key as a slice of the received input.
     @inline(__always)
     func bytes(of key: Range<Int>, _ window: Int) -> UnsafeRawBufferPointer {
         UnsafeRawBufferPointer(start: windows[window].base + key.lowerBound, count: key.count)
@@ -168,7 +168,7 @@ extension DataLoop {
 
     // MARK: Others
 
-    /// Adds a request that has no key or whose header is marked as rejected.
+    /// Adds a keyless or rejected binary request to the batch.
     mutating func appendAnswer(_ window: Int, _ slot: Int, closes: Bool = false) {
         batch.commandCount &+= 1
         appendStep(.binaryAnswer(command: UInt8(slot)), window, batch.commands[slot].verb)

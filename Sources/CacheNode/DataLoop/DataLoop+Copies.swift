@@ -102,7 +102,7 @@ extension DataLoop {
             guard let leases = traffic.leases else { return false }
             return shards.withShard(shards.shard(of: hash)) { body(&$0, leases, &clients.reply) }
         } awaited: {
-            // Publish the copy in the region as soon as it arrives.
+            // Publish the copy in the client's shared memory as soon as the copy arrives.
             if let region { clients.host.awaited.note(hash, for: region) }
         }
         guard route == nil else { return route }

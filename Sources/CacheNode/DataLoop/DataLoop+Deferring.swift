@@ -11,7 +11,7 @@ internal import Storage
 extension DataLoop {
     // MARK: Waiting for invalidation
 
-    /// Queues an entry behind the invalidation of its key if it must not be executed now.
+    /// Defers a command if it must wait for the copies of its key to be invalidated.
     ///
     /// - Precondition: the shard's lock is held.
     @inline(never)
@@ -28,7 +28,7 @@ extension DataLoop {
         return mustWait ? enqueue(&shard, entry) : .notHeld
     }
 
-    /// Queues an entry behind the invalidation of its key.
+    /// Queues a command to run after the copies of its key have been invalidated.
     private mutating func enqueue(
         _ shard: inout ShardInstance, _ entry: UnsafeMutablePointer<BatchEntry>
     ) -> Deferral {
@@ -38,8 +38,9 @@ extension DataLoop {
             of: clients.replyQueue(of: windows[Int(entry.pointee.window)].connection), in: &shard)
     }
 
-    /// Queues an entry behind its connection's earlier deferred command on the same key; returns
-    /// false if there is none.
+    /// Defers a command if an earlier command from the same connection is waiting on the same key.
+    ///
+    /// - Returns: True if the command was deferred.
     @inline(never)
     mutating func deferBehind(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ connection: ConnectionPointer
@@ -51,8 +52,8 @@ extension DataLoop {
         guard let queue = connection.pointee.routed,
             clients.router.mustWait(behindEarlier: entry.pointee.hash, of: queue)
         else { return false }
-        // The invalidation may be complete, with its result still in flight from another loop. That
-        // is harmless: an invalidation without holders completes immediately.
+        // The earlier invalidation may already have finished on another event loop. Queuing is
+        // still safe, because a new invalidation completes at once if no node holds a copy.
         expectReply(to: entry, shards.withShard(Int(entry.pointee.shard)) { enqueue(&$0, entry) })
         return true
     }
@@ -114,9 +115,11 @@ extension DataLoop {
 
     // MARK: Waiting for fills
 
-    /// Makes a meta get wait for another client's fill; returns false if it does not wait.
+    /// Makes a meta get wait for another client to store the key; returns false if it does not
+    /// wait.
     ///
-    /// If a "lease lost" reply has already been written, `start` is its offset in the reply buffer.
+    /// `start` is the offset of a buffered reply saying that another client has the fill lease, or
+    /// nil if no such reply was written.
     @inline(never)
     mutating func awaitFill(
         _ command: UnsafePointer<Command>, _ text: [UInt8], lostFrom start: Int?,
@@ -127,11 +130,12 @@ extension DataLoop {
             behind: &clients.reply)
     }
 
-    /// Makes a classic get that missed wait for another client's fill, if a ``FillRule`` covers its
-    /// key; returns false if the miss should be reported now.
+    /// Makes a classic `get` that missed wait for another client to store the key.
     ///
-    /// A client that has already sent more input does not wait, because that input might be the
-    /// value itself.
+    /// This applies only to keys that match a ``FillRule``. A client that has already sent more
+    /// input does not wait, because that input might store the key.
+    ///
+    /// - Returns: False if the miss should be reported now.
     @inline(never)
     mutating func waitAfterMiss(_ entry: UnsafeMutablePointer<BatchEntry>) -> Bool {
         let connection = windows[Int(entry.pointee.window)].connection

@@ -114,8 +114,9 @@ extension DataLoop {
         }
     }
 
-    /// Runs the fast path for `mg key v`, falling back to the general path if the reply must show
-    /// the item's lease state.
+    /// Runs the fast path for `mg key v`.
+    ///
+    /// It falls back to the general path if the reply must report the item's fill lease.
     @inline(__always)
     private mutating func retrieveMeta(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ local: LocalCommand
@@ -198,7 +199,7 @@ extension DataLoop {
         }
     }
 
-    /// Collects a command's events for watchers; the shard's lock must be held.
+    /// Collects a command's events for `watch` clients; the shard's lock must be held.
     @inline(never)
     mutating func watch(
         _ shard: inout ShardInstance, _ entry: UnsafeMutablePointer<BatchEntry>,

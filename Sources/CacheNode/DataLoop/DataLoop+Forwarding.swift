@@ -17,7 +17,8 @@ extension DataLoop {
         return clusterPlace(key, hash, isPeer: connection.pointee.isPeer)
     }
 
-    /// Like ``place(_:_:_:)`` for a retrieval key, but reads miss while the key is being flushed.
+    /// Returns where a retrieval key is served, treating a read as a miss while its key is being
+    /// flushed.
     @inline(__always)
     func place(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ connection: ConnectionPointer,
@@ -33,7 +34,7 @@ extension DataLoop {
         return clusterPlace(key, hash, isPeer: connection.pointee.isPeer).seen(byRead: isRead)
     }
 
-    /// Like ``place(_:_:_:)`` for a batched command, but a write may have to wait for a flush.
+    /// Returns where a batched command is served, or `.flushing` if a write must wait for a flush.
     @inline(__always)
     func place(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ connection: ConnectionPointer,
@@ -137,7 +138,9 @@ extension DataLoop {
                 hash: hash, window: Int32(window), shard: Int16(shard), verb: verb, step: step))
     }
 
-    /// Counts a forwarded read, so that the batch runs before the client has too many in flight.
+    /// Counts a forwarded read toward the client's limit on reads in flight.
+    ///
+    /// The batch runs early if it would otherwise exceed that limit.
     mutating func limitReads(_ window: Int) {
         let routed = windows[window].connection.pointee.routed
         batch.noteForwardedRead(of: window) {
@@ -260,7 +263,8 @@ extension DataLoop {
         noteExecuted(entry.pointee.verb)
     }
 
-    /// Describes an entry for the router, including retrieval keys, which have no batched command.
+    /// Returns the router's description of a batch entry, which may be a command or a retrieval
+    /// key.
     func peerCommand(of entry: UnsafeMutablePointer<BatchEntry>, isPart: Bool) -> PeerCommand {
         let (verb, hash) = (entry.pointee.verb, entry.pointee.hash)
         guard let command = entry.pointee.command else {

@@ -10,7 +10,7 @@ internal import Routing
 extension DataLoop {
     /// Processes the mailbox's messages in arrival order.
     mutating func readInbox() {
-        // The wakeup may mean that another thread has output ready for a stream.
+        // Another thread may have woken this loop because a streamed reply has new output.
         if !clients.streams.isEmpty { clients.hasRunnableStream = true }
         for message in shared.inboxes[number].takeAll() {
             switch message {

@@ -1,4 +1,4 @@
-// Parses a window of input bytes into batch entries.
+// Parses a connection's received bytes (its input window) into batch entries.
 internal import DataPlane
 internal import MemcacheProtocol
 internal import Primitives
@@ -9,11 +9,13 @@ extension DataLoop {
     /// The command size, including the value, above which the value is received directly into
     /// storage.
     static let uploadThresholdBytes = 64 << 10
-    /// The bytes that must arrive before storage is reserved, so that a client cannot reserve
-    /// memory just by sending a command line.
+    /// The number of bytes that must arrive before storage is reserved for a large value.
+    ///
+    /// This keeps a client from reserving memory just by sending a command line.
     static let uploadStartBytes = 16 << 10
 
-    /// Turns a window's bytes into entries, running the batch whenever it is full.
+    /// Parses a connection's received bytes into batch entries, running the batch whenever it
+    /// fills.
     mutating func parse(_ window: Int) {
         let connection = windows[window].connection
         if connection.pointee.phase == .uploading {
@@ -42,10 +44,10 @@ extension DataLoop {
         }
     }
 
-    /// Discards an unwanted data block.
+    /// Discards the data block of a rejected command.
     ///
-    /// A block without its terminator closes the connection, since the following input is
-    /// unparsable.
+    /// If the block lacks its terminator, the connection is closed, because the following input
+    /// cannot be parsed.
     func swallow(_ window: Int) {
         let rest = UnsafeRawBufferPointer(
             rebasing: windows[window].bytes[windows[window].parsed...])
@@ -116,7 +118,8 @@ extension DataLoop {
                 appendNode(window, slot)
             } else {
                 appendKeyed(window, slot, bytes: batch.commands[slot].lineCount)
-                // Run the batch now: if this read waits for a fill, later commands must wait too.
+                // Run the batch now, because this read may block and must then block later
+                // commands.
                 if batch.commands[slot].meta.waitMilliseconds > 0 { runBatch() }
             }
             return true
@@ -212,7 +215,8 @@ extension DataLoop {
                             key: KeyBytes(start, count), isLast: isLast, isOnly: isOnly,
                             exptime: Int32(truncatingIfNeeded: exptime), notBefore: notBefore))))
         }
-        // Keys gathered for other nodes must not mix with the next connection's keys.
+        // Run the batch now, so that this line's forwarded keys are not mixed with another
+        // client's.
         if !ends { runBatch() }
     }
 
@@ -227,7 +231,7 @@ extension DataLoop {
 
     /// Adds a command with a data block to the batch once the whole block has arrived.
     private mutating func appendStorage(_ window: Int, _ slot: Int) -> Bool {
-        // Read field by field: a command is too large to be copied for each request.
+        // Use a pointer, because `Command` is too large to copy for every request.
         let command = batch.commands + slot
         let lineCount = command.pointee.lineCount
         let start = windows[window].parsed
@@ -252,7 +256,8 @@ extension DataLoop {
             runBatch()
             guard windows[window].connection.pointee.phase == .commands else { return true }
             guard announceUpload(hash) else {
-                // Other nodes hold copies, so buffer the whole value until they are invalidated.
+                // Other nodes hold copies of the key, so buffer the value until those are
+                // invalidated.
                 windows[window].connection.pointee.neededBytes = needed
                 return false
             }

@@ -6,8 +6,9 @@ internal import NodeTransport
 internal import Primitives
 
 extension DataLoop {
-    /// The minimum step by which a connection's own buffer grows; also the size limit for copying a
-    /// partial command from that buffer to the arena.
+    /// The minimum growth of a connection's private input buffer, in bytes.
+    ///
+    /// A partial command up to this size is copied back to the shared receive buffer.
     private static let privateReceiveBytes = 4 << 10
 
     /// Reads the available input from a connection.
@@ -30,8 +31,8 @@ extension DataLoop {
             }
         }
         let start = arena + arenaUsed
-        // A client that sends continuously leaves a partial command after every read. Copy it to
-        // the arena, because its own small buffer would limit each read to a command or two.
+        // Copy any partial command to the shared buffer and read there. A pipelining client almost
+        // always leaves one, and its small private buffer would allow only tiny reads.
         if let part = connection.pointee.input.base {
             start.copyMemory(from: part, byteCount: have)
         }
@@ -43,8 +44,9 @@ extension DataLoop {
         addWindow(connection, start, have + count, isPrivate: false)
     }
 
-    /// The maximum buffered bytes of a long retrieval line, which are moved after each partial
-    /// reply.
+    /// The maximum number of bytes buffered for a long multi-key read.
+    ///
+    /// The limit bounds copying, because the unparsed bytes are moved after each partial reply.
     private static let restBytes = 4 << 20
 
     /// Keeps receiving a long retrieval line while its first replies are unread, because many
@@ -117,14 +119,14 @@ extension DataLoop {
             readClock()
             processWindows()
         }
-        // Add an empty window, so that the upload completes in order with the iteration's other
-        // requests.
+        // Add an empty input window, so that the write is executed in order with this iteration's
+        // other requests.
         addWindow(connection, arena, 0, isPrivate: false)
     }
 
     // MARK: Buffered input
 
-    /// Adds windows for the connections that have buffered commands.
+    /// Queues the commands that connections left buffered in earlier iterations for parsing.
     mutating func continueYielded() {
         for connection in clients.takeYielded()
         where connection.pointee.phase != .closed && !connection.pointee.isBatched
@@ -156,7 +158,7 @@ extension DataLoop {
         windowCount += 1
     }
 
-    /// Executes the commands in all windows, sends the replies and saves any unparsed input.
+    /// Parses and executes all received input, sends the replies and saves any partial commands.
     mutating func processWindows() {
         guard windowCount > 0 else { return }
         clients.closeCutConnections()
@@ -176,7 +178,7 @@ extension DataLoop {
         counters.raise(.longestTurn, to: elapsed)
     }
 
-    /// Keeps a window's unused bytes for the next iteration.
+    /// Saves a connection's unparsed input for the next iteration.
     private mutating func finish(_ window: Int) {
         let connection = windows[window].connection
         connection.pointee.isBatched = false

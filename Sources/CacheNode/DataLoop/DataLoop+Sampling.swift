@@ -7,8 +7,9 @@ internal import Primitives
 internal import Routing
 
 extension DataLoop {
-    /// Samples the entry just executed on `key`, whose reply starts at `replyStart`; `command` is
-    /// nil for a retrieval key.
+    /// Records the request just executed on `key` as a sample for hot-key detection.
+    ///
+    /// `replyStart` is the offset of its reply. `command` is nil for a key of a `get` or `gat`.
     @inline(never)
     mutating func takeSample(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ key: UnsafeRawBufferPointer,
@@ -24,7 +25,7 @@ extension DataLoop {
             windows[Int(entry.pointee.window)].connection)
     }
 
-    /// Samples a large value that was just stored.
+    /// Records a completed write of a large value as a sample for hot-key detection.
     mutating func takeSample(
         of command: Command, _ hash: KeyHash, _ key: [UInt8], _ connection: ConnectionPointer
     ) {

@@ -63,7 +63,7 @@ extension DataLoop {
         clients.start(AnswerStream(request: request, isSilent: command.noreply), for: connection)
     }
 
-    /// Handles `ml` and `mu`; the connection waits for the control thread's answer.
+    /// Handles the lock commands `ml` and `mu`, which wait for the control thread's answer.
     private mutating func askForLock(
         _ command: MemcacheProtocol.Command, _ line: UnsafeRawBufferPointer,
         _ connection: ConnectionPointer
@@ -89,7 +89,7 @@ extension DataLoop {
             return clients.refuseFlush(
                 "a lone * is no prefix: flush_all deletes everything", isSilent)
         }
-        // A star in the account's own prefix is literal.
+        // A `*` inside the account's own key prefix is not a wildcard.
         let ownBytes = connection.pointee.limits?.prefix.count ?? 0
         guard !key.dropLast().dropFirst(ownBytes).contains(UInt8(ascii: "*")) else {
             return clients.refuseFlush("* is allowed only at the end of a prefix", isSilent)

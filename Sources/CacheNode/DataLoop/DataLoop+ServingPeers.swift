@@ -51,7 +51,7 @@ extension DataLoop {
         }
     }
 
-    /// Returns true if a request has to wait until this node has its sender's table.
+    /// Returns true if a request must wait because its sender has a newer routing table.
     private mutating func mustWaitForTable(_ frame: PeerFrame, _ connection: ConnectionPointer)
         -> Bool
     {
@@ -104,7 +104,7 @@ extension DataLoop {
                 frame, payload, of: node, over: clients.replyQueue(of: connection),
                 answer: &clients.reply.bytes)
         } catch { return refusePeer(connection, error) }
-        // Send now, since this answer and the next may both hold large values.
+        // Send now, so that several large values do not pile up in the reply buffer.
         if clients.reply.count > Self.deliverBytes { clients.deliver() }
     }
 

@@ -10,8 +10,9 @@ internal import Routing
 internal import Storage
 
 extension DataLoop {
-    /// Registers an upload with the key's shard; returns false if other nodes hold copies of the
-    /// key.
+    /// Tells a key's shard that a large value is about to be received directly into storage.
+    ///
+    /// - Returns: False if that is not allowed, because other nodes hold copies of the key.
     func announceUpload(_ hash: KeyHash) -> Bool {
         guard isClustered else { return true }
         return shards.withShard(shards.shard(of: hash)) { shard in
@@ -21,7 +22,7 @@ extension DataLoop {
         }
     }
 
-    /// Starts receiving the value of `command`, which extends beyond the window, into storage.
+    /// Starts receiving the rest of a large value directly into storage.
     ///
     /// A binary request is converted to the equivalent text command.
     mutating func startUpload(
@@ -116,7 +117,9 @@ extension DataLoop {
         noteExecuted(request?.head.opcode.verb ?? command.verb)
     }
 
-    /// Forwards an uploaded value whose key has moved, or holds it until a flush completes.
+    /// Handles a fully received large value that cannot be stored here now.
+    ///
+    /// The write is forwarded if the key has a new owner, or delayed if the key is being flushed.
     private mutating func redirect(
         _ done: consuming PendingUpload, to place: KeyPlace, _ connection: ConnectionPointer,
         isWhole: Bool, isFlushed: Bool
@@ -149,7 +152,9 @@ extension DataLoop {
         if failure == .error { clients.reply.bytes.append(ForwardFailure.withheld) }
     }
 
-    /// Forwards a command whose key moved during the upload; returns false if no node can take it.
+    /// Forwards a write whose key changed owner while the value was arriving.
+    ///
+    /// - Returns: False if no node can accept the write.
     private mutating func forward(
         _ text: [UInt8], _ command: Command, _ hash: KeyHash, _ place: KeyPlace,
         _ connection: ConnectionPointer

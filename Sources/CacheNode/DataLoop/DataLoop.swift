@@ -19,9 +19,9 @@ internal import Storage
 struct DataLoop: ~Copyable {
     /// The maximum number of epoll events handled per iteration.
     static let eventLimit = 128
-    /// Bytes asked for per `recv`.
+    /// The number of bytes requested per `recv` call.
     static let receiveBytes = 32 << 10
-    /// The maximum of ``arenaBytes``; a node with little memory uses less.
+    /// The maximum size of the shared receive buffer; a node with little memory uses a smaller one.
     private static let largestArenaBytes = 1 << 20
     /// A connection's buffered replies are sent once they exceed this size, even in mid-batch.
     static let deliverBytes = 256 << 10
@@ -41,7 +41,7 @@ struct DataLoop: ~Copyable {
 
     let shared: NodeShared
     let shards: ShardAccess
-    /// This loop's private copies of the shards' index probes.
+    /// This loop's own copies of the pointers used to prefetch from each shard's index.
     let probes: UnsafeMutablePointer<IndexProbe>
     let counters: LoopCounters
     let parser: RequestParser
@@ -53,8 +53,9 @@ struct DataLoop: ~Copyable {
     var sampling: LoopSampling
     private var acceptor: Acceptor
 
-    /// The size of the receive buffer that all connections share; when it fills up, its commands
-    /// are executed early.
+    /// The size of the receive buffer that all connections share.
+    ///
+    /// If the buffer fills up, the commands in it are executed early to make room.
     let arenaBytes: Int
     let arena: UnsafeMutableRawPointer
     var arenaUsed = 0
@@ -69,7 +70,7 @@ struct DataLoop: ~Copyable {
     private var stage = Stage.serving
     /// True if the node is configured for a cluster, even if it has not joined yet.
     let isClustered: Bool
-    /// True if a plain `get` may wait for another client to fill a key.
+    /// True if a plain `get` that misses may wait for another client to store the key.
     let hasFillRules: Bool
 
     var number: Int { clients.number }
@@ -98,7 +99,7 @@ struct DataLoop: ~Copyable {
         windows = .allocate(capacity: Self.eventLimit)
         isClustered = shared.cluster != nil
         hasFillRules = !shared.configuration.fillRules.isEmpty
-        // With accounts, the loop must stay able to preempt the thread that hashes passwords.
+        // Avoid `SCHED_BATCH` if logins are enabled, so that the loop can preempt password hashing.
         pacing = CrowdPacing(
             ownsPolicy: shared.accounts == nil && sched_getscheduler(0) == SCHED_OTHER)
     }
@@ -166,7 +167,7 @@ struct DataLoop: ~Copyable {
         counters.add(.turns, 1)
     }
 
-    /// Ends the router's iteration, possibly holding its frames until the next iteration.
+    /// Sends the frames queued for other nodes, or delays them to batch with the next iteration's.
     private mutating func finishRouting(_ connections: Int, isQuiet: Bool) {
         pacing.endTurn(
             connections: connections, hasFrames: traffic.hasFrames,
@@ -196,11 +197,12 @@ struct DataLoop: ~Copyable {
         clients.router.readLease(at: now)
     }
 
-    /// The lowest epoll tag for a connection; lower tags are the inbox (0), the listeners (from 1)
-    /// and the links to other nodes.
+    /// The lowest epoll data value that identifies a connection.
+    ///
+    /// Lower values identify the inbox (0), the listeners (from 1) and the links to other nodes.
     private static let firstConnection: UInt64 = 4096
 
-    /// The epoll tag of the first link.
+    /// The epoll data value of the first link to another node.
     static let firstLink: UInt64 = 2048
 
     private mutating func handle(_ data: UInt64, _ events: UInt32) {
@@ -224,8 +226,8 @@ struct DataLoop: ~Copyable {
                     clients.resume(connection)
                 }
             } else if connection.pointee.output == nil {
-                // Stop polling for input only once some arrives, because most paused clients send
-                // nothing.
+                // The connection is paused. Disabling its epoll events was put off until now,
+                // because most paused clients send nothing.
                 clients.setInterest(connection, 0)
                 clients.endWaitIfGone(connection)
             } else {

@@ -3,9 +3,9 @@ internal import DataPlane
 internal import NodeTransport
 internal import Storage
 
-/// Times commands that may grow an index, but only while some index is growing.
+/// Measures the latency of commands that grow a shard's hash index.
 struct IndexGrowth {
-    /// The state before a command that may grow the index.
+    /// A snapshot taken before a command that may grow the hash index.
     struct Mark {
         /// The index's bucket count; 0 if the command cannot grow the index.
         var buckets = 0
@@ -14,10 +14,10 @@ struct IndexGrowth {
         var start: Int64 = 0
     }
 
-    /// The number of iterations after an index grows during which commands are timed.
+    /// The number of event loop iterations for which commands are timed after an index has grown.
     ///
-    /// Reading the thread's CPU clock is a system call, so it is skipped while no index grows. An
-    /// index that has just grown usually keeps growing.
+    /// Timing is off otherwise, because reading the thread's CPU clock is a system call. An index
+    /// that has just grown usually keeps growing.
     private static let timedTurns = 4
 
     private var turnsLeft = 0

@@ -1,6 +1,6 @@
-// The requests of one iteration from all ready connections, hashed and prefetched together and then
-// executed in order. Most of the data path's speed comes from this: the CPU cache misses of up to
-// 64 requests overlap.
+// Batches one event loop iteration's requests from all ready connections. They are hashed and
+// prefetched together, then executed in order. This provides most of the data path's speed, because
+// the CPU cache misses of up to 64 requests overlap.
 internal import Glibc
 internal import MemcacheProtocol
 internal import Placement
@@ -8,10 +8,10 @@ internal import Routing
 
 /// The entries and commands of a batch; each loop reuses a single instance.
 struct RequestBatch: ~Copyable {
-    /// The maximum number of entries, chosen to overlap cache misses and still fit in the CPU
-    /// cache.
+    /// The maximum number of entries per batch, chosen to overlap many cache misses while still
+    /// fitting in the CPU cache.
     ///
-    /// The router must be able to gather this many keys.
+    /// It must not exceed the number of keys that the router can collect for forwarding.
     static let limit = ClusterRouter.gatheredLimit
 
     let entries: UnsafeMutablePointer<BatchEntry>
@@ -26,7 +26,7 @@ struct RequestBatch: ~Copyable {
     var commandCount = 0
 
     init() {
-        // Four entries fill three cache lines; the size matters as the batch is walked twice.
+        // Keep entries small (four per three cache lines), because each batch is traversed twice.
         precondition(MemoryLayout<BatchEntry>.stride == 48, "a batch's entries have grown")
         entries = .allocate(capacity: Self.limit)
         commands = .allocate(capacity: Self.limit + 1)
@@ -50,16 +50,15 @@ struct RequestBatch: ~Copyable {
     private var room = Self.limit
     /// The number of entries that are forwarded reads.
     private var forwardedReads = 0
-    /// The last input window checked against the limit on forwarded reads, and its allowance.
+    /// The input window of the latest forwarded read, and that client's cached limit on such reads.
     private var roomyWindow: Int?
     private var readRoom = 0
-    /// A bit mask of the first 64 members, marking those found to have no large backlog in this
-    /// batch.
+    /// One bit for each of the first 64 nodes, set once its link is found not to be backlogged.
     private var calmMembers: UInt64 = 0
 
     var isFull: Bool { count >= room }
 
-    /// Counts a forwarded read and marks the batch full once the client's allowance is used up.
+    /// Counts a forwarded read and marks the batch full if the client has reached its limit.
     @inline(__always)
     mutating func noteForwardedRead(of window: Int, room readRoom: () -> Int) {
         if roomyWindow != window { (roomyWindow, self.readRoom) = (window, readRoom()) }
@@ -67,7 +66,7 @@ struct RequestBatch: ~Copyable {
         if forwardedReads >= self.readRoom { room = count }
     }
 
-    /// Returns true if a member has a large backlog, caching a negative result for the batch.
+    /// Returns true if the link to a node is backlogged; a false result is cached for this batch.
     @inline(__always)
     mutating func isBusy(_ member: Int, _ isBusy: () -> Bool) -> Bool {
         let bit = member < 64 ? 1 &<< UInt64(truncatingIfNeeded: member) : 0
@@ -107,19 +106,22 @@ struct RequestBatch: ~Copyable {
     }
 }
 
-/// A window: the bytes from one connection that are parsed in this iteration.
+/// An input window: the bytes from one connection that are parsed in this event loop iteration.
 struct InputSlice {
     var connection: ConnectionPointer
     var base: UnsafeMutableRawPointer
     var count: Int
     /// The number of bytes already parsed or discarded.
     var parsed = 0
-    /// True if the bytes are in the connection's own buffer instead of the loop's arena.
+    /// True if the bytes are in the connection's private buffer rather than the shared receive
+    /// buffer.
     var isPrivate: Bool
 
     /// All bytes of the window, including those already parsed.
     var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: base, count: count) }
 
-    /// True if the next command is `get` or `gets`, of which a peer's request may contain several.
+    /// True if the next command is `get` or `gets`.
+    ///
+    /// These are the only commands that a peer may combine in one request.
     var isAtRead: Bool { count - parsed > 4 && memcmp(base + parsed, "get", 3) == 0 }
 }

@@ -1,6 +1,7 @@
 // Records the latency of the commands in one event loop iteration.
 
-/// Counts an iteration's commands by group until the iteration's duration is known.
+/// Counts the commands in one event loop iteration, so that their latency can be recorded at its
+/// end.
 struct TurnLatencies {
     private var counts = InlineArray<11, Int>(repeating: 0)
 

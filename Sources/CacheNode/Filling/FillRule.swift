@@ -46,7 +46,9 @@ extension [FillRule] {
     func rule(for key: UnsafeRawBufferPointer) -> FillRule? {
         filter { key.starts(with: $0.prefix) }.max { $0.prefix.count < $1.prefix.count }
     }
-    /// Returns true if a binary read that misses may wait for a fill; quiet reads never wait.
+    /// Returns true if a binary read that misses may wait for another client to store the key.
+    ///
+    /// Quiet reads never wait.
     func apply(to head: BinaryHead, _ key: UnsafeRawBufferPointer) -> Bool {
         !head.isQuiet && (head.opcode == .get || head.opcode == .getWithKey)
             && rule(for: key) != nil && Command.isText(key.bytes)

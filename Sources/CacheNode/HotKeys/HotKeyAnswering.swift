@@ -1,5 +1,5 @@
-// Between merges, the hot-key thread answers requests from other nodes and from clients. For a
-// client, it queries the other nodes.
+// Answers hot-key queries from clients and from other nodes. A client's query is also sent to the
+// other nodes, and their replies are combined.
 internal import Coherence
 internal import Glibc
 internal import NodeControl
@@ -18,7 +18,7 @@ struct HotKeyAnswering {
         self.shared = shared
     }
 
-    /// Answers incoming requests until the next merge is due.
+    /// Answers hot-key queries until it is time to merge the event loops' next reports.
     mutating func run(until due: Int64) {
         while case let now = shared.clock.now, case let left = due - now.nanoseconds, left > 0 {
             for (node, account) in shared.hotKeys.takeAccounts() {

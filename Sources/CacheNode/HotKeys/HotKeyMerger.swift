@@ -1,4 +1,4 @@
-// The hot-key thread, which merges the loops' reports for display and for the promotion policy.
+// The hot-key thread, which merges the event loops' samples and decides which keys to replicate.
 internal import CLinux
 internal import Coherence
 internal import ControlPlane
@@ -12,9 +12,10 @@ internal import Placement
 internal import Primitives
 internal import Synchronization
 
-/// Merges reports shortly after the end of each sub-window.
+/// Merges the event loops' hot-key reports after each sampling interval (sub-window).
 enum HotKeyMerger {
-    /// The delay after a sub-window ends, which gives all loops time to deliver their reports.
+    /// The delay between the end of a sampling interval and the merge, so that every event loop can
+    /// deliver its report.
     private static let delayNanoseconds: Int64 = 10_000_000
 
     /// Starts the thread; returns nil if hot-key detection is off.
@@ -54,7 +55,8 @@ enum HotKeyMerger {
         }
     }
 
-    /// Announces a merge's outcome to the cluster and invalidates copies of demoted keys.
+    /// Announces the hot-key decisions to the cluster and invalidates copies of keys that are no
+    /// longer hot.
     private static func act(_ outcome: HotKeyAggregator.Outcome, _ shared: NodeShared) {
         let loop = shared.inboxes[0]
         if let announcement = outcome.announcement { loop.post(.broadcast(announcement)) }
@@ -74,11 +76,11 @@ enum HotKeyMerger {
         if !cooled.isEmpty { loop.post(.coolDown(cooled.map { KeyHash(value: $0.hash) })) }
     }
 
-    /// The maximum decisions logged and published per sub-window, so that a changing hot set cannot
-    /// flood the log.
+    /// The maximum number of hot-key decisions logged per sampling interval, so that rapid changes
+    /// cannot flood the log.
     private static let logLimit = 16
 
-    /// Adds the decisions to the event logs of all nodes.
+    /// Adds hot-key decisions to the event logs of all nodes.
     private static func publish(
         _ decisions: [PromotionPolicy.Decision], isActedOn: Bool, _ cluster: ClusterShared,
         _ shared: NodeShared

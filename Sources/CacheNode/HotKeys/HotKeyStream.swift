@@ -14,7 +14,7 @@ internal import Synchronization
 
 /// Waits for the hot-key thread's answer, adds current item details and sends it as JSON.
 struct HotKeyStream: ReplyStream {
-    /// The verb that is answered.
+    /// The `kiln` subcommand that this stream answers.
     enum Verb {
         case hotkeys, top, why, usage
     }
@@ -56,7 +56,7 @@ struct HotKeyStream: ReplyStream {
         return sent < text.count ? .more : .ended
     }
 
-    /// Returns the reply for preformatted JSON, or an error that names an unresponsive owner.
+    /// Wraps ready-made JSON in a reply, or returns an error if the key's owner did not respond.
     private func relayed(_ answer: HotKeyReport, _ shared: NodeShared) -> [UInt8] {
         guard let text = answer.text else {
             let owner = shared.clientName(of: answer.nodes.first?.id)
@@ -120,7 +120,7 @@ struct HotKeyStream: ReplyStream {
         json.add("clients", row.rates.clientCount)
         json.add("value_bytes", optional: facts.valueBytes)
         json.add("ttl_s", optional: facts.secondsLeft)
-        // A group's keys may have different owners.
+        // A row that aggregates several keys has no single owner.
         let isSpread = row.key == nil && shared.cluster != nil
         json.add("owner", isSpread ? "" : shared.clientName(of: row.owner))
         json.add("copies", facts.holders.map { shared.clientName(of: $0.node) })
@@ -134,7 +134,9 @@ struct HotKeyStream: ReplyStream {
 }
 
 extension HotKeyRow {
-    /// Returns the row with current item details if this node owns the key; event loops only.
+    /// Returns the row with the item's current size and TTL added, if this node owns the key.
+    ///
+    /// Call this only on an event loop.
     func described(_ shared: NodeShared, _ now: ClockReading) -> HotKeyRow {
         guard owner == shared.cluster?.member.id else { return self }
         var row = self
@@ -217,7 +219,9 @@ extension CoherenceMessage.Load {
 }
 
 extension HotKeyReport {
-    /// Returns the report with current details of this node's items; event loops only.
+    /// Returns the report with the current size and TTL of this node's items added.
+    ///
+    /// Call this only on an event loop.
     func described(_ shared: NodeShared, _ now: ClockReading) -> HotKeyReport {
         var report = self
         report.rows = rows.map { $0.described(shared, now) }

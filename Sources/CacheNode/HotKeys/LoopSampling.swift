@@ -8,7 +8,7 @@ internal import Placement
 internal import Primitives
 internal import Storage
 
-/// A loop's samples of its own requests and of local programs' reads from regions.
+/// Samples an event loop's requests, and the reads that local clients make from shared memory.
 struct LoopSampling: ~Copyable {
     private let anchor = Anchor()
 
@@ -18,11 +18,11 @@ struct LoopSampling: ~Copyable {
     var detector: HotKeyDetector
     /// Samples of the keys that were read, for estimates by prefix.
     private var usage = LoopUsage()
-    /// The end of the current sub-window; the maximum instant if detection is off.
+    /// The end of the current sampling interval; the distant future if hot-key detection is off.
     private(set) var subWindowEnd = Instant(nanoseconds: .max)
-    /// The thread's CPU time when the sub-window began.
+    /// The thread's CPU time at the start of the current sampling interval.
     private var subWindowStartTime: Int64 = 0
-    /// Samples of region reads in this sub-window; used only by loop 0 of a near node.
+    /// Samples of local clients' shared-memory reads; only event loop 0 collects them.
     private var regionHeat: RegionHeat?
 
     init(_ shared: NodeShared, loop: Int, at now: Instant) {
@@ -32,7 +32,7 @@ struct LoopSampling: ~Copyable {
         if shared.hotKeys.isOn { subWindowEnd = HotKeyDetector.end(ofSubWindowAt: now) }
     }
 
-    /// Switches the per-arc counts to a new routing table.
+    /// Adapts the request counters for hash ring arcs to a new routing table.
     mutating func use(_ table: RoutingTable) {
         guard shared.hotKeys.isOn else { return }
         detector.countArcs(table.arcCount, epoch: table.epoch)
@@ -46,7 +46,7 @@ struct LoopSampling: ~Copyable {
         detector.record(sample, key: key.bytes)
     }
 
-    /// Publishes the current sub-window's counts and starts the next sub-window.
+    /// Publishes the counts for the current sampling interval and starts the next interval.
     @inline(never)
     mutating func endSubWindow(at now: Instant) {
         let time = shared.clock.threadNanoseconds
@@ -62,7 +62,7 @@ struct LoopSampling: ~Copyable {
 
     // MARK: Estimates by prefix
 
-    /// Publishes the keys read in the sub-window that is about to end.
+    /// Publishes the sampled hits and misses for the per-prefix usage estimates.
     private mutating func publishReads(at now: Instant) {
         let reads = usage.takeReads()
         let scale = detector.samplingGap
@@ -70,7 +70,7 @@ struct LoopSampling: ~Copyable {
         shared.usage.record(.miss, reads.misses, scale: scale, at: now)
     }
 
-    /// Samples some items from the next of the loop's shards.
+    /// Samples stored items for per-prefix usage estimates, visiting one shard per call.
     mutating func sampleItems(of shards: ShardAccess, at now: Instant) {
         let loops = shared.configuration.threads
         let shard = number + usage.turn * loops
@@ -88,10 +88,14 @@ struct LoopSampling: ~Copyable {
 
     // MARK: Regions
 
-    /// The maximum samples taken from each region per 100 ms tick; the newest are kept.
+    /// The maximum number of samples taken from each shared-memory region every 100 ms.
+    ///
+    /// Older samples are dropped.
     private static let samplesPerTick = 8_192
 
-    /// Collects the read samples from all regions and updates their heartbeats; loop 0 only.
+    /// Collects read samples from the shared-memory regions and updates the regions' heartbeats.
+    ///
+    /// Only event loop 0 does this.
     mutating func tendRegions(_ gate: UnsafePointer<ServeGate>?, at now: Instant) {
         guard number == 0, let all = shared.regions?.all, !all.isEmpty else { return }
         for region in all { region.beat(at: now) }
@@ -130,7 +134,7 @@ struct LoopSampling: ~Copyable {
         return heat
     }
 
-    /// Reports the reads served from regions as if they came from an extra loop.
+    /// Reports shared-memory reads to the hot-key thread as if they came from an extra event loop.
     private func endRegionSubWindow(at now: Instant) {
         guard let heat = regionHeat, let regions = shared.regions else { return }
         // The number of reads that each sample represents.
@@ -149,17 +153,18 @@ struct LoopSampling: ~Copyable {
 }
 
 extension ServeGate {
-    /// Returns the index of a key's arc in the loop's routing table, or 0 if there are no arcs.
+    /// Returns the index of the hash ring arc that contains a key, or 0 if the placement has no
+    /// arcs.
     static func arc(_ gate: UnsafePointer<ServeGate>?, _ key: RawSpan, _ hash: KeyHash) -> Int {
         guard let gate, gate.pointee.table.kind != .ketama else { return 0 }
         return Int(route(gate, key, hash).arc)
     }
 }
 
-/// Samples of local programs' reads from regions.
+/// Samples of the reads that local clients make directly from shared memory.
 final class RegionHeat {
     var detector: HotKeyDetector
-    /// The number of reads served from regions, and the number of those that were sampled.
+    /// The number of shared-memory reads, and the number of them that were sampled.
     var (reads, samples) = (0.0, 0.0)
 
     init(_ detector: consuming HotKeyDetector) { self.detector = detector }

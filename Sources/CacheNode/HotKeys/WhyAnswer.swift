@@ -6,7 +6,7 @@ internal import NodeTransport
 internal import NodeViews
 internal import Primitives
 
-/// A node's view of one key.
+/// Builds the reply to `kiln why`, which explains whether a key is hot and why.
 enum WhyAnswer {
     static func json(_ key: [UInt8], _ state: HotKeyAggregator.State, _ shared: NodeShared)
         -> JSONLine
@@ -76,7 +76,7 @@ enum WhyAnswer {
         }
     }
 
-    /// Describes a holder of a copy and the read rate it serves.
+    /// Returns JSON describing a node that holds a copy of a hot key, including its read rate.
     static func holder(
         _ holder: CoherenceMessage.Account.Holder, _ shared: NodeShared
     ) -> JSONLine {

@@ -57,8 +57,9 @@ struct HTTPSockets {
         }
     }
 
-    /// Returns the address to advertise, or nil if the pages are bound to loopback but clients are
-    /// remote.
+    /// Returns the admin page address to advertise to other nodes.
+    ///
+    /// The result is nil if the pages listen only on loopback while `host` is a remote address.
     func address(advertised host: String) -> NodeAddress? {
         let name = listeners.first?.name ?? ""
         if ["", "*", "0.0.0.0", "::"].contains(name) { return NodeAddress(host: host, port: port) }

@@ -1,7 +1,7 @@
 internal import Primitives
 // Converts the loops' fine-grained latency histograms into coarser Prometheus histograms.
 
-/// Latencies of one kind over all loops, since the node started.
+/// The latency histogram of one command group, summed over all event loops since startup.
 struct LatencyCounts {
     let buckets: [UInt64]
 
@@ -39,7 +39,7 @@ struct LatencyCounts {
             next = end
         }
         for bits in Self.boundBits {
-            // Above 16 ns, each power of two has its own set of buckets.
+            // Each power of two from 16 ns upward has `subBuckets` source buckets.
             add(upTo: (bits - 3) * LoopCounters.subBuckets)
             let bound = Self.seconds(nanoseconds: 1 << bits)
             samples.append(

@@ -16,7 +16,7 @@ extension MetricList {
         add(
             "kiln_prefix_bytes", "Bytes stored under a prefix, estimated.", .gauge, by: "prefix",
             stored.map { (percentEncoded($0.prefix), Int($0.bytes.rounded())) })
-        // The prefixes with metrics come first in `named`.
+        // `named` lists the `--usage-prefix` prefixes first, and only those have metrics.
         let counts = shared.usage.named.prefix(prefixes.count)
         let events: [(String, String, UsageBoard.Event)] = [
             ("hits", "Read hits under a prefix, estimated.", .hit),

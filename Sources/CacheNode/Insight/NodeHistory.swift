@@ -7,7 +7,7 @@ internal import Synchronization
 
 /// A bounded history of a node's per-second metrics.
 public final class NodeHistory: Sendable {
-    /// The number of seconds kept: five minutes, about 100 KiB.
+    /// The number of per-second samples kept: five minutes' worth, about 100 KiB.
     static let limit = 300
 
     private struct State {
@@ -36,7 +36,7 @@ public final class NodeHistory: Sendable {
         }
     }
 
-    /// Returns the seconds that ended after a time in Unix milliseconds, oldest first.
+    /// Returns the per-second samples newer than `after` (Unix milliseconds) as JSON, oldest first.
     public func json(after: Int64) -> String {
         let lines = state.withLock { state in
             state.seconds.filter { $0.end > after }.map(\.line)

@@ -9,7 +9,7 @@ internal import Primitives
 internal import Synchronization
 
 extension NodeView {
-    /// Answers a verb that the control thread would answer in a cluster.
+    /// Answers a cluster query such as `members` on a standalone node.
     func answerStandalone(_ verb: String) -> NodeAnswer {
         switch verb {
         case "members": .json(members().closed)

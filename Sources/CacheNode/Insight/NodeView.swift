@@ -29,8 +29,7 @@ public struct NodeView: Sendable {
     /// True if the node takes part in a cluster.
     public var isClustered: Bool { shared.cluster != nil }
 
-    /// The numbers of the loops that have not finished an iteration for a second; empty on a
-    /// healthy node.
+    /// The indexes of the event loops that have been stuck for a second or more.
     public var hangingLoops: [Int] {
         let now = shared.clock.now.nanoseconds
         return shared.counters.indices.filter { number in
@@ -50,7 +49,7 @@ public struct NodeView: Sendable {
             return "the node has not joined a cluster yet"
         }
         guard cluster.lease.end <= shared.clock.now else { return nil }
-        // Quote the clients' error text, so that searching for it leads to this reason.
+        // Include the error text that clients see, so that operators can connect it to this cause.
         let reason = cluster.metrics.withLock { $0.voters.whyNothingIsServed }
         return "\(reason); clients get the error \"no serve lease\""
     }
@@ -143,7 +142,7 @@ public struct NodeView: Sendable {
         if !shared.hotKeys.ask(request) { then { .unavailable(Self.busy) } }
     }
 
-    /// Gets a report from the hot-key thread, then has a loop add the item details.
+    /// Gets a hot-key report, then has an event loop add each item's size and TTL.
     func askForReport(
         _ subject: HotKeySubject, then: @escaping @Sendable (HotKeyReport?) -> Void
     ) {
@@ -156,7 +155,7 @@ public struct NodeView: Sendable {
 }
 
 extension NodeAnswer {
-    /// Converts the control thread's answer to a verb.
+    /// Converts the control thread's answer to a `kiln` subcommand.
     init(_ answer: ControlAnswer) {
         switch answer {
         case .json(let text): self = .json(text)

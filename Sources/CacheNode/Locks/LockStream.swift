@@ -15,7 +15,7 @@ struct LockStream: ReplyStream {
     let opaque: String
     private var isAsked = false
 
-    /// Parses `ml` or `mu`, whose arguments are in `bytes`.
+    /// Parses a lock (`ml`) or unlock (`mu`) command whose arguments are in `bytes`.
     init(
         _ command: MemcacheProtocol.Command, _ bytes: UnsafeRawBufferPointer, of session: Int,
         loop: Int
@@ -43,7 +43,9 @@ struct LockStream: ReplyStream {
             waitMilliseconds: Int(command.number))
     }
 
-    /// True for an acquire, which a disconnect cancels; a release or renewal still takes effect.
+    /// True if the command acquires a lock, because a disconnect must then cancel it.
+    ///
+    /// A release or renewal takes effect even if the client disconnects.
     var watchesClient: Bool {
         if case .lock(let lock) = request.question, case .acquire = lock.action {
             true
@@ -54,8 +56,8 @@ struct LockStream: ReplyStream {
 
     /// Posts the request on the first call and writes the reply once the answer arrives.
     ///
-    /// The client's earlier commands must finish before it releases a lock, and a stream is first
-    /// called only after they have.
+    /// The first call comes only after the client's earlier commands have finished. A lock is
+    /// therefore never released before the writes that it protects.
     mutating func produce(
         _ shared: NodeShared, at now: ClockReading, into reply: inout ByteWriter
     ) -> StreamStep {

@@ -17,7 +17,7 @@ final class LoopHost: RouterHost {
     private let shards: ShardAccess
     private let parser: RequestParser
     let loop: Int
-    /// The regions that are waiting for copies still being fetched.
+    /// The shared-memory regions in which to publish hot-key copies that are still being fetched.
     var awaited = AwaitedCopies()
 
     init(_ shared: NodeShared, loop: Int, _ parser: RequestParser) {
@@ -32,7 +32,7 @@ final class LoopHost: RouterHost {
     var copiesHotKeys: Bool { shared.hotKeys.mode == .on }
     var count: Int { shards.count }
 
-    /// The state of copies and hand-offs, which a standalone node's router never accesses.
+    /// The cluster and hot-key replication state, which must not be accessed on a standalone node.
     private var clustered: (cluster: ClusterShared, copies: CoherenceShared) {
         guard let cluster = shared.cluster, let copies = shared.coherence else {
             preconditionFailure("the node is alone")
@@ -110,7 +110,7 @@ final class LoopHost: RouterHost {
         }
     }
 
-    /// Publishes one of this node's copies in a region, for local programs to read.
+    /// Publishes this node's copy of a hot key in shared memory, for local clients to read.
     @inline(never)
     func show(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, in region: SharedRegion, at time: Instant

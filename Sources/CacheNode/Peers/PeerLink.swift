@@ -7,16 +7,18 @@ internal import Placement
 
 /// An outgoing connection from a loop to another node, reopened after every failure.
 final class PeerLink: PeerConnection {
-    /// The longest pause allowed while receiving an answer; shorter than the SWIM probe timeout.
+    /// The time for which a link still counts as active after it last received data.
+    ///
+    /// This is shorter than the SWIM probe timeout.
     private static let pause: Duration = .milliseconds(200)
 
     let id: NodeID
     let name: String
-    /// The link's number for the router and epoll.
+    /// The index that identifies this link to the router and to epoll.
     let slot: Int
     /// The time of the last received bytes.
     @exclusivity(unchecked) var receivedAt = Instant(nanoseconds: 0)
-    /// The peer protocol version, negotiated by the welcome frame.
+    /// The peer protocol version negotiated in the handshake.
     var version = PeerVersions.oldest
 
     init(_ caller: PeerCaller, to member: Member, _ output: SendBuffer, slot: Int) {
@@ -26,8 +28,8 @@ final class PeerLink: PeerConnection {
         super.init(caller, to: member.peer, number: DataLoop.firstLink + UInt64(slot), output)
     }
 
-    /// Returns true if the link received data so recently that the peer is alive despite a failed
-    /// probe.
+    /// Returns true if the link has just received data, so the peer is alive even if a probe
+    /// failed.
     func isHeard(at now: Instant) -> Bool {
         state == .open && now < receivedAt.advanced(by: Self.pause)
     }

@@ -16,7 +16,7 @@ struct LoopFlushes {
     var prefixes: [[UInt8]] = []
     /// The clients whose next command waits for a flush.
     var waiters: [ConnectionNumber] = []
-    /// The number of the latest flush, and the time when this loop first saw it.
+    /// The sequence number of the latest flush, and the time when this loop first saw it.
     var last = (number: UInt64(0), since: Instant(nanoseconds: 0))
     /// The request for a delayed `flush_all` that is due but not yet complete.
     var due: ControlRequest?
@@ -33,7 +33,9 @@ struct LoopFlushes {
         prefixes.contains { key.starts(with: $0) }
     }
 
-    /// Returns true if a flush in flight covers any key of a retrieval, or if more keys may follow.
+    /// Returns true if an in-flight flush may affect a multi-key read.
+    ///
+    /// If the command line is incomplete, the result is always true.
     @inline(never)
     func coversAny(of command: borrowing Command, in bytes: UnsafeRawBufferPointer) -> Bool {
         guard let base = bytes.baseAddress else { return false }
@@ -128,8 +130,8 @@ extension PeerTraffic {
         }
         if let answer = flushes.due?.take() {
             flushes.due = nil
-            // Do not retry a flush that is committed but unconfirmed: that would remove newer
-            // items.
+            // Do not retry a committed flush, even if some nodes have not confirmed it, because a
+            // second flush would remove newer items.
             if answer == .flushed || answer == .flushIncomplete { return shared.endDueFlush() }
         } else if !shared.takeDueFlush(at: now) {
             return
@@ -150,12 +152,12 @@ extension PeerTraffic {
     /// Returns true if a client's write must wait, because a flush in flight would remove the new
     /// item.
     ///
-    /// A write waits only for flushes that this node received before it, and only if one of them
-    /// covers its key, which the caller passes as `isEnded`.
+    /// `isEnded` is true if such a flush covers the key. A write waits only for flushes that this
+    /// node received before the write.
     func mustWaitForFlush(_ connection: ConnectionPointer, _ isEnded: Bool) -> Bool {
         guard flushes.isInFlight, !connection.pointee.isPeer else { return false }
         let mustWait = isEnded && !connection.pointee.hasAwaitedFlush
-        // The flag covers one command; the next command must check for flushes again.
+        // Clear the flag, so that the client's next command checks for flushes again.
         connection.pointee.hasAwaitedFlush = false
         if !mustWait { connection.pointee.awaitedFlush = nil }
         return mustWait
@@ -166,7 +168,7 @@ extension PeerTraffic {
         guard let cluster = shared.cluster else { return }
         let queue = clients.replyQueue(of: connection)
         connection.pointee.isPaused = true
-        // The client may already be registered, if something else resumed it early.
+        // The client is already on the wait list if it was resumed before the flush completed.
         guard connection.pointee.awaitedFlush == nil else { return }
         connection.pointee.awaitedFlush = (
             cluster.flushes.progress.asked,
@@ -198,8 +200,8 @@ extension PeerTraffic {
             }
             connection.pointee.awaitedFlush = nil
             clients.resumeIfPossible(connection)
-            // Set the flag only if a command is about to be parsed. A command that arrives later
-            // might find no flush in flight, and would then not clear the flag.
+            // Exempt the next command from waiting only if it is already buffered. Otherwise the
+            // flag could stay set and wrongly exempt a command during a later flush.
             connection.pointee.hasAwaitedFlush =
                 flushes.isInFlight && connection.pointee.hasYielded
         }

@@ -108,8 +108,9 @@ extension PeerTraffic {
         clients.router.forwarder.links.mark(id, isSuspect: isSuspect, isHeard: isHeard)
     }
 
-    /// Returns true if a member accepts a key; older releases reject keys longer than 250 bytes in
-    /// base64.
+    /// Returns true if a key may be forwarded to a node.
+    ///
+    /// Nodes running older releases reject keys whose base64 form exceeds 250 bytes.
     func canTake(_ key: UnsafeRawBufferPointer, _ member: Int, _ clients: borrowing LoopClients)
         -> Bool
     {

@@ -1,4 +1,4 @@
-// The loop's handling of routing tables and epochs, apart from what its router does.
+// Installs routing tables and epochs on an event loop, and runs periodic work on its shards.
 internal import Coherence
 internal import DataPlane
 internal import NodeControl
@@ -10,7 +10,7 @@ internal import Routing
 internal import Synchronization
 
 extension PeerTraffic {
-    /// Installs a new routing table, or the same table with newer flushes.
+    /// Installs a new routing table, or an update that changes only its list of flushes.
     mutating func install(_ table: ClusterTable, _ clients: inout LoopClients) {
         // First send the replies built under the previous table.
         clients.deliver()
@@ -19,12 +19,15 @@ extension PeerTraffic {
         shared.cluster?.acknowledge()
     }
 
-    /// Makes this loop's shards issue item versions in `epoch`, once no loop uses an older table.
+    /// Makes this loop's shards assign item versions from a new epoch.
+    ///
+    /// Call this only after every event loop has installed that epoch's routing table.
     func adopt(epoch: UInt64, _ clients: inout LoopClients) {
         guard let cluster = shared.cluster else { return }
         clients.router.adopt(epoch: epoch, counter: UnsafeSwitches.active.firstCounter)
         let members = clients.router.gate?.pointee.table.topology.members ?? []
-        // Record for the next process that the table lists this process's boot ID.
+        // Persist this boot ID, so that after a restart the node knows under which ID it owned the
+        // items.
         if members.contains(where: { $0.id == cluster.member.id && $0.bootID == cluster.bootID }) {
             shared.shards.pool.recordOwner(
                 cluster: cluster.clusterID.load(ordering: .acquiring), bootID: cluster.bootID)
@@ -37,7 +40,7 @@ extension PeerTraffic {
 
     /// Moves to a new epoch because a shard is running out of version numbers.
     ///
-    /// Half of the numbers remain at that point, which lasts a day or more at full load.
+    /// This happens when half of the numbers are used. The rest last a day or more at full load.
     mutating func renewEpoch(at now: Instant) {
         if let cluster = shared.cluster {
             guard now >= nextRenewal else { return }
@@ -54,7 +57,7 @@ extension PeerTraffic {
     /// The pause between two counts of the items in this loop's key ranges.
     private static let censusPauseNanoseconds: Int64 = 200_000_000
 
-    /// Advances the count of items in the key ranges that this node owns.
+    /// Runs one step of the background count of items in each key range that this node owns.
     mutating func countRanges(_ gate: UnsafePointer<ServeGate>?, at now: Instant) {
         guard let cluster = shared.cluster, let table = gate?.pointee.table,
             table.topology.ring.kind == .range,

@@ -7,16 +7,16 @@ internal import Placement
 internal import Primitives
 internal import Routing
 
-/// One loop's connections to other nodes, and the effects of its ``ClusterRouter``.
+/// Manages an event loop's links to other nodes and performs the I/O that its router requests.
 struct PeerTraffic: ~Copyable {
-    /// The maximum number of links, covering a table's members and those that just left.
+    /// The maximum number of peer links, enough for all current members and any that just left.
     private static let linkLimit = 2_048
 
     private let anchor = Anchor()
 
     let shared: NodeShared
     let shards: ShardAccess
-    /// The number of the loop.
+    /// The index of the event loop.
     let number: Int
     /// The parser for commands from other nodes.
     let parser: RequestParser
@@ -27,7 +27,7 @@ struct PeerTraffic: ~Copyable {
     private(set) var links: [PeerLink?] = []
     /// The flushes in flight and the clients waiting for them.
     var flushes: LoopFlushes
-    /// The range census in progress, and the start time of the next one.
+    /// The running count of items per key range, and the time when the next count starts.
     var census: RangeCensus?
     var nextCensus = Instant(nanoseconds: 0)
     /// The earliest time for the next request for a new epoch.
@@ -48,7 +48,7 @@ struct PeerTraffic: ~Copyable {
 
     // MARK: Iterations
 
-    /// Begins an iteration, after its last `recv`.
+    /// Prepares the router for an event loop iteration; call it after the iteration's last `recv`.
     mutating func beginTurn(_ clients: inout LoopClients) {
         clients.router.beginTurn(at: clients.now)
         carryOut(&clients)
@@ -83,9 +83,9 @@ struct PeerTraffic: ~Copyable {
 
     // MARK: Effects
 
-    /// Carries out the router's pending effects in order.
+    /// Performs the actions that the router has requested, in order.
     ///
-    /// New effects produced along the way are carried out in the same call.
+    /// Actions requested in the meantime are performed in the same call.
     @inline(__always)
     mutating func carryOut(_ clients: inout LoopClients) {
         guard clients.router.hasEffects else { return }

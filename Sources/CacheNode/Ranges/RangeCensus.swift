@@ -16,7 +16,7 @@ struct RangeCensus {
     private static let holdLimit = 4
     /// The number of buckets sampled per census across all of a loop's shards.
     private static let bucketLimit = 1_024
-    /// The number of keys sampled per range, which locates the median to within about 4%.
+    /// The number of keys sampled per key range, enough to find its median key to within about 4%.
     static let keyLimit = 128
 
     private(set) var tallies: LoopTallies
@@ -62,7 +62,7 @@ struct RangeCensus {
         let version = store.attributes(of: item).version
         let key = store.key(of: item)
         let route = table.route(key, KeyHash(value: 0))
-        // Skip items left over from an earlier ownership, which read as misses.
+        // Skip stale items from an earlier period in which this node owned the range.
         guard table.isOwn(route), version >= table.minVersion(route) else { return }
         var tally = tallies.byRange.removeValue(forKey: Int(route.arc)) ?? RangeTally()
         tally.items += Double(stride)

@@ -1,9 +1,10 @@
 internal import Primitives
 
-/// The regions in which a requested copy must be published when it arrives.
+/// Tracks the hot-key copies being fetched, and the shared-memory regions to publish them in.
 struct AwaitedCopies {
-    /// The maximum number of entries; if one is dropped, the next read of its key publishes the
-    /// copy.
+    /// The maximum number of pending copies tracked.
+    ///
+    /// Dropping an entry is harmless, because the next read of its key publishes the copy.
     static let limit = 256
 
     private var waiting: [(hash: KeyHash, region: SharedRegion)] = []

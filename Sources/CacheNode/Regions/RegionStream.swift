@@ -16,8 +16,8 @@ struct RegionStream: ReplyStream {
     ) -> StreamStep {
         switch shared.regions?.region(for: account) {
         case .region(let region):
-            // The password may have changed, and another loop may have created this region for a
-            // client that logged in with the new one.
+            // Recheck the login. After a password change, this region may belong to clients that
+            // used the new password.
             if let account, shared.accounts?.successor(of: account) == nil { return .failed }
             self.region = region
             let shape = region.files.shape

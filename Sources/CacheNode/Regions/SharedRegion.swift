@@ -9,10 +9,12 @@ internal import Synchronization
 
 /// The shared-memory region of one account, which all loops write to.
 ///
-/// `@unchecked Sendable`: the header is written one word at a time, in the order of the calls from
-/// ``ReadLeases``. Locks protect the parts.
+/// `@unchecked Sendable` is safe because each partition has a lock, and the header is written one
+/// word at a time by calls that ``ReadLeases`` serializes.
 final class SharedRegion: @unchecked Sendable {
-    /// One part of the region with its lock, which may be taken while a shard's lock is held.
+    /// One partition of the region, with its lock.
+    ///
+    /// The lock may be taken while a shard's lock is held.
     private final class Part {
         private let lock = Mutex(())
         private var writer: RegionPart
@@ -22,9 +24,9 @@ final class SharedRegion: @unchecked Sendable {
         func withWriter(_ body: (inout RegionPart) -> Void) { lock.withLock { _ in body(&writer) } }
     }
 
-    /// The readers' account, or nil if the node requires no login.
+    /// The account whose clients may read this region; nil if the node requires no login.
     let account: Account?
-    /// Identifies the region's readers in per-client statistics.
+    /// The client ID under which this region's reads appear in hot-key statistics.
     let number: Int
     let files: RegionFiles
     private let clock: NodeClock
@@ -82,7 +84,9 @@ final class SharedRegion: @unchecked Sendable {
         }
     }
 
-    /// Invalidates the copy of a key; `RegionHeader.settle()` makes that visible on all CPUs.
+    /// Invalidates the copy of a key.
+    ///
+    /// Call `RegionHeader.settle()` afterwards to make the change visible on all CPUs.
     func forget(_ hash: KeyHash) {
         part(of: hash).withWriter { $0.forget(hash) }
     }
@@ -94,14 +98,16 @@ final class SharedRegion: @unchecked Sendable {
 
     // MARK: Leases
 
-    /// Mirrors one of this node's leases; ``ReadLeases`` serializes the calls.
+    /// Writes one of this node's read leases to the region's header.
     func setLease(_ slot: Int, session: UInt64, end: Instant) {
         header.setLease(slot, session: session, end: clock.systemNanoseconds(at: end))
     }
 
     func beat(at now: Instant) { header.beat(at: clock.systemNanoseconds(at: now)) }
 
-    /// Invalidates all copies permanently, after ``ReadLeases`` has stopped mirroring here.
+    /// Closes the region and permanently invalidates its copies.
+    ///
+    /// ``ReadLeases`` must already have stopped updating the region.
     func close() {
         closed.store(true, ordering: .releasing)
         // Wait for writers that saw the region open.

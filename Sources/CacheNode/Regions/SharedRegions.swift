@@ -1,4 +1,4 @@
-// The regions of a near node, one for each account that has asked for one.
+// The shared-memory regions from which local clients read hot keys, one per account.
 internal import NearRegion
 internal import NodeControl
 internal import NodeMemory
@@ -6,15 +6,15 @@ internal import NodeTransport
 internal import Primitives
 internal import Synchronization
 
-/// All regions of a node.
+/// All shared-memory regions of a node.
 ///
-/// Its lock is taken before that of ``ReadLeases`` and before those of the regions' parts.
+/// Lock order: take this lock before the ``ReadLeases`` lock or any region's partition lock.
 final class SharedRegions: Sendable {
     private struct State {
         var regions: [SharedRegion] = []
         /// Memory for the next region, allocated ahead so that no loop stalls.
         var spare: RegionFiles?
-        /// True if a client is waiting for that memory.
+        /// True if a client is waiting for a new region's memory to be allocated.
         var isAwaited = false
         /// The reason why the last allocation failed.
         var failure: String?
@@ -85,7 +85,7 @@ final class SharedRegions: Sendable {
         }
     }
 
-    /// Allocates memory, on the main thread, if a client is waiting for it.
+    /// Allocates a new region's memory if a client is waiting for one; runs on the main thread.
     func prepare(_ inboxes: [LoopInbox]) {
         guard state.withLock({ $0.isAwaited }) else { return }
         var (files, failure): (RegionFiles?, String?)
@@ -118,7 +118,9 @@ final class SharedRegions: Sendable {
         }
     }
 
-    /// Invalidates a copy in all regions; the invalidation may be acknowledged once this returns.
+    /// Invalidates a key's copy in all shared-memory regions.
+    ///
+    /// Once this returns, it is safe to acknowledge the invalidation to the key's owner.
     func forget(_ hash: KeyHash) {
         for region in all { region.forget(hash) }
         RegionHeader.settle()

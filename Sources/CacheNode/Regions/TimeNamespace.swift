@@ -1,10 +1,13 @@
 internal import Glibc
 
-/// This process's time namespace, whose clock offset readers compare with their own.
+/// Reads the clock offset of this process's Linux time namespace.
+///
+/// Clients that read from shared memory compare it with their own offset.
 enum TimeNamespace {
     /// The offset of `CLOCK_BOOTTIME` in nanoseconds, or nil if it is unknown.
     static var bootClockOffset: Int? {
-        // The file describes the namespace of future children, which `unshare` may have changed.
+        // `timens_offsets` describes the namespace for child processes, so check that it is ours
+        // too.
         guard let own = inode(of: "time"), own == inode(of: "time_for_children") else { return nil }
         let file = open("/proc/self/timens_offsets", O_RDONLY | O_CLOEXEC)
         guard file >= 0 else { return nil }

@@ -9,7 +9,7 @@ struct AccountList: Sendable {
     static let userLimit = 1_024
 
     let accounts: [Account]
-    /// Keyed hashes of the user names, in the same order, so that comparisons leak nothing.
+    /// Keyed hashes of the user names, in the order of ``accounts``, for constant-time comparison.
     private let names: [[UInt8]]
     /// True if any account has an scrypt hash, which is slow to check.
     let hasHashes: Bool
@@ -38,8 +38,9 @@ struct AccountList: Sendable {
             let found = try Self.accounts(line, key)
             let isHashed = found.contains { $0.secret.isHash }
             hasHashes = hasHashes || isHashed
-            // memcached allows several plain passwords per user, for rotation. A user with a hash
-            // may have no other line, since that could bypass the hash line's rights.
+            // As in memcached, a user may have several plain passwords, for rotation. A user with a
+            // hashed password may have only one line, because a second could bypass that line's
+            // restrictions.
             guard
                 !accounts.contains(where: {
                     $0.name == found[0].name && (isHashed || $0.secret.isHash)
@@ -54,14 +55,16 @@ struct AccountList: Sendable {
         self.hasHashes = hasHashes
     }
 
-    /// Parses a line into accounts, one for each way in which a plain password can be interpreted.
+    /// Parses a line of the accounts file, returning one account per possible reading of its
+    /// password.
     private static func accounts(
         _ line: TextFile.Line, _ key: [UInt8]
     ) throws(TextProblem) -> [Account] {
         guard line.encodingProblem != nil else {
             return try accounts(line, Array(try line.text().utf8), key)
         }
-        // Clients may send either the raw bytes or their UTF-8 form.
+        // The line is not valid UTF-8, so accept both its raw bytes and their Latin-1 to UTF-8
+        // conversion.
         return try accounts(line, Array(line.bytes), key)
             + accounts(line, Array(line.fromLatin1.utf8), key)
     }
@@ -132,7 +135,7 @@ struct AccountList: Sendable {
         return Account(name: name, secret: .scrypt(hash), rights: rights, prefix: prefix)
     }
 
-    /// Returns a fixed-length keyed hash of a password, so that comparisons leak nothing about it.
+    /// Returns a fixed-length keyed hash of a password, for constant-time comparison.
     private static func code(_ password: [UInt8], _ key: [UInt8]) -> [UInt8] {
         var code = [UInt8](repeating: 0, count: 32)
         precondition(kiln_hmac(key, 32, password, UInt(password.count), &code) == 1)
@@ -170,8 +173,8 @@ struct AccountList: Sendable {
         return hash.matches(password) ? found : nil
     }
 
-    /// Returns this list's version of an account from an earlier list, or nil if its password is no
-    /// longer valid.
+    /// Returns the reloaded account with the same name and password as `account`, or nil if none
+    /// exists.
     func successor(of account: Account) -> Account? {
         accounts.first { $0.name == account.name && $0.secret == account.secret }
     }

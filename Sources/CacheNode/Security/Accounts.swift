@@ -20,7 +20,7 @@ final class Accounts: Sendable {
 
     private struct State {
         var list: AccountList
-        /// The verified slow logins, by keyed hash of name and password.
+        /// A cache of logins that passed the scrypt check, keyed by an HMAC of name and password.
         var remembered: [[UInt8]: Account] = [:]
     }
 

@@ -60,12 +60,12 @@ typealias AuthRequest = PendingAnswer<AuthQuestion, AuthAnswer>
 final class AuthWorker: Sendable {
     /// The maximum number of queued requests.
     ///
-    /// This many password checks take about 3 s. Cached logins skip the queue.
+    /// A full queue of password checks takes about 3 s to process. Cached logins skip the queue.
     private static let waitingLimit = 64
-    /// The maximum number of logins that wait for an identical login's result.
+    /// The maximum number of logins that can wait for the result of an identical login.
     ///
-    /// Many do so when an application's connections all log in with the same password after a
-    /// restart.
+    /// The limit is high because, after a restart, all of an application's connections log in at
+    /// once with the same password.
     private static let sharingLimit = 16_384
 
     /// A queue that alternates between hosts, so that one host guessing passwords cannot starve
@@ -97,7 +97,7 @@ final class AuthWorker: Sendable {
             return true
         }
 
-        /// Removes and returns the logins that share the result of a finished or dropped request.
+        /// Removes and returns the logins that were waiting for the result of an identical request.
         mutating func takeSharing(_ work: AuthQuestion.Work) -> [AuthRequest] {
             guard !sharing.isEmpty else { return [] }
             let taken = sharing.filter { $0.question.work == work }
@@ -105,8 +105,10 @@ final class AuthWorker: Sendable {
             return taken
         }
 
-        /// Makes room for a request from `host` by dropping the busiest host's newest request,
-        /// provided that it has at least two more requests queued than `host`.
+        /// Drops the newest request of the host with the most queued requests, to make room for
+        /// `host`.
+        ///
+        /// Nothing is dropped unless that host has at least two more requests queued than `host`.
         mutating func makeRoom(for host: PeerAddress.Host?) -> AuthRequest? {
             var counts: [PeerAddress.Host?: Int] = [:]
             for request in requests { counts[request.question.host, default: 0] += 1 }
@@ -200,8 +202,10 @@ final class AuthWorker: Sendable {
 }
 
 extension NodeShared {
-    /// Reloads certificates, accounts and keys; returns a description of any that failed and kept
-    /// their previous values.
+    /// Reloads certificates, accounts and keys, keeping the previous values of any that fail to
+    /// load.
+    ///
+    /// - Returns: A description of the failures, or nil if there were none.
     func reloadSecrets(_ configuration: NodeConfiguration? = nil) -> String? {
         // Serialize reloads, or an earlier one with stale settings could finish last.
         reloading.withLock { _ in reload(configuration) }
@@ -230,7 +234,8 @@ extension NodeShared {
             try cluster?.keyring.reload()
         } catch { failed("cluster keys", error) }
         do throws(NodeError) {
-            // The way links are authenticated and encrypted is fixed at startup.
+            // Ignore the new TLS settings if they would change how links are secured, which needs a
+            // restart.
             let wanted = configuration?.cluster
             let isKept = wanted?.linkProof == cluster?.configuration.linkProof
             try cluster?.tls?.reload(isKept ? wanted?.peerTLS : nil)
@@ -241,8 +246,8 @@ extension NodeShared {
 
     /// Warns about private key files that other users can read.
     ///
-    /// The keys are still used, because memcached does so and mounted secrets often have such
-    /// modes.
+    /// This is not an error, because memcached accepts such files and mounted secrets are often
+    /// world-readable.
     func warnOfOpenKeys() {
         let files = [
             tls.flatMap { $0.settings.key ?? $0.settings.certificate },

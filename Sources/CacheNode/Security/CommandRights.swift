@@ -32,8 +32,9 @@ extension Rights {
         self = rights == .stats ? Rights(for: command.verb, command.words(in: bytes)) : rights
     }
 
-    /// The rights that a `stats`, `kiln` or dump command requires; it needs fewer if its output can
-    /// be limited to the user's own keys.
+    /// The rights that a `stats`, `kiln` or dump command requires.
+    ///
+    /// A command whose output can be limited to the user's own keys needs only `ownStats`.
     private init(for verb: Verb, _ words: [String]) {
         switch (verb, words.first) {
         case (.kiln, "flush"): self = .flush
@@ -100,7 +101,7 @@ extension Account {
             guard command.meta.keyIsBase64 else { return mayUse(sent) }
             return withUnsafeTemporaryAllocation(byteCount: 256, alignment: 1) { space in
                 guard let count = Base64.decode(sent.bytes, into: space), count > 0 else {
-                    // The command is rejected later for its invalid key.
+                    // Allow it here, because the parser will reject the invalid base64 key.
                     return true
                 }
                 return mayUse(UnsafeRawBufferPointer(rebasing: space[0..<count]))

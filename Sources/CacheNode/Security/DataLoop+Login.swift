@@ -151,7 +151,8 @@ extension DataLoop {
         return true
     }
 
-    /// Refuses a login whose mechanism name is too long; returns false until all of it has arrived.
+    /// Refuses a login whose SASL mechanism name is too long; returns false if more input is
+    /// needed.
     private mutating func refuseMechanism(
         _ window: Int, _ command: Command, _ head: BinaryHead
     ) -> Bool {

@@ -46,7 +46,7 @@ public struct PasswordHash: Equatable, Sendable {
     /// Returns true if `text` starts like an scrypt hash, even a malformed one.
     static func isClaimed(by text: String) -> Bool { text.hasPrefix("$scrypt$") }
 
-    /// The hash in the text format that other programs also use for scrypt.
+    /// The hash in the standard `$scrypt$...` text format.
     public var text: String {
         Self.head + UnpaddedBase64.text(salt) + "$" + UnpaddedBase64.text(hash)
     }

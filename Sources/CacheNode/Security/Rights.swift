@@ -8,11 +8,11 @@ public struct Rights: OptionSet, Hashable, Sendable {
     /// Creates a set of rights from a bit mask.
     public init(rawValue: UInt8) { self.rawValue = rawValue }
 
-    /// `get`, `gets`, `mg`, `me`.
+    /// The right to read items: `get`, `gets`, `mg` and `me`.
     public static let read = Rights(rawValue: 1)
     /// Storing or changing items: `set` and its variants, `incr`, `touch`, `ms`, `ma` and locks.
     public static let write = Rights(rawValue: 2)
-    /// `delete`, `md`.
+    /// The right to delete items: `delete` and `md`.
     public static let delete = Rights(rawValue: 4)
     /// `flush_all` and prefix flushes, limited to the user's prefix if the user has one.
     public static let flush = Rights(rawValue: 8)
@@ -20,10 +20,12 @@ public struct Rights: OptionSet, Hashable, Sendable {
     public static let stats = Rights(rawValue: 16)
     /// Commands that change a node or its cluster.
     public static let admin = Rights(rawValue: 32)
-    /// The part of ``stats`` that can be limited to a user's own keys; it has no name in the file.
+    /// The right to see statistics about the user's own keys only.
+    ///
+    /// It is granted implicitly and cannot be named in the accounts file.
     static let ownStats = Rights(rawValue: 64)
 
-    /// The rights of a user whose line lists none.
+    /// The default rights, for a user whose line in the accounts file lists none.
     static let usual: Rights = [.read, .write, .delete, .flush, .stats, .ownStats]
 
     private static let names: [(String, Rights)] = [
@@ -47,7 +49,7 @@ public struct Rights: OptionSet, Hashable, Sendable {
 
 /// A user from the accounts file.
 final class Account: Sendable {
-    /// The proof of a user's identity.
+    /// The stored form of a user's password.
     enum Secret: Equatable, Sendable {
         /// A plain password from the file, stored as a keyed hash.
         case plain(code: [UInt8])

@@ -30,7 +30,7 @@ final class ConnectionSurvey: Sendable {
         askingLoop = loop
     }
 
-    /// The position at which the queried loop continues.
+    /// The connection number below which the next page of the listing starts.
     var cursor: Int { state.withLock { $0.cursor } }
 
     /// Stores a page from the queried loop and wakes the requesting loop.

@@ -5,8 +5,9 @@ internal import Synchronization
 ///
 /// Kiln has no crawler thread, because expired items are reclaimed without one.
 final class CrawlerControl: Sendable {
-    /// The maximum number of concurrent dumps, each of which buffers up to two
-    /// ``StreamStep/pieceBytes``.
+    /// The maximum number of concurrent key dumps.
+    ///
+    /// Each dump buffers up to twice ``StreamStep/pieceBytes``.
     static let dumpLimit = 8
     /// memcached's default crawler sleep between items, in microseconds.
     static let defaultSleepMicroseconds = 100

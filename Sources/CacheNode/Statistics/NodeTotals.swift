@@ -2,7 +2,9 @@
 internal import DataPlane
 internal import Storage
 
-/// The sum over all loops and shards, which is not an atomic snapshot because they keep running.
+/// A node's statistics, summed over all event loops and shards.
+///
+/// This is not an atomic snapshot, because the loops keep running while it is computed.
 struct NodeTotals: Sendable {
     /// The loop counters, indexed by ``LoopCounter``.
     var loops = [UInt64](repeating: 0, count: LoopCounter.allCases.count)
@@ -10,16 +12,16 @@ struct NodeTotals: Sendable {
     var store = StoreStatistics()
     /// Events dropped because a shard's event log was full.
     var eventsDropped: UInt64 = 0
-    /// Buckets of all indexes.
+    /// The total number of buckets in all shards' hash indexes.
     var indexBuckets = 0
     /// Counters of fill leases, since the start.
     var fills = FillLeases.Statistics()
-    /// Items reused when an arc returned to this node, since the start.
+    /// Items that were kept and reused after this node regained ownership of their keys.
     var keptItems: UInt64 = 0
 
     subscript(_ counter: LoopCounter) -> UInt64 { loops[counter.rawValue] }
 
-    /// Sums the current values; event loops only.
+    /// Sums the current statistics; call this only on an event loop.
     init(of shared: NodeShared) {
         addLoops(of: shared)
         for shard in 0..<shared.shards.access.count {
@@ -87,7 +89,7 @@ extension LoopCounter {
     }
 }
 
-/// Latencies of one group over all loops.
+/// The latency histogram of one command group, summed over all event loops.
 struct LatencySummary {
     private let buckets: [UInt64]
     private let total: UInt64
@@ -113,8 +115,9 @@ struct LatencySummary {
     /// The count of every bucket, used as the baseline after a reset.
     var counts: [UInt64] { buckets }
 
-    /// The latency that `thousandths` of the commands did not exceed, in nanoseconds; at most 1/16
-    /// too high.
+    /// Returns a latency quantile in nanoseconds, overestimated by at most 1/16.
+    ///
+    /// For example, `thousandths: 990` gives the 99th percentile.
     func quantile(thousandths: UInt64) -> UInt64 {
         guard total > 0 else { return 0 }
         let rank = (total * thousandths + 999) / 1000

@@ -12,7 +12,7 @@ struct ShardSummary: Sendable {
     var store = StoreStatistics()
     /// Events dropped because a shard's event log was full.
     var eventsDropped: UInt64 = 0
-    /// Buckets of the indexes.
+    /// The total number of hash index buckets.
     var indexBuckets = 0
     /// Seconds since the last access of the oldest item, as of ``agedAt``.
     var oldestSeconds = 0
@@ -20,9 +20,9 @@ struct ShardSummary: Sendable {
     var agedAt: Int64?
     /// Counters of fill leases.
     var fills = FillLeases.Statistics()
-    /// Items reused when an arc returned to this node.
+    /// Items that were kept and reused after this node regained ownership of their keys.
     var keptItems: UInt64 = 0
-    /// The number of the last prefix flush whose items have all been removed.
+    /// The sequence number up to which all prefix flushes have had their items removed.
     var sweptFlush = UInt64.max
 
     /// Creates an empty summary.
@@ -51,7 +51,7 @@ struct ShardSummary: Sendable {
     }
 }
 
-/// The summary of one loop's shards as of its last tick, for all threads.
+/// A thread-safe copy of the statistics of one event loop's shards, updated on every tick.
 final class PublishedSummary: Sendable {
     private let latest = Mutex(ShardSummary())
 

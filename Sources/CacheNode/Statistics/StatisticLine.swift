@@ -11,7 +11,7 @@ extension ByteWriter {
         append("\r\n")
     }
 
-    /// Appends `STAT <name> <value>`, showing a briefly negative value as 0.
+    /// Appends `STAT <name> <value>`, clamping to 0 because a gauge can briefly be negative.
     mutating func appendStatistic(_ name: StaticString, _ value: Int) {
         appendStatistic(name, UInt64(max(0, value)))
     }

@@ -4,7 +4,7 @@ internal import Storage
 
 /// One loop's state for per-prefix usage estimates.
 struct LoopUsage {
-    /// Samples of the keys that hit and missed in the current sub-window.
+    /// Samples of the keys that hit and missed in the current sampling interval.
     private(set) var (hits, misses) = (SampledKeys(limit: 64), SampledKeys(limit: 64))
     /// The index of the loop's next shard to sample.
     var turn = 0

@@ -3,10 +3,11 @@ internal import NodeTransport
 internal import Primitives
 internal import Synchronization
 
-/// The watchers, with their subscriptions and queued lines.
+/// The clients that have run `watch` (watchers), with their subscriptions and queued log lines.
 ///
-/// Each loop publishes its lines at the end of an iteration. Every watcher has a bounded queue that
-/// its own loop drains. A watcher that falls behind misses lines and is told how many.
+/// Each event loop publishes its lines at the end of an iteration. Every watcher has a bounded
+/// queue, drained by the loop that serves it. A watcher that falls behind misses lines and is told
+/// how many.
 final class WatchHub: Sendable {
     /// The maximum number of watchers, as in memcached.
     static let watcherLimit = 20
@@ -34,13 +35,13 @@ final class WatchHub: Sendable {
     private let asked = Atomic<UInt16>(0)
     private let lineNumbers = Atomic<UInt64>(0)
 
-    /// Lines that the loops have written.
+    /// The number of log lines that the event loops have produced for watchers.
     let written = Atomic<UInt64>(0)
     /// Events dropped because a loop's buffer was full.
     let dropped = Atomic<UInt64>(0)
     /// Lines put into watchers' queues.
     let sent = Atomic<UInt64>(0)
-    /// Lines that a watcher missed.
+    /// The number of log lines dropped because a watcher's queue was full.
     let skipped = Atomic<UInt64>(0)
 
     init(clock: NodeClock) {
@@ -94,7 +95,8 @@ final class WatchHub: Sendable {
         }
     }
 
-    /// Queues the lines of `tap` for their subscribers and wakes the subscribers' loops.
+    /// Queues an event loop's log lines for the subscribed watchers and wakes the loops that serve
+    /// them.
     func publish(_ tap: borrowing WatchTap, waking inboxes: [LoopInbox]) {
         var rings: [Int] = []
         state.withLock { state in

@@ -25,7 +25,7 @@ struct WatchTap: ~Copyable {
     /// The maximum bytes of lines per iteration; further events are dropped and counted.
     static let limitBytes = 256 << 10
 
-    /// The lines' kinds, and where each ends in ``text``.
+    /// Each buffered log line's event kind and its end offset in ``text``.
     private(set) var lines: [(kind: WatchInterest, end: Int)] = []
     private(set) var text = ByteWriter(capacity: 256)
     private let hub: WatchHub
@@ -126,7 +126,7 @@ struct WatchTap: ~Copyable {
         text.append("ts=")
         text.append(decimal: UInt64(microseconds / 1_000_000))
         text.append(".")
-        // Without leading zeros, as memcached prints it.
+        // The microseconds are not zero-padded, to match memcached.
         text.append(decimal: UInt64(microseconds % 1_000_000))
         text.append(" gid=")
         text.append(decimal: hub.nextLineNumber())
