@@ -243,8 +243,8 @@ public enum CacheNodeMain {
         // A limit above the machine's memory is probably a typo, so it is rejected, not clamped.
         shared.logger.warning(
             """
-            the memory limit stays \(shards.pool.limitBytes >> 20) MiB: \(limit >> 20) is above \
-            the \(shards.highestLimitBytes >> 20) MiB that are possible until a restart
+            the memory limit stays \(shards.pool.limitBytes >> 20) MiB: \(limit >> 20) MiB exceeds \
+            the maximum of \(shards.highestLimitBytes >> 20) MiB allowed without a restart
             """)
     }
 
@@ -332,8 +332,8 @@ public enum CacheNodeMain {
         let files = limit + reservedDescriptors(configuration)
         logger.warning(
             """
-            -c \(wanted) is out of reach: this process may have \(files) open files, so \(limit) \
-            clients are served at once; raise `ulimit -n` (LimitNOFILE in a unit of systemd)
+            -c \(wanted) is too high: the limit of \(files) open files allows only \(limit) \
+            clients at once; raise `ulimit -n` (or LimitNOFILE in the systemd unit)
             """)
     }
 

@@ -38,7 +38,7 @@ public final class HostedNode: Sendable {
     public static func start(
         _ configuration: NodeConfiguration, logger: Logger
     ) throws(NodeError) -> HostedNode {
-        precondition(configuration.cluster == nil, "a hosted node is alone")
+        precondition(configuration.cluster == nil, "a hosted node cannot join a cluster")
         try configuration.validate()
         let limit = try CacheNodeMain.raiseDescriptorLimit(for: configuration)
         let memory = try MemoryFile.open(configuration.memory, nil, logger)

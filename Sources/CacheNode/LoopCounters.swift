@@ -113,7 +113,7 @@ struct LoopCounters: @unchecked Sendable {
     init() {
         // Fresh pages read as zero, so histograms that are never written use no memory.
         guard let start = kiln_reserve(UInt(Self.byteCount)) else {
-            fatalError("the system refused \(Self.byteCount) bytes for a loop's counters")
+            fatalError("could not allocate \(Self.byteCount) bytes for a loop's counters")
         }
         words = start.bindMemory(to: UInt64.self, capacity: Self.wordCount)
     }

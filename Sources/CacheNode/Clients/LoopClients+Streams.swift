@@ -12,7 +12,7 @@ extension LoopClients {
 
     /// Starts streaming a command's reply, after the replies to earlier commands.
     mutating func start(_ stream: any ReplyStream, for connection: ConnectionPointer) {
-        assert(connection.pointee.stream == nil, "one command at a time")
+        assert(connection.pointee.stream == nil, "the connection is already streaming a reply")
         connection.pointee.stream = stream
         connection.pointee.phase = .streaming
         streams.append(connection)

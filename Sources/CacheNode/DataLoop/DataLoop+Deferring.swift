@@ -78,7 +78,7 @@ extension DataLoop {
         case .binary(let request):
             let composed = encodeAsText(request, Int(entry.pointee.window))
             return composed.withBytes { bytes in bytes.withUnsafeBytes { Array($0) } }
-        default: preconditionFailure("\(entry.pointee.step) waits for no copies")
+        default: preconditionFailure("\(entry.pointee.step) cannot be deferred")
         }
     }
 

@@ -173,7 +173,7 @@ extension DataLoop {
             clients.router.refuse(request.identifier, request.reason, into: &clients.reply.bytes)
         case .withheldKey(let key): withhold(entry, key.reason, isPart: !key.isOnly, connection)
         case .withheld(let command): withhold(entry, command.reason, isPart: false, connection)
-        default: assertionFailure("\(entry.pointee.step) stays on its node")
+        default: assertionFailure("\(entry.pointee.step) does not involve another node")
         }
     }
 

@@ -27,7 +27,7 @@ struct RequestBatch: ~Copyable {
 
     init() {
         // Keep entries small (four per three cache lines), because each batch is traversed twice.
-        precondition(MemoryLayout<BatchEntry>.stride == 48, "a batch's entries have grown")
+        precondition(MemoryLayout<BatchEntry>.stride == 48, "BatchEntry must be 48 bytes")
         entries = .allocate(capacity: Self.limit)
         commands = .allocate(capacity: Self.limit + 1)
         commands.initialize(repeating: Command(verb: .version, lineCount: 0), count: Self.limit + 1)

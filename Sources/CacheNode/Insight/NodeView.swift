@@ -96,7 +96,7 @@ public struct NodeView: Sendable {
         guard shared.hotKeys.isOn else { return then { .refused("hot keys are off (--hot-keys)") } }
         let (question, problem) = HotKeyQuestion.read(words)
         guard let question, question.groups.isEmpty else {
-            return then { .refused(problem.isEmpty ? "groups are not known here" : problem) }
+            return then { .refused(problem.isEmpty ? "groups are not supported here" : problem) }
         }
         let view = self
         askForReport(.list(question)) { picture in

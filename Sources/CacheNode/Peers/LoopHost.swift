@@ -35,7 +35,7 @@ final class LoopHost: RouterHost {
     /// The cluster and hot-key replication state, which must not be accessed on a standalone node.
     private var clustered: (cluster: ClusterShared, copies: CoherenceShared) {
         guard let cluster = shared.cluster, let copies = shared.coherence else {
-            preconditionFailure("the node is alone")
+            preconditionFailure("a standalone node has no cluster state")
         }
         return (cluster, copies)
     }

@@ -116,7 +116,7 @@ struct PeerTraffic: ~Copyable {
 
     /// Creates a link to a member, which may be this node itself.
     private mutating func connect(_ number: Int, _ clients: borrowing LoopClients) {
-        precondition(number < Self.linkLimit, "epoll would take link \(number) for a connection")
+        precondition(number < Self.linkLimit, "peer link number \(number) exceeds the limit")
         while links.count <= number { links.append(nil) }
         guard let caller, let own = shared.cluster?.member,
             let (member, output) = clients.router.forwarder.links.end(of: number)

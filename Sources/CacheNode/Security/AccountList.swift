@@ -75,7 +75,7 @@ struct AccountList: Sendable {
         let text = text.drop { $0 == UInt8(ascii: " ") || $0 == 0x09 }
         guard let colon = text.firstIndex(of: UInt8(ascii: ":")), colon > text.startIndex,
             colon + 1 < text.endIndex
-        else { throw line.problem("a line is user:password") }
+        else { throw line.problem("expected user:password") }
         let name = Array(text[..<colon])
         guard !name.contains(where: { $0 <= UInt8(ascii: " ") }) else {
             throw line.problem("a user name must not contain spaces")

@@ -156,7 +156,7 @@ def free_port(ports: range) -> int:
     ("settings", "complaint"),
     [
         ("auth-file = {}/none\n", "/none: it cannot be opened"),
-        ("auth-file = {}/users\n", "/users, line 2: a line is user:password"),
+        ("auth-file = {}/users\n", "/users, line 2: expected user:password"),
         ("tls-cert = {}/users\n", "cannot be used (no start line)"),
         ("cluster-key-file = {}/users\n", "/users: line 1: expected a 32-byte key"),
         ("node-name = a\ndata-dir = {}/none/a\n", "/none/a"),

@@ -57,7 +57,7 @@ def test_a_node_without_standard_streams_keeps_their_numbers_free(tmp_path: Path
 def test_fewer_clients_than_asked_for_are_told_with_both_numbers() -> None:
     with Server("kiln", "-t", "1", "-c", "5000", open_files=300) as server:
         wait_until(lambda: "ulimit" in server.log(), "it is logged")
-        assert "-c 5000 is out of reach: this process may have 300 open files, so 236 clients" in server.log()
+        assert "-c 5000 is too high: the limit of 300 open files allows only 236 clients" in server.log()
         assert server.statistics("settings")["maxconns"] == "236"
     with Server("kiln", "-t", "1", "-c", "200", open_files=300) as server:
         assert "ulimit" not in server.log()

@@ -169,7 +169,7 @@ import Testing
     @Test(
         "a line that would be misread is refused",
         arguments: [
-            ("# me\nbob;secret\n", "line 2: a line is user:password")
+            ("# me\nbob;secret\n", "line 2: expected user:password")
         ])
     func otherLinesOfUsers(_ text: String, _ reason: String) {
         let problem = #expect(throws: TextProblem.self) {
