@@ -19,7 +19,7 @@ extension Command {
             for address in addresses { writer.part(address, field: 14) }
         case .flushPrefixes(let prefixes, let number):
             // Older releases decode this as unpinning an invalid key, which does nothing. That is
-            // safe because prefix flushes are refused while a member runs such a release.
+            // safe because prefix flushes are refused while any member runs an older release.
             writer.presentBytes([], field: 51)
             writer.part(Flush(prefixes: prefixes, sweptThrough: number), field: 15)
         case .split(let mark): writer.part(mark, field: 5)

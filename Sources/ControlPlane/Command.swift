@@ -1,9 +1,9 @@
-// The coordinator's log: each entry is one command.
+// The commands in the Raft log, one per entry.
 
 public import Placement
 public import Primitives
 
-/// A change of the coordinator's state.
+/// A change to the replicated cluster state.
 public enum Command: Equatable, Sendable {
     /// Adds or updates a member, which takes over its arcs immediately, without their items.
     case join(Member)
@@ -20,9 +20,9 @@ public enum Command: Equatable, Sendable {
     case renew
     /// Starts a new epoch with these member IP addresses, for auto-discovery clients.
     case tell([ReportedAddress])
-    /// Splits an arc at a mark.
+    /// Splits an arc of the ring in two at the given position or key.
     case split(ArcMark)
-    /// Splits ranges, and reassigns some of them.
+    /// Splits key ranges, and assigns some of them to other members.
     case arrange(RangeArrangement)
     /// Sets an arc's replicas.
     case replicate(ArcMark, [NodeID])
@@ -30,17 +30,18 @@ public enum Command: Equatable, Sendable {
     case beginHandOff([Arc], from: NodeID, to: NodeID, HandOffReason = .balance)
     /// Makes the hand-off's target the owner, once it has nearly all the items.
     case switchHandOff(UInt64)
-    /// Completes a hand-off whose target has the final updates.
+    /// Completes a hand-off after its target has received the source's final updates.
     case endHandOff(UInt64)
     /// Aborts a hand-off; the source keeps its arcs.
     case abortHandOff(UInt64)
-    /// Makes a hand-off's target start without items, because the final updates will never arrive.
+    /// Makes a hand-off's target serve the arcs as empty, because the source's final updates will
+    /// never arrive.
     case beginCold(UInt64)
     /// Pins a key, without a new epoch.
     case pin(Pin)
     /// Unpins a key, without a new epoch.
     case unpin([UInt8])
-    /// Changes an operator override of rebalancing, without a new epoch.
+    /// Applies an operator's pause, drain or weight change, without a new epoch.
     case steer(OperatorOverrides.Change)
     /// Changes a lock's holder or queue, without a new epoch.
     case lock(LockCommand)
@@ -88,7 +89,7 @@ public enum Outcome: Equatable, Sendable {
         case impossible
         /// The pin limit is reached.
         case tooManyPins
-        /// The limit on prefix flushes is reached, because their items are still being removed.
+        /// Too many earlier prefix flushes are still having their items removed.
         case tooManyFlushes
     }
 }

@@ -15,7 +15,8 @@ extension ControlPlaneInstance {
         stepSWIM(.metadataChanged(metadata), at: now, &effects)
     }
 
-    /// Returns a command to update the members' addresses, if they differ from the table's.
+    /// Returns a command to update the members' IP addresses, if the gossiped addresses differ from
+    /// those in the routing table.
     ///
     /// The addresses are committed again after each membership change, because a node that has just
     /// been upgraded from an older release has not stored them.

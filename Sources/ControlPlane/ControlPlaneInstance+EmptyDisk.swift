@@ -25,9 +25,9 @@ extension ControlPlaneInstance {
 
     /// Starts restoring this node's right to vote once the log on disk has caught up.
     ///
-    /// It checks the applied index, because entries are applied only after they are written. The
-    /// commit index may be far ahead of a slow disk, and a restarted node would vote based on the
-    /// older log.
+    /// This checks the applied index, because entries are applied only after they are on disk. The
+    /// commit index may be far ahead of a slow disk, and after a restart the node would then vote
+    /// with an incomplete log.
     mutating func trustLogIfCaughtUp(at now: Instant, _ effects: inout [Effect]) {
         guard identity.isVoteVoid, writesUntilTrust == nil, let catchesUpTo,
             appliedIndex >= catchesUpTo
@@ -37,11 +37,13 @@ extension ControlPlaneInstance {
         writesInFlight += 1
         writesUntilTrust = writesInFlight
         effects.append(.remember(storedIdentity))
-        // Identity writes are not acknowledged, so follow this one with a write that is.
+        // The caller does not report when an identity write finishes, so follow it with a Raft
+        // write, whose completion is reported.
         effects.append(.persist(RaftInstance.Persistence(hardState: raft.hardState)))
     }
 
-    /// Counts a completed write, and restores the right to vote if it was the last write needed.
+    /// Counts a completed disk write, and restores the right to vote once all required writes have
+    /// finished.
     mutating func noteWriteForTrust(at now: Instant) {
         guard let writes = writesUntilTrust else { return }
         writesUntilTrust = writes > 1 ? writes - 1 : nil

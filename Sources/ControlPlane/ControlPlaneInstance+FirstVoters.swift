@@ -1,6 +1,7 @@
-// The step from one voter to three. With two voters the loss of either stops the cluster, so the
-// only voter promotes two learners in one entry. The third node enters the table only after that
-// entry. So once the table lists three nodes with disks, the cluster survives the loss of any one.
+// Growing from one Raft voter to three. With two voters, losing either would stop the cluster, so
+// the only voter promotes two learners in a single log entry. The third node is added to the
+// routing table only after that entry. So once the routing table lists three nodes with disks, the
+// cluster survives the loss of any one of them.
 
 import Placement
 import Primitives
@@ -14,7 +15,8 @@ extension ControlPlaneInstance {
             && settings.voters(size: raft.configuration.members.count) > 2
     }
 
-    /// Returns the two learners to promote, if two are ready; from different zones if possible.
+    /// Returns two learners to promote together, preferably from different zones; nil if fewer than
+    /// two are ready.
     func firstVoters(_ topology: Topology, at now: Instant) -> (NodeID, NodeID)? {
         guard needsTwoMoreVoters,
             let first = candidates(topology, raft.configuration, at: now).first,
@@ -24,8 +26,8 @@ extension ControlPlaneInstance {
         return (first, second)
     }
 
-    /// Returns true if a node stays out of the table for now, because it is about to become the
-    /// third voter.
+    /// Returns true if a node should not be added to the routing table yet, because it must first
+    /// become the third voter.
     func waitsForVote(_ known: SWIMInstance.Member, _ topology: Topology, at now: Instant) -> Bool {
         guard needsTwoMoreVoters, let leaderState, known.id != id, !known.metadata.isNear,
             topology.memberIndex(of: known.id) == nil
@@ -41,7 +43,8 @@ extension ControlPlaneInstance {
         return hasPartner && entry?.hasDisk != false && now < deadline
     }
 
-    /// Returns true if a learner is outside the table only because it is waiting to become a voter.
+    /// Returns true if a learner is missing from the routing table only because it is waiting to
+    /// become a voter.
     func isWaitingOutside(_ learner: NodeID, _ topology: Topology, at now: Instant) -> Bool {
         guard let known = swim.member(learner), leaderState?.entry(learner)?.bootID == known.bootID
         else { return false }

@@ -1,5 +1,5 @@
-// Prefix flushes, from client requests to log entries. They create no routing table, so any number
-// of them leaves epochs and ownership unchanged.
+// Handles prefix flushes, from the client's request to the log entry. A prefix flush does not
+// change the routing table, so it never affects epochs or key ownership.
 
 import Placement
 import Primitives
@@ -14,8 +14,8 @@ struct FlushQueue: Sendable {
 
     /// The maximum number of prefixes per log entry.
     static let batchLimit = 64
-    /// The minimum interval between batches, because each wakes every event loop in the cluster and
-    /// makes every node contact the leader.
+    /// The minimum interval between batches, needed because each batch wakes every event loop in
+    /// the cluster and makes every node contact the leader.
     static let pause = Duration.milliseconds(50)
 
     var waiting: [Job] = []
@@ -46,8 +46,8 @@ extension ControlPlaneInstance {
 
     /// Returns the reason to refuse prefix flushes; nil if every member supports them.
     ///
-    /// An older release would keep serving flushed items. A member that has just restarted may run
-    /// a different release than the process in the table.
+    /// A member on an older release would keep serving flushed items. A member that has just
+    /// restarted also causes a refusal, because its release may have changed.
     func refusal(ofFlushesBy topology: Topology) -> Answer.Refusal? {
         var refusal: Answer.Refusal?
         for member in topology.members {
@@ -110,31 +110,33 @@ extension ControlPlaneInstance {
         return outcome
     }
 
-    /// The flushes that this node's shards must know.
+    /// The prefix flushes to install on this node's shards.
     var knownFlushes: ClusterFlushes {
         ClusterFlushes(
             state.flushes.flushes, newest: state.flushes.newest, gaps: flushGaps)
     }
 
-    /// Increments `flushGaps` if `next` may have dropped flushes that this node's shards never saw.
+    /// Increments `flushGaps` if the new flush list, `next`, may lack flushes that this node's
+    /// shards never saw.
     ///
-    /// That can happen if an older release, which does not track flushes, has led the cluster, or
-    /// if too many flushes occurred while this node was down.
+    /// That can happen if a node on an older release, which does not track flushes, has been the
+    /// leader, or if too many flushes occurred while this node was down.
     mutating func noteFlushGap(before next: FlushMemory) {
         let hasGap = next.hasGap(
             after: state.flushes, known: knownFlush, applied: appliedIndex)
-        // Before the first table, the only stored items are those of a previous process.
+        // Before the first routing table arrives, a missed flush matters only if this node has
+        // inherited items from its previous process.
         if (state.topology != nil || member.heirOf != 0) && hasGap { flushGaps += 1 }
     }
 
     /// Records that the shards have removed the items of all prefix flushes up to this number.
     mutating func flushesSwept(through number: UInt64) { sweptFlush = max(sweptFlush, number) }
 
-    /// Returns a command that drops fully applied flushes from the state, if no new flush has
-    /// arrived for a while.
+    /// Returns a command that drops fully applied flushes from the replicated state, if no new
+    /// flush has arrived for a while.
     ///
-    /// Only the leader calls this. While flushes keep coming, each flush command drops the older
-    /// ones.
+    /// Only the leader calls this. The command is not needed while flushes keep coming, because
+    /// each new flush drops the fully applied ones.
     mutating func sweptFlushes(_ topology: Topology, at now: Instant) -> Command? {
         guard !state.flushes.flushes.isEmpty, let leaderState else { return nil }
         guard leaderState.lastFlush?.number == state.flushes.latest else {

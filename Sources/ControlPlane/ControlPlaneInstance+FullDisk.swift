@@ -6,9 +6,10 @@ import Raft
 import SWIM
 
 extension ControlPlaneInstance {
-    /// Gives up the vote, because anything this server acknowledged could be lost.
+    /// Stops voting after a disk failure, because any entry that this server acknowledged could be
+    /// lost.
     ///
-    /// It stays silent as a voter until the leader demotes it to a learner.
+    /// The server does not answer as a voter until the leader has demoted it to a learner.
     mutating func giveUpVote(at now: Instant, _ effects: inout [Effect]) {
         guard hasDisk else { return }
         hasDisk = false
@@ -23,13 +24,14 @@ extension ControlPlaneInstance {
 
     /// True if this server is the only voter and has lost its disk, so it must commit nothing.
     ///
-    /// A lock or table that was not on disk could be decided differently after a restart. The
-    /// server still grants leases based on the committed state. No other server can replace it,
-    /// because its disk says that it is the only voter, so it would lead again.
+    /// A lock grant or routing table that is not on disk could be decided differently after a
+    /// restart. The server still grants leases based on the committed state. No other server may
+    /// take over, because this one would also lead after a restart: its disk lists it as the only
+    /// voter.
     ///
     /// There are two exceptions. A server that starts with a full disk still adds itself to the
-    /// table if no other node serves. And a server with a void vote must apply the whole log, even
-    /// the part in which it was the only voter.
+    /// routing table if no other node is serving. A server that is barred from voting
+    /// (`isVoteVoid`) must apply the whole log, even the part in which it was the only voter.
     var decidesNothing: Bool {
         guard gaveUpVoteAt != nil, !identity.isVoteVoid, raft.configuration.voters == [id],
             let topology = state.topology
@@ -41,7 +43,8 @@ extension ControlPlaneInstance {
         }
     }
 
-    /// Drops the entries that did not reach the disk; no one has been told about them.
+    /// Drops the entries that did not reach the disk, which is safe because no one has been told
+    /// about them.
     private mutating func forgetUnwritten() {
         leaderState?.pendingRemovals = []
         let persistedIndex = persistedIndex
@@ -58,11 +61,11 @@ extension ControlPlaneInstance {
             && raft.configuration != outdatedConfiguration
     }
 
-    /// Records that the leader, answering a request sent at `clock`, said this server is not a
-    /// voter.
+    /// Records the leader's confirmation that this server is no longer a voter; `clock` is the time
+    /// at which this server asked.
     ///
     /// This server's own log may not show the demotion yet, and a new leader would never send that
-    /// entry to a server that stays silent.
+    /// entry to a server that does not respond.
     mutating func confirmDemotion(asOf clock: Int64) {
         guard let gaveUpVoteAt, clock >= gaveUpVoteAt.nanoseconds else { return }
         outdatedConfiguration = raft.configuration

@@ -13,8 +13,8 @@ extension ControlPlaneInstance {
         }
         settleEpochs(at: now)
         guard !decidesNothing else { return }
-        // Inspect an idle cluster less often than every tick; it would dominate the leader's CPU
-        // time.
+        // Check an idle cluster only occasionally, because checking on every tick would dominate
+        // the leader's CPU time.
         guard let look = leaderState, now >= look.nextLook || look.governedIndex != appliedIndex
         else {
             return
@@ -44,8 +44,9 @@ extension ControlPlaneInstance {
 
     /// Proposes the voter changes that take priority over changes to the routing table.
     ///
-    /// There are two: going from one voter to three, and moving away from exactly two voters. If
-    /// one of two voters dies, that change is still possible, but no table change would commit.
+    /// These are growing from one voter to three, and any change while there are exactly two
+    /// voters. If one of two voters dies, a voter change can still commit, but a routing table
+    /// change cannot.
     private mutating func changeVotersIfUrgent(
         _ topology: Topology, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -70,13 +71,13 @@ extension ControlPlaneInstance {
 
     // MARK: Members
 
-    /// Returns a command to remove a member that left, died or has long had no lease.
+    /// Returns a command to remove a member that has left, died or gone too long without a lease.
     ///
-    /// The member's last lease must have expired.
+    /// A member is removed only after its last lease has expired.
     private mutating func removal(_ topology: Topology, at now: Instant) -> Command? {
         guard let leaderState, now >= leaderState.nextRemoval else { return nil }
         for member in topology.members {
-            // The last owner stays in the table, and gets a lease when it returns.
+            // Never remove the last member that owns keys. It gets a new lease when it returns.
             let isOnlyOwner = !topology.members.contains { $0.id != member.id && $0.weight > 0 }
             guard let departure = departure(of: member, leaderState, at: now), !isOnlyOwner else {
                 // The member recovered before its lease expired, so no removal was proposed.
@@ -115,15 +116,15 @@ extension ControlPlaneInstance {
                 if known.status == .left { return .left }
                 if known.status == .dead { return .died }
             }
-            // The running process has a lower boot ID than the table's, which came from a wrong
-            // clock. No process will ever request a lease for the table's boot ID.
+            // The routing table has a higher boot ID than the running process, because an earlier
+            // process had a wrong clock. That boot ID will never request a lease.
             if known.bootID < member.bootID, known.status == .alive {
                 let last = leaderState.leaseless(since: member.id)
                 let patience: Duration = .milliseconds(settings.leaseMilliseconds)
                 return now >= last.advanced(by: patience) ? .died : nil
             }
-            // A newer process normally replaces the old one. But if it is on probation or was
-            // refused, remove the old one, or its keys would go unserved.
+            // A restarted process normally replaces its predecessor. If the new process is on
+            // probation or was refused, remove the old one so that its keys get a new owner.
             if known.bootID > member.bootID {
                 let isOnTrial = known.trialUntil.map { now < $0 } ?? false
                 let isRefused = leaderState.refused.contains { $0.id == member.id }
@@ -151,7 +152,7 @@ extension ControlPlaneInstance {
                 guard present.bootID <= member.bootID, !present.isSame(as: member) else {
                     continue
                 }
-                // The previous process's lease must have expired.
+                // Admit a restarted node only after its previous process's lease has expired.
                 if present.bootID < member.bootID, let leaderState,
                     now < leaderState.end(of: member.id)
                 {
@@ -166,12 +167,12 @@ extension ControlPlaneInstance {
         return nil
     }
 
-    /// Returns the boot ID whose items a member has inherited, for the routing table.
+    /// Returns the boot ID of the process from which a member inherited its items.
     ///
-    /// The result is 0 if nothing was inherited, or if a member's release does not support
-    /// inheritance, because all members must compute the same table. The value never changes after
-    /// admission: an older release that joins later would not notice the change, and its epochs
-    /// would diverge.
+    /// The result is 0 if nothing was inherited. It is also 0 if any member's release does not
+    /// support inheritance, because all members must compute the same routing table. The value
+    /// never changes after admission, because a node on an older release that joins later would not
+    /// notice the change, and its epochs would diverge.
     private func heritage(of member: Member, _ topology: Topology) -> UInt64 {
         if let present = topology.members.first(where: { $0.id == member.id }),
             present.bootID == member.bootID
@@ -187,7 +188,7 @@ extension ControlPlaneInstance {
         return isUnderstood ? member.heirOf : 0
     }
 
-    /// Returns true if a node is ready to enter the table.
+    /// Returns true if a node is ready to be added to the routing table.
     func mayArrive(_ known: SWIMInstance.Member, at now: Instant) -> Bool {
         if known.id == id { return leaving == nil }
         if hasDeparted(known.id) { return false }
@@ -198,7 +199,8 @@ extension ControlPlaneInstance {
         {
             return false
         }
-        // The node must have the log before others forward requests to it.
+        // The node must have nearly caught up with the Raft log before others forward requests to
+        // it.
         guard let follower = raft.followers.first(where: { $0.id == known.id }) else {
             return false
         }
@@ -206,8 +208,8 @@ extension ControlPlaneInstance {
         return follower.match > 0 && follower.match + lag >= raft.lastIndex
     }
 
-    /// Returns true if no other node owns keys, so none could take over while this node is on
-    /// probation.
+    /// Returns true if this is the only node that owns keys, so no other node could serve them
+    /// during its probation.
     private func isLastOwner(_ node: NodeID) -> Bool {
         let owners = (state.topology?.members ?? []).filter { $0.weight > 0 }
         return owners.map(\.id) == [node]

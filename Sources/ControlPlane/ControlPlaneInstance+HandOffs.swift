@@ -1,8 +1,10 @@
-// Hand-offs: the source and the target report to the leader, which advances the routing table.
+// Drives hand-offs. The source and the target report their progress to the leader, which commits
+// each step to the routing table.
 //
-// Between the switch and the end, the target owns the arcs. It serves them as soon as it has the
-// final updates, which prove that the source has stopped. The hand-off ends only once the ownership
-// change is also settled, so that the arcs never become unavailable again.
+// The target owns the arcs from the moment ownership is switched. It serves them as soon as it has
+// the source's final updates, which prove that the source has stopped serving. The hand-off ends
+// only after the source has installed the new table or lost its lease, so that the arcs do not
+// become unavailable again.
 
 import Placement
 public import Primitives
@@ -26,22 +28,24 @@ extension ControlPlaneInstance {
             handOffs.delivered = max(handOffs.delivered, report.id)
             continueDelivery(at: now, &effects)
         case .caughtUp:
-            // Wait until this node's own ownership of the arcs is settled. Until then a previous
-            // owner may still serve them, and the hand-off would not stop it.
+            // Do not report yet if the node that owned the arcs before this one may still serve
+            // them, because this hand-off would not stop that node.
             guard handOff.phase == .copying,
                 topology.ownershipEpoch(of: handOff) <= servableEpoch
             else { return }
             tell(report, at: now, &effects)
         case .undelivered:
-            // Ignore it if the final updates have already arrived.
+            // Ignore the report if the source's final updates have arrived after all.
             guard handOffs.delivered != report.id else { return }
             tell(report, at: now, &effects)
         case .failed: tell(report, at: now, &effects)
         }
     }
 
-    /// Starts serving received arcs once all event loops know the new owner, and reports the
-    /// delivery once the ownership change is settled.
+    /// Starts serving the arcs received in a hand-off once all event loops know that this node owns
+    /// them.
+    ///
+    /// The leader is told only when the previous owner can no longer serve them.
     mutating func continueDelivery(at now: Instant, _ effects: inout [Effect]) {
         guard handOffs.delivered > 0, let topology = state.topology,
             let handOff = topology.handOffs.first(where: { $0.id == handOffs.delivered }),
@@ -119,15 +123,15 @@ extension ControlPlaneInstance {
         func isReady(_ member: NodeID) -> Bool {
             alive.contains(member) && !scheduler.isPaused(member, at: now)
         }
-        // Balance by load only once the key shares are balanced.
+        // Balance request load only after every member owns its fair share of the keys.
         let next =
             rebalancing.isDone
             ? heat.next(topology, at: now, isReady)
             : rebalancing.next(
                 part: scheduler.part, drainsOnly: now < scheduler.returnEnd,
                 after: scheduler.lastFailure, isReady)
-        // Skip a hand-off that the table would reject, for example because a restarted node has not
-        // rejoined. It would be proposed forever and block the rest.
+        // Skip a hand-off that is invalid for the routing table, for example because a restarted
+        // node has not rejoined. Otherwise it would be proposed forever and block other hand-offs.
         if case .beginHandOff(let arcs, let source, let target, _) = next,
             (try? topology.beginningHandOff(of: arcs, from: source, to: target)) == nil
         {

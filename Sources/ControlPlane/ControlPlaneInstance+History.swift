@@ -6,15 +6,15 @@ import Raft
 
 /// The part of the log that predates this process.
 struct History: Sendable {
-    /// The index of the last such entry.
+    /// The index of the last entry that predates this process.
     var end: RaftInstance.LogIndex
     /// True once a leader has reported its commit index.
     var isComplete = false
 }
 
 extension ControlPlaneInstance {
-    /// Marks all entries up to the commit index of the first leader's append as predating this
-    /// process.
+    /// Uses the commit index in the first append message received to mark the entries that predate
+    /// this process.
     mutating func extendHistory(by message: RaftInstance.Message) {
         guard var history, !history.isComplete, case .append(let append) = message.body else {
             return
@@ -24,7 +24,8 @@ extension ControlPlaneInstance {
         self.history = history
     }
 
-    /// Returns the time of an entry, and ends the replay of old entries if this one is new.
+    /// Returns an entry's timestamp, and ends the replay of old entries if the entry was committed
+    /// after this process started.
     mutating func time(
         of entry: RaftInstance.Entry, _ effects: inout [Effect]
     ) -> EventTime {
@@ -36,7 +37,8 @@ extension ControlPlaneInstance {
         return time
     }
 
-    /// Emits the events for a command's changes to the table and to a member.
+    /// Emits the events for a command that changed the routing table, including any member that it
+    /// added or updated.
     func announce(
         _ command: Command, _ before: Topology, _ after: Topology, _ time: EventTime,
         _ effects: inout [Effect]
@@ -71,7 +73,8 @@ extension ControlPlaneInstance {
 
     /// Encodes a command for the log, with a timestamp if the wall clock is known.
     ///
-    /// Most lock commands get none: they are not events, and may occur thousands of times a second.
+    /// Most lock commands get no timestamp, because they are not shown to operators and may occur
+    /// thousands of times a second.
     func dated(_ command: Command, at now: Instant) -> [UInt8] {
         guard let dateOfZero, command.isEvent else { return command.protobuf }
         return command.protobuf(unixMilliseconds: dateOfZero + now.nanoseconds / 1_000_000)
@@ -79,7 +82,7 @@ extension ControlPlaneInstance {
 }
 
 extension Command {
-    /// True if an operator may want to know when it happened.
+    /// True if the command needs a timestamp, because operators see it as an event.
     fileprivate var isEvent: Bool {
         switch self {
         case .lock(.seize): true

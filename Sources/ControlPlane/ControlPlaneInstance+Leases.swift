@@ -1,11 +1,11 @@
-// Serve leases. A node asks the leader every 400 ms. The leader answers once a quorum has confirmed
-// its leadership in a heartbeat round started after the request arrived. Unless the request is
-// urgent, that is the next regular round.
+// Serve leases. A node asks the leader for a lease every 400 ms. The leader answers once a quorum
+// has confirmed its leadership in a heartbeat round that started after the request arrived. Only
+// urgent requests trigger an extra round.
 //
-// The node counts the lease from its request and the leader from its answer, each with a margin for
-// clock drift, so the lease always expires first on the node. A new leader does not know its
-// predecessor's leases, but was elected after the rounds that confirmed them, so it assumes a full
-// lease from its election.
+// The node times the lease from sending its request, and the leader from sending its answer. Both
+// allow for clock drift, so the lease always expires first on the node. A new leader does not know
+// which leases its predecessor granted. They were all confirmed before the election, so it assumes
+// that every node holds a full lease that starts at the election.
 
 import Placement
 import Primitives
@@ -18,18 +18,18 @@ extension ControlPlaneInstance {
     mutating func askForLeaseIfDue(at now: Instant, _ effects: inout [Effect]) {
         guard now >= askAt else { return }
         askAt = now.advanced(by: settings.leaseAsk)
-        // A node that may not vote yet has no table, but it asks anyway, so that the leader can
-        // confirm that it is not a voter.
+        // A node that is barred from voting asks even without a routing table, so that the leader
+        // can confirm that the node is not a voter.
         guard state.topology != nil || identity.isVoteVoid, let leader = raft.leader else { return }
-        // Newly gained arcs are unavailable until the ownership change is settled, so ask more
-        // often. The interval grows with the cluster, to limit the total rate.
+        // Ask more often while waiting for permission to serve newly gained arcs. The interval
+        // grows with the cluster's size, to limit the load on the leader.
         if let topology = state.topology, settled.epoch < installedEpoch {
             let hurry = settings.unsettledAskMilliseconds * max(4, topology.members.count) / 4
             askAt = now.advanced(by: .milliseconds(min(hurry, settings.leaseAskMilliseconds)))
         }
-        // Never report a flush as swept before reporting it as known. Shards may remove its items
-        // before the copies are recalled. If the cluster dropped the flush at that point, this node
-        // would appear to have missed it.
+        // Cap `sweptFlush` at `knownFlush`, because shards may remove flushed items before their
+        // copies are invalidated. Otherwise the cluster could drop the flush too early, and this
+        // node would appear to have missed it.
         let request = LeaseRequest(
             clock: now.nanoseconds, bootID: identity.bootID, installedEpoch: installedEpoch,
             settledEpoch: settled.epoch, mayVote: hasDisk && !identity.isVoteVoid,
@@ -39,10 +39,10 @@ extension ControlPlaneInstance {
         send(.leaseRequest(request), to: leader, &effects)
     }
 
-    /// The latest ownership epoch whose arcs this node may serve.
+    /// The latest epoch whose newly assigned arcs this node may serve.
     ///
-    /// The change is settled, and this node's shards issue versions above those of the previous
-    /// owner.
+    /// Up to this epoch, the previous owners have stopped serving, and this node's shards issue
+    /// higher item versions than those owners did.
     var servableEpoch: UInt64 { min(settled.epoch, installedEpoch) }
 
     /// Records that a newer table or flush is installed, and tells the leader at once.
@@ -97,8 +97,8 @@ extension ControlPlaneInstance {
 
     /// Records a newly granted lease, which takes effect once this node knows all earlier flushes.
     ///
-    /// A prefix flush completes when all lease holders know it, and is not part of any table. So
-    /// this node must first learn the flushes that it missed.
+    /// Prefix flushes are not in the routing table, and they complete without waiting for nodes
+    /// that have no lease. So this node may have missed some.
     private mutating func promise(
         until end: Instant, _ response: LeaseResponse, at now: Instant
     ) {
@@ -106,13 +106,13 @@ extension ControlPlaneInstance {
             self.promisedLease?.end = max(promisedLease.end, end)
             return
         }
-        // A leader of an older release reports no flush number. A node that has never served has no
-        // stale items, so it need not wait.
+        // A leader on an older release reports no flush number, so wait for its commit index
+        // instead. A node that has never served need not wait, because it has no stale items.
         let index = response.latestFlush ?? (hasServed ? response.commitIndex : 0)
         promisedLease = PromisedLease(end: end, index: index)
     }
 
-    /// Activates a promised lease, once this node knows all earlier flushes.
+    /// Activates a lease that was granted earlier, once this node knows all preceding flushes.
     mutating func redeemLease(at now: Instant, _ effects: inout [Effect]) {
         guard var promise = promisedLease else { return }
         promisedLease = nil
@@ -133,7 +133,9 @@ extension ControlPlaneInstance {
         continueDelivery(at: now, &effects)
     }
 
-    /// Reports an expired lease; the event loops check the expiry themselves.
+    /// Reports that the lease has expired.
+    ///
+    /// The event loops do not depend on this report, because they check the expiry time themselves.
     mutating func expireLease(at now: Instant, _ effects: inout [Effect]) {
         guard lease.end.nanoseconds > 0, now >= lease.end else { return }
         lease.end = Instant(nanoseconds: 0)
@@ -159,10 +161,10 @@ extension ControlPlaneInstance {
         stepRaft(.read(ticket: ticket, isPatient: isPatient), at: now, &effects)
     }
 
-    /// Returns true if the answer can wait for the next regular heartbeat.
+    /// Returns true if the answer to a lease request can wait for the next regular heartbeat.
     ///
-    /// It can if the node's lease is not about to expire and there is no pending update. Extra
-    /// rounds for such answers made up a third of an idle leader's traffic.
+    /// It can wait if the node's lease is not about to expire and the leader has nothing new to
+    /// report. Extra heartbeats for such answers would be a third of an idle leader's traffic.
     private func mayWait(_ asker: NodeID, _ request: LeaseRequest, at now: Instant) -> Bool {
         guard let leaderState, let epoch = state.topology?.epoch, settled.epoch == epoch,
             request.settledEpoch == epoch, request.installedEpoch == epoch,
@@ -208,8 +210,8 @@ extension ControlPlaneInstance {
         send(.leaseResponse(response), to: asker, &effects)
     }
 
-    /// Returns true if the process is in the table, has installed the latest one, and is not
-    /// considered dead.
+    /// Returns true if the requesting process is in the latest routing table, has installed that
+    /// table, and is not considered dead.
     private func mayHaveLease(
         _ asker: NodeID, _ request: LeaseRequest, _ topology: Topology
     ) -> Bool {
@@ -223,7 +225,7 @@ extension ControlPlaneInstance {
         return asker == id || swim.member(asker)?.status.isLive != false
     }
 
-    /// Advances the settled epoch.
+    /// Advances the epoch up to which all previous owners have stopped serving their lost arcs.
     mutating func settleEpochs(at now: Instant) {
         guard let leaderState else { return }
         settled.settle { leaderState.mayServePast($0, $1, at: now) }
@@ -233,8 +235,9 @@ extension ControlPlaneInstance {
 /// A granted lease that the node may not use yet.
 struct PromisedLease: Sendable {
     var end: Instant
-    /// The log must first be applied up to this index.
+    /// The log index that this node must apply before it uses the lease.
     let index: UInt64
-    /// The flush number that the shards must then know; nil until the log is applied.
+    /// The latest flush that the shards must know before the lease is used; nil until the log is
+    /// applied up to `index`.
     var flush: UInt64?
 }

@@ -34,7 +34,7 @@ extension ControlPlaneInstance {
         guard let leaving else { return }
         guard let topology = state.topology, settings.movesItems, !state.operatorOverrides.isPaused,
             now < leaving.deadline,
-            // A hand-off's final updates may be in flight until it ends.
+            // The final updates may still be in flight until this node's hand-off has ended.
             topology.owns(id) || topology.handOffs.contains(where: { $0.source == id }),
             topology.members.contains(where: { $0.id != id && $0.weight > 0 })
         else {
@@ -88,7 +88,8 @@ extension ControlPlaneInstance {
             return
         }
         let voters = raft.configuration.voters
-        // Wait until this node has installed the table without it, and another node is the leader.
+        // Wait until this node has installed a routing table that no longer lists it, and another
+        // node is the leader.
         let isSettled = installedEpoch >= (state.topology?.epoch ?? 0)
         let isFree = !voters.contains(id) && raft.role != .leader
         guard !(isSettled && isFree), isAnotherOwnerLive, now < leaving.deadline else {
@@ -96,7 +97,8 @@ extension ControlPlaneInstance {
         }
         guard now >= leaving.tryAt else { return }
         self.leaving?.tryAt = now.advanced(by: .milliseconds(100))
-        // A demoted leader steps down by itself; one of several voters transfers leadership.
+        // If there are other voters, transfer leadership to one of them. A leader that has been
+        // demoted steps down by itself.
         if raft.role == .leader, voters.count > 1 {
             stepRaft(.transferLeadership(to: nil), at: now, &effects)
         }
@@ -104,8 +106,8 @@ extension ControlPlaneInstance {
 
     /// True if another node that owns keys may be running.
     ///
-    /// Without one there is nothing to wait for: the last owner cannot leave the table, and nodes
-    /// that own nothing, such as near nodes, do not keep a cluster going.
+    /// If none is, a leaving node has nothing to wait for. The last owner cannot leave the routing
+    /// table, and nodes without keys, such as near nodes, cannot keep the cluster running.
     private var isAnotherOwnerLive: Bool {
         (state.topology?.members ?? []).contains {
             $0.id != id && $0.weight > 0 && swim.member($0.id)?.status.isLive != false

@@ -44,15 +44,15 @@ extension ControlPlaneInstance {
         if grants.contains(where: { $0.name == name }) { lockClock?.restart(lock, at: now) }
     }
 
-    /// Proposes expiring overdue locks, and recording the time left on locks whose holders are
-    /// silent.
+    /// Proposes log entries that expire overdue locks, and that record the remaining time of locks
+    /// whose holders have not renewed them.
     mutating func endLocks(at now: Instant, _ effects: inout [Effect]) {
-        // A just-deposed leader may still have its timers. It must not forward expiries to its
-        // successor, which may know of later renewals.
+        // A leader that was just deposed may still have its timers. It must not forward expiries to
+        // the new leader, which may have accepted later renewals.
         guard raft.role == .leader, lockClock?.term == raft.term else { return }
         guard let found = lockClock?.look(at: state.locks, now) else { return }
         if !found.ended.isEmpty { propose(.expire(found.ended), at: now, &effects) }
-        // Proposing may have ended this leadership.
+        // The proposal above may have made this server step down as leader.
         guard !found.aged.isEmpty, let term = lockClock?.term, raft.role == .leader else { return }
         propose(.age(found.aged, term: term), at: now, &effects)
     }
@@ -82,7 +82,7 @@ extension ControlPlaneInstance {
         _ renewal: LockRenewal, from sender: NodeID, at now: Instant, _ effects: inout [Effect]
     ) {
         guard lockClock != nil, renewals.count < settings.lockRequestLimit else { return }
-        // Extending the timer early is safe, whatever the outcome.
+        // Restart the timer before leadership is confirmed. Expiring a lock late is always safe.
         if let lock = state.locks.lock(renewal.name), lock.token == renewal.token,
             lockClock?.hasGivenUp(lock) == false
         {
@@ -118,7 +118,7 @@ extension ControlPlaneInstance {
         return renewal.seconds == lock.holder.seconds && !hasAged ? .renewed : .needsEntry
     }
 
-    // MARK: The node that asked
+    // MARK: The requesting node
 
     mutating func receive(
         _ verdict: LockVerdict, at now: Instant, _ effects: inout [Effect]

@@ -1,7 +1,7 @@
-// Lock requests. The log alone decides who gets a lock (`LockTable`); this file handles the request
-// before and after that. A request is sent to the leader until an entry decides it, and the
-// client's node replies when it applies that entry. Entries identify their request, so a duplicate,
-// or a request whose client has gone, holds a lock for at most one round trip.
+// Handles clients' lock requests. Only log entries decide who gets a lock (see `LockTable`). The
+// client's node resends a request to the leader until an entry decides it, and replies to the
+// client when it applies that entry. Each entry identifies its request, so a lock granted to a
+// duplicate request or to a disconnected client is released within one round trip.
 
 import Placement
 import Primitives
@@ -99,7 +99,9 @@ extension ControlPlaneInstance {
             .propose(.command(dated(.lock(command), at: now)), ticket: ticket), at: now, &effects)
     }
 
-    /// Schedules a quick retry of a rejected proposal; an appended one is answered by its entry.
+    /// Schedules a quick retry if Raft did not append a lock proposal.
+    ///
+    /// An appended proposal is answered when its entry is applied.
     mutating func lockProposalAnswered(
         _ ticket: UInt64, _ outcome: RaftInstance.ProposalOutcome, at now: Instant
     ) {
@@ -109,7 +111,8 @@ extension ControlPlaneInstance {
         pendingLocks[number]?.phase = .asking(again: now.advanced(by: .milliseconds(20)))
     }
 
-    /// Retries requests and ends those that timed out; ends expired locks if this node leads.
+    /// Retries or times out pending lock requests, and expires overdue locks if this node is the
+    /// leader.
     mutating func continueLocks(at now: Instant, _ effects: inout [Effect]) {
         endLocks(at: now, &effects)
         guard pendingLocks.nextDeadline <= now else { return }
@@ -212,7 +215,8 @@ extension ControlPlaneInstance {
             guard case .acquire(let name, _, _) = command, outcome == .queued else { return }
             return takeBack(name, caller, at: now, &effects)
         }
-        // A withdrawal does not answer the request itself.
+        // A withdrawal carries the original request's number, but is not the answer to that
+        // request.
         if case .withdraw = command { return }
         switch outcome {
         case .granted: break
@@ -237,8 +241,7 @@ extension ControlPlaneInstance {
         }
     }
 
-    /// Acts on the leader's verdict about a lock that one of this node's clients holds or was
-    /// granted.
+    /// Acts on the leader's reply to a renewal, or to a check that a granted lock is still held.
     mutating func follow(
         _ finding: LockVerdict.Finding, _ job: LockJob, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -271,8 +274,8 @@ extension ControlPlaneInstance {
         guard let job = pendingLocks[caller.request] else {
             return takeBack(name, caller, at: now, &effects)
         }
-        // After a partition or a disk stall, the grant may have expired long ago, so confirm it
-        // with the leader. A node with a valid lease and no stall can skip that.
+        // After a partition or a disk stall, the granted lock may have expired long ago, so ask the
+        // leader first. Skip that check if this node has a valid lease and its disk did not stall.
         guard appliesLate || now >= lease.end else {
             return finish(job, .lock(.held(token: token)), &effects)
         }
@@ -282,8 +285,8 @@ extension ControlPlaneInstance {
         sendToLeader(caller.request, at: now, &effects)
     }
 
-    /// Rechecks pending requests after a snapshot or membership change, which may have changed the
-    /// queues.
+    /// Rechecks pending lock requests, because a snapshot or a membership change may have changed
+    /// the locks' queues.
     mutating func reviewLocks(hasSkippedEntries: Bool, at now: Instant, _ effects: inout [Effect]) {
         let decisionDeadline = now.advanced(by: lockPatience)
         for job in pendingLocks.jobs {

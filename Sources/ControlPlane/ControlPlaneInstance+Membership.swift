@@ -37,8 +37,8 @@ extension ControlPlaneInstance {
     mutating func found(
         _ ring: RingSettings, at now: Instant, _ effects: inout [Effect]
     ) {
-        // Make the ID even. An odd ID marks an older cluster, which uses its epoch in place of
-        // ``Topology/clientListNumber``.
+        // New clusters get an even ID. An odd ID marks a cluster founded by an older release, which
+        // uses its epoch in place of ``Topology/clientListNumber``.
         let cluster = max(2, random.next() & ~1)
         var founder = member
         founder.bootID = identity.bootID
@@ -74,7 +74,7 @@ extension ControlPlaneInstance {
         effects.append(.happened(.founded(cluster: cluster)))
         if let topology = state.topology {
             settled.begin(at: topology)
-            // A new cluster has no previous owners, so its first epoch is settled.
+            // A new cluster has no previous owners to wait for, so the founder may serve at once.
             settled.learn(topology.epoch)
             effects.append(.install(TableUpdate(topology, flushes: knownFlushes)))
         }
@@ -136,7 +136,8 @@ extension ControlPlaneInstance {
         swim.step(input, at: now, effects: &swimEffects)
         learnCluster(&effects)
         for effect in swimEffects {
-            // A node that was removed long ago stops itself, instead of evicting its replacement.
+            // If this node was removed long ago and another now uses its name, stop this node
+            // instead of the other one.
             if case .send(let message, let address) = effect, case .nameTaken = message.body,
                 isReplaced(at: now)
             {
@@ -160,8 +161,8 @@ extension ControlPlaneInstance {
     private mutating func dropLeaseIfDeclaredDead(
         in message: SWIMInstance.Message, at now: Instant, _ effects: inout [Effect]
     ) {
-        // Ignore other clusters: one that saw this node before it joined may keep declaring it
-        // dead.
+        // Ignore messages from other clusters. A cluster that saw this node before it joined this
+        // one may keep declaring it dead.
         guard message.cluster == identity.cluster else { return }
         let isDeclaredDead = message.updates.contains {
             $0.id == id && $0.bootID == identity.bootID && $0.status == .dead
@@ -231,7 +232,7 @@ extension ControlPlaneInstance {
     ) {
         leaderState?.nextLook = Instant(nanoseconds: .min)
         effects.append(.suspicionChanged(member.id, isSuspect: member.isAvoided))
-        // A refutation or a metadata update is not a status change.
+        // Emit no event if the member only refuted a suspicion or updated its metadata.
         let told = ToldMember(status: member.status, bootID: member.bootID)
         guard reportedMembers.updateValue(told, forKey: member.id) != told else { return }
         effects.append(
@@ -246,7 +247,7 @@ extension ControlPlaneInstance {
     ) {
         guard message.receiver == nil || message.receiver == id else { return }
         if case .swim(let inner) = message.body {
-            // SWIM does its own checks on nodes of other clusters.
+            // Skip the cluster ID check below, because SWIM checks the sender's cluster itself.
             guard inner.sender == message.sender else { return }
             dropLeaseIfDeclaredDead(in: inner, at: now, &effects)
             return stepSWIM(.received(inner, from: address), at: now, &effects)

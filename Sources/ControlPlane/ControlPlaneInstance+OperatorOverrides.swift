@@ -1,5 +1,5 @@
 // The inputs of rebalancing: the nodes' load and their weights. An operator can override a member's
-// weight; the override enters the table once it can do so without losing items.
+// weight. The new weight is written to the routing table once that would lose no items.
 
 import Placement
 import Primitives
@@ -35,7 +35,8 @@ extension ControlPlaneInstance {
         guard wanted == 0, settings.movesItems, let index = topology.memberIndex(of: member.id),
             case let present = topology.members[index], present.weight > 0,
             present.bootID == member.bootID,
-            // With weight 0, its incoming arcs would go to a member that has none of their items.
+            // Also keep the weight while the member is receiving arcs. Otherwise those arcs would
+            // go to a member that has none of their items.
             topology.owns(present.id)
                 || topology.handOffs.contains(where: { $0.target == present.id })
         else { return wanted }

@@ -29,7 +29,8 @@ extension ControlPlaneInstance {
             }
         }
         drain(at: now, &effects)
-        // Leadership checks do not wait for this disk, so a slow disk does not delay leases.
+        // Answer confirmed reads without waiting for the disk, so that a slow disk does not delay
+        // leases.
         for effect in confirmed { carryOut(effect, at: now, &effects) }
     }
 
@@ -43,11 +44,11 @@ extension ControlPlaneInstance {
             && raft.term(at: appliedIndex) == raft.term
     }
 
-    /// Returns true if this leader should go silent, because its disk is stalled and others could
-    /// take over.
+    /// Returns true if this leader should stop sending messages, because its disk is stalled and
+    /// another voter could take over.
     ///
-    /// A recently elected leader continues: its disk was fast enough to win, so the other disks may
-    /// be just as slow. Granting leases requires a leader but no disk writes.
+    /// A recently elected leader keeps sending. Its disk was fast enough to win the election, so
+    /// the other disks may be just as slow. Granting leases needs a leader but no disk writes.
     private func shouldFallSilent(at now: Instant) -> Bool {
         let patience: Duration = .milliseconds(settings.diskStallMilliseconds)
         let trial: Duration = .milliseconds(settings.diskTrialMilliseconds)
@@ -79,9 +80,9 @@ extension ControlPlaneInstance {
         trustLogIfCaughtUp(at: now, &effects)
     }
 
-    /// Merges queued appends into one write, because they can share a sync.
+    /// Merges queued log appends into one write, so that they share a disk sync.
     ///
-    /// The effects queued between them are delayed slightly.
+    /// Other effects queued between the appends are delayed slightly.
     private mutating func gather(
         _ first: RaftInstance.Persistence
     ) -> RaftInstance.Persistence {
@@ -173,25 +174,26 @@ extension ControlPlaneInstance {
         guard status.leader != knownLeader else { return }
         knownLeader = status.leader
         effects.append(.happened(.leaderChanged(status.leader, term: status.term)))
-        // A new leader is waiting to hear from every node.
+        // Request a lease now, because a new leader needs to hear from every node.
         if status.leader != nil { askAt = now }
     }
 
     // MARK: Messages
 
-    /// Sends a Raft message, but withholds most messages if this server is a voter that lost its
-    /// disk.
+    /// Sends a Raft message, but drops most messages if this server has lost its disk or is barred
+    /// from voting.
     private mutating func sendRaft(
         _ message: RaftInstance.Message, to peer: NodeID, _ effects: inout [Effect]
     ) {
         guard isMute || identity.isVoteVoid && !isFitForVoid(message) else {
             return send(.raft(message), to: peer, &effects)
         }
-        // Learners still need to know the leader, and the table on which it bases leases.
+        // Keep sending heartbeats and persisted entries, because learners need to know the leader
+        // and its routing table to get leases.
         if decidesNothing, let written = written(message, for: peer) {
             return send(.raft(written), to: peer, &effects)
         }
-        // Still report a newer term, or a leader of an older term would be ignored forever.
+        // Still tell an outdated leader about the newer term, or it would be ignored forever.
         guard case .heartbeatResponse(round: 0, _) = message.body else { return }
         let bare = RaftInstance.Message(
             term: message.term, body: .heartbeatResponse(round: 0, agreedIndex: 0))
@@ -299,7 +301,8 @@ extension ControlPlaneInstance {
         return outcome
     }
 
-    /// Records departures, which are not in the table but are needed if this server becomes leader.
+    /// Records removed members, because the routing table does not list them and this server needs
+    /// them if it becomes the leader.
     private mutating func note(_ command: Command, at now: Instant) {
         switch command {
         case .remove(let node, let bootID, let departure):
@@ -324,7 +327,8 @@ extension ControlPlaneInstance {
         (appliedIndex, state) = (snapshot.index, restored)
         knownVoters = snapshot.configuration.voters
         if let topology = restored.topology {
-            // A forgotten member may have rejoined in the entries that the snapshot replaces.
+            // A member removed by `kiln forget` may have rejoined in an entry that the snapshot
+            // replaces.
             forgotten.removeAll { node in topology.members.contains { $0.id == node } }
             settled.begin(at: topology)
             founding?.record(topology)
@@ -338,7 +342,7 @@ extension ControlPlaneInstance {
 }
 
 extension RaftInstance.Persistence {
-    /// True if it only appends to the log.
+    /// True if this write only appends entries to the log.
     fileprivate var hasOnlyEntries: Bool {
         hardState == nil && snapshot == nil && !resetsLog && !entries.isEmpty
     }

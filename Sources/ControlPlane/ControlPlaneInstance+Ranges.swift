@@ -14,7 +14,7 @@ extension ControlPlaneInstance {
             topology.epoch == epoch, let leader = raft.leader
         else { return }
         let owners = topology.members.count { $0.weight > 0 }
-        // Do not count the manual splits made by overrides.
+        // Count the ranges, ignoring any splits that were made manually through overrides.
         let count = topology.ring.splits.count + 1
         let report = RangeReport(
             bootID: identity.bootID, epoch: epoch,
@@ -36,7 +36,8 @@ extension ControlPlaneInstance {
             let (change, expected) = try? topology.arrangement(
                 counts, moves: !settings.movesItems)
         else { return nil }
-        // A range moved by a hand-off arrives with its items, so no estimate is needed.
+        // Expected item counts are not needed with hand-offs, because a range then moves with its
+        // items.
         ranges.expect(settings.movesItems ? [] : expected, at: now)
         return .arrange(change)
     }

@@ -32,7 +32,8 @@ extension ControlPlaneInstance {
         case .lock: return
         case .forget(let name):
             let node = Member.id(ofName: name)
-            // If most members are down, they stay suspect instead of being declared dead.
+            // Allow forgetting a suspected member, because no member is declared dead while most of
+            // the cluster is down.
             guard node != id, swim.member(node)?.status != .alive else {
                 return refuse(.memberAlive)
             }
@@ -40,7 +41,8 @@ extension ControlPlaneInstance {
                 swim.member(node) != nil || topology.memberIndex(of: node) != nil
                 || raft.configuration.members.contains(node)
             guard isKnown else { return refuse(.noSuchMember) }
-            // There is no need to wait for the member's lease here; the leader accounts for it.
+            // Do not wait for the member's lease to expire. The leader keeps the new owners from
+            // serving until it has.
             let bootID = topology.memberIndex(of: node).map { topology.members[$0].bootID }
             command = .remove(node, bootID: bootID ?? 0, .forgotten)
         }
@@ -77,7 +79,8 @@ extension ControlPlaneInstance {
         switch outcome {
         case .appended(let term, let index):
             guard index > appliedIndex else {
-                // The entry was applied before this answer, as always happens with a single voter.
+                // The entry was applied before Raft reported its index. That always happens with a
+                // single voter.
                 let entry = recentOutcomes.last { $0.index == index && $0.term == term }
                 let answer = entry.map { Answer($0.outcome) } ?? .unknown
                 return finish(purpose, answer, index: index, at: now, &effects)
@@ -113,8 +116,8 @@ extension ControlPlaneInstance {
         }
     }
 
-    /// The number of recent entries whose outcomes are kept, for answers that arrive after their
-    /// entry was applied.
+    /// The number of recent entries whose outcomes are kept, because Raft may report a proposal's
+    /// index after the entry was applied.
     private static let recentLimit = 64
 
     /// Fails the proposals whose entries a snapshot replaced, because their outcome is unknown.
@@ -166,7 +169,8 @@ extension ControlPlaneInstance {
             request.flush.map { $0 <= news.spreadFlush } ?? (request.epoch <= news.spreadEpoch)
         }
         for request in spreading where isSpread(request) {
-            // A member may have restarted with an older release since the request.
+            // Check the releases again, because a member may have restarted with an older one since
+            // the flush was requested.
             let isDone =
                 request.flush == nil
                 || state.topology.map { refusal(ofFlushesBy: $0) == nil } ?? false
@@ -187,7 +191,8 @@ extension ControlPlaneInstance {
                 .answered(ticket: request.ticket, .incomplete(epoch: request.epoch)))
         }
         spreading.removeAll { $0.deadline <= now }
-        // While requests are waiting, poll the leader more often than the lease requires.
+        // While flushes wait to reach every node, poll the leader more often than the lease
+        // requires.
         if !spreading.isEmpty, askAt > now.advanced(by: .milliseconds(20)) {
             askAt = now.advanced(by: .milliseconds(20))
         }

@@ -29,8 +29,8 @@ extension ControlPlaneInstance {
         let unfit = unfitVoter(present, topology, at: now)
         // A draining voter still works but may soon be gone, so replace it if possible.
         let draining = present.voters.first { $0 != id && isDraining($0) }
-        // Demote an unfit voter before promoting another. The new one may have just died, and the
-        // larger quorum would then be out of reach.
+        // Demote an unfit voter before promoting its replacement. In the other order, the larger
+        // quorum would be unreachable if the replacement had just died.
         if let unfit, unfit != id, present.voters.count <= wanted, !fit.isEmpty {
             return safeRemoval(to: unfit, .demote(unfit), present, at: now)
         }
@@ -54,11 +54,12 @@ extension ControlPlaneInstance {
             !present.voters.contains(where: { isSilent($0, at: now) }),
             draining != nil || isBetterSpread(candidate, present, topology)
         {
-            // The next change demotes a voter from the zone that has the most.
+            // Promote the learner first. The next change then demotes a draining voter or one from
+            // the zone with the most voters.
             return .promote(candidate)
         }
-        // Do not stay at two voters, where losing either one stops the cluster. Keep the voter that
-        // could survive a restart.
+        // Go back from two voters to one, because losing either of two would stop the cluster. Keep
+        // the voter whose state would survive a restart.
         let isStuck =
             (unfit == nil || unfit == id) && present.voters.count == 2 && wanted > 2
             && !present.learners.contains { mayBecomeVoter($0) }
@@ -66,8 +67,8 @@ extension ControlPlaneInstance {
             return safeRemoval(to: other, .demote(other), present, at: now)
         }
         // Demote a voter that is leaving or has lost its disk, even if there is no replacement. A
-        // leaving voter can still vote for its own demotion, and one without a disk cannot serve
-        // until it is demoted.
+        // leaving voter can still help to commit its own demotion. A voter without a disk cannot
+        // serve clients until it is demoted.
         guard let unfit, unfit != id else { return nil }
         let isUseless =
             hasDeparted(unfit) || hasForgotten(unfit) || leaderState.entry(unfit)?.mayVote == false
@@ -75,7 +76,8 @@ extension ControlPlaneInstance {
         return safeRemoval(to: unfit, .demote(unfit), present, at: now)
     }
 
-    /// Returns true while this leader is too new to know which of its learners can vote.
+    /// Returns true if this leader was elected so recently that it does not yet know which learners
+    /// could vote.
     private func isMeetingLearners(_ present: RaftInstance.Configuration, at now: Instant) -> Bool {
         guard let leaderState, now < leaderState.beganAt.advanced(by: settings.leaseAsk) else {
             return false
@@ -87,8 +89,8 @@ extension ControlPlaneInstance {
 
     /// Returns `change`, which removes or demotes a member, if the remaining voters can commit it.
     ///
-    /// If they would lack a quorum, a silent voter is demoted first, while the departing member can
-    /// still vote for that.
+    /// If they would lack a quorum, this returns the demotion of an unresponsive voter instead,
+    /// which the departing member can still help to commit.
     private func safeRemoval(
         to member: NodeID, _ change: RaftInstance.MembershipChange,
         _ present: RaftInstance.Configuration, at now: Instant
@@ -146,10 +148,10 @@ extension ControlPlaneInstance {
         }?.id
     }
 
-    /// Returns a Raft member that is neither in the table nor alive.
+    /// Returns a Raft member to remove, because it is neither in the routing table nor alive.
     ///
-    /// A voter qualifies only if it left or was forgotten; otherwise it stays until it can be
-    /// replaced.
+    /// A voter is returned only if it left gracefully or was removed by `kiln forget`. Any other
+    /// voter stays until it can be replaced.
     private func stranger(
         _ present: RaftInstance.Configuration, _ topology: Topology, at now: Instant
     ) -> NodeID? {
@@ -204,7 +206,8 @@ extension ControlPlaneInstance {
         return present.voters.count { $0 != node && zone($0) == own }
     }
 
-    /// Returns another voter from the zone with the most voters, if that zone has several.
+    /// Returns a voter other than this node from the zone with the most voters; nil if no zone has
+    /// several.
     private func crowdedVoter(
         _ present: RaftInstance.Configuration, _ topology: Topology
     ) -> NodeID? {
@@ -219,7 +222,7 @@ extension ControlPlaneInstance {
         _ learner: NodeID, _ present: RaftInstance.Configuration, _ topology: Topology
     ) -> Bool {
         guard let crowded = crowdedVoter(present, topology) else { return false }
-        // Both counts leave the node itself out.
+        // Each count covers only the other voters in that node's zone.
         return voterCount(besides: crowded, present, topology)
             > voterCount(besides: learner, present, topology)
     }

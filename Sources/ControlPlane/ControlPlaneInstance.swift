@@ -12,13 +12,13 @@ public import Primitives
 public import Raft
 public import SWIM
 
-/// One node's control plane as a pure value.
+/// One node's control plane, as a state machine that does no I/O.
 ///
-/// The caller feeds it an ``Input`` and the time, with an ``Input/tick`` about every 10 ms. It
-/// appends ``Effect`` values, which the caller carries out in order and without delay. Effects that
-/// depend on a disk write are held back here until ``Input/persisted``.
+/// The caller passes in each ``Input`` with the current time, including an ``Input/tick`` about
+/// every 10 ms. The instance appends ``Effect`` values, which the caller must carry out in order
+/// and without delay. Effects that depend on a disk write are held back until ``Input/persisted``.
 public struct ControlPlaneInstance: Sendable {
-    /// Reports and requests of the caller to the instance.
+    /// An event or request that the caller passes to the control plane.
     public enum Input: Sendable {
         /// Time has passed.
         case tick
@@ -26,16 +26,17 @@ public struct ControlPlaneInstance: Sendable {
         case dated(unixMilliseconds: Int64)
         /// A message has arrived; for SWIM, `from` is the reply address.
         case received(Message, from: SWIMInstance.Address)
-        /// The oldest ``Effect/persist(_:)`` that was not answered yet is on disk.
+        /// The oldest outstanding ``Effect/persist(_:)`` has reached the disk.
         case persisted
         /// The disk is full; continue without a vote.
         case diskFailed
-        /// All event loops use this epoch's table and issue versions in it, and all shards know the
-        /// prefix flushes up to this number.
+        /// All event loops use this epoch's routing table and issue item versions in this epoch,
+        /// and all shards know the prefix flushes up to this number.
         case installed(epoch: UInt64, flush: UInt64 = 0)
         /// A connection to this member closed or timed out.
         case linkClosed(NodeID)
-        /// False while the node's event loops hang, which makes the node count as dead.
+        /// False while the node's event loops are hung, so that the cluster treats the node as
+        /// dead.
         case serving(Bool)
         /// The shards have removed the items of all prefix flushes up to this number.
         case flushesSwept(through: UInt64)
@@ -47,8 +48,8 @@ public struct ControlPlaneInstance: Sendable {
         case rangesCounted([RangeSample], epoch: UInt64)
         /// This node's recent operations per second, and its busiest arcs.
         case heatCounted(operations: UInt64, arcs: [HeatReport.Arc])
-        /// The progress of a hand-off on this node; to be repeated every 200 ms until the table has
-        /// changed.
+        /// The progress of a hand-off on this node, which the caller must repeat every 200 ms until
+        /// the routing table changes.
         case handOff(HandOffReport)
         /// A client's or operator's request; answered by ``Effect/answered(ticket:_:)``.
         case request(Request, ticket: UInt64)
@@ -74,7 +75,7 @@ public struct ControlPlaneInstance: Sendable {
         case install(TableUpdate)
         /// The node's serve lease has changed.
         case leaseChanged(ServeLease)
-        /// Start or stop failing requests to this member immediately.
+        /// Requests to this member should fail immediately (true) or be sent again (false).
         case suspicionChanged(NodeID, isSuspect: Bool)
         /// The new, complete list of pinned keys.
         case pinsChanged([Pin])
@@ -82,7 +83,7 @@ public struct ControlPlaneInstance: Sendable {
         case answered(ticket: UInt64, Answer)
         /// An event for operators, with its time.
         case happened(Event, EventTime = EventTime())
-        /// The node has left; nothing else follows.
+        /// The node has left the cluster; no more effects follow.
         case left
         /// The node must stop.
         case stop(StopReason)
@@ -94,9 +95,9 @@ public struct ControlPlaneInstance: Sendable {
     public internal(set) var identity: Identity
     /// True if the node has a disk to store its term, vote and log.
     public internal(set) var hasDisk: Bool
-    /// Membership.
+    /// The SWIM instance, which tracks membership.
     public internal(set) var swim: SWIMInstance
-    /// Consensus.
+    /// The Raft instance, which replicates the cluster state.
     public internal(set) var raft: RaftInstance
     /// The replicated state, as far as it is applied on this node.
     public internal(set) var state: CoordinatorState
@@ -131,13 +132,13 @@ public struct ControlPlaneInstance: Sendable {
     var gaveUpVoteAt: Instant?
     /// A configuration that lists this server as a voter, although the leader says it no longer is.
     var outdatedConfiguration: RaftInstance.Configuration?
-    /// The log index that this server must reach before it may vote; nil until a leader confirms
-    /// that it is not a voter.
+    /// The log index that this server must apply before it may vote; nil until a leader has
+    /// confirmed that this server is not a voter.
     var catchesUpTo: UInt64?
     /// The number of disk writes that must finish before this server may vote again; nil if it is
     /// not waiting for any.
     var writesUntilTrust: Int?
-    /// The last entry that ``state`` contains.
+    /// The index of the last entry applied to ``state``.
     var appliedIndex: UInt64
     /// The last reported status of each member.
     var reportedMembers: [NodeID: ToldMember] = [:]
@@ -146,7 +147,7 @@ public struct ControlPlaneInstance: Sendable {
     /// The wall-clock time at which the node's clock was 0, in milliseconds since 1970; nil if
     /// unknown.
     var dateOfZero: Int64?
-    /// The leader and the voters that were reported last.
+    /// The leader and the voters most recently reported in events.
     var knownLeader: NodeID?
     var knownVoters: [NodeID]
 
@@ -170,26 +171,26 @@ public struct ControlPlaneInstance: Sendable {
     var pending: [PendingProposal] = []
     /// The outcomes of the newest entries.
     var recentOutcomes: [(term: UInt64, index: UInt64, outcome: Outcome)] = []
-    /// Applied requests whose answers wait until every owner has learned of them.
+    /// Committed flushes that are not answered until every owner has learned of them.
     var spreading: [SpreadingRequest] = []
     /// Prefix flushes queued behind the batch in flight.
     var flushes = FlushQueue()
-    /// The latest prefix flush whose items this node has removed, and the same for all members.
+    /// The latest prefix flush whose items have been removed on this node, and on all members.
     var (sweptFlush, sweptEverywhere): (UInt64, UInt64) = (0, 0)
     /// All of this node's shards know the prefix flushes up to this number.
     var knownFlush: UInt64
-    /// See ``ClusterFlushes/gaps``.
+    /// The number of times that this node may have missed flushes; see ``ClusterFlushes/gaps``.
     var flushGaps: UInt64 = 0
     var leaving: Leaving?
     /// Recently removed members, with their boot IDs and the reasons.
     var removedMembers: [(id: NodeID, bootID: UInt64, departure: Departure)] = []
     /// Members removed by `kiln forget`.
     var forgotten: [NodeID] = []
-    /// The ID of the cluster that this node has just founded; nil once the cluster is stored on
-    /// disk.
+    /// The ID of the cluster that this node has just founded; nil once that cluster is on disk and
+    /// has been announced.
     var unannounced: UInt64?
-    /// The time since which all expected nodes have been up, with this node as the designated
-    /// founder.
+    /// The time since which all expected nodes have been up and this node has been the one that
+    /// should found the cluster.
     var completeSince: Instant?
     /// The state of a `--bootstrap-expect` founding; nil unless this node founded the cluster that
     /// way.
@@ -252,8 +253,8 @@ public struct ControlPlaneInstance: Sendable {
         history = History(end: persistedIndex)
         knownVoters = persisted.snapshot.configuration.voters
         askAt = now
-        // The log may be ahead of the saved items, if the process died before its shards saw a
-        // flush.
+        // The inherited items may have missed a flush that the log no longer lists, if the previous
+        // process died before its shards saw that flush.
         if member.heirOf != 0, state.flushes.forgotten > knownFlush { flushGaps = 1 }
         if let topology = state.topology {
             settled.begin(at: topology)
@@ -272,9 +273,9 @@ public struct ControlPlaneInstance: Sendable {
         case .tick: tick(at: now, &effects)
         case .dated(let date): dateOfZero = date - now.nanoseconds / 1_000_000
         case .received(let message, let address):
-            // Until the new cluster is on disk, drop messages that may be from another cluster;
-            // they are resent. Nodes without a cluster must still get replies, or they would found
-            // another.
+            // Drop messages until the newly founded cluster is on disk, because they may come from
+            // another cluster. Their senders will retry. Still reply to nodes that have no cluster,
+            // or they would found a second one.
             guard unannounced == nil || message.isOfNoCluster else { return }
             receive(message, from: address, at: now, &effects)
         case .persisted: persisted(at: now, &effects)
@@ -300,7 +301,7 @@ public struct ControlPlaneInstance: Sendable {
 
     private mutating func tick(at now: Instant, _ effects: inout [Effect]) {
         stepSWIM(.tick, at: now, &effects)
-        // A follower's tick only starts elections, which must wait while its disk is busy.
+        // Do not tick a follower while its disk is busy, because a tick could start an election.
         let isBusy = raft.role != .leader && writesInFlight > 0
         if !identity.isVoteVoid { stepRaft(isBusy ? .busy : .tick, at: now, &effects) }
         foundIfExpected(at: now, &effects)
@@ -329,7 +330,8 @@ extension ControlPlaneInstance {
     /// True while this node leads the cluster.
     public var isLeader: Bool { raft.role == .leader }
 
-    /// The next time at which a tick has work to do, which is immediately if anything is in flight.
+    /// The next time at which a tick is needed; a time in the past while any operation is in
+    /// flight.
     ///
     /// A leader's periodic checks need no deadline, because each heartbeat causes a tick.
     public var nextDeadline: Instant {

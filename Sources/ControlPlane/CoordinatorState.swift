@@ -127,8 +127,8 @@ extension Topology {
         }
     }
 
-    /// Returns the members with this one added or updated; nil if unchanged or its boot ID is
-    /// stale.
+    /// Returns the member list with `member` added or updated; nil if nothing would change or the
+    /// member's boot ID is outdated.
     private func with(_ member: Member) -> [Member]? {
         guard !members.contains(where: { $0.isSame(as: member) }) else { return nil }
         if let present = memberIndex(of: member.id) {
@@ -137,9 +137,10 @@ extension Topology {
         return members.filter { $0.id != member.id } + [member]
     }
 
-    /// Returns overrides that keep every remaining member's arcs in place under the new ring.
+    /// Returns placement overrides that keep the remaining members' arcs from moving when the
+    /// member list changes.
     ///
-    /// If that needs too many overrides, it returns the current ones.
+    /// If too many overrides would be needed, this returns the current ones.
     private func keepingOwners(_ members: [Member]) throws(PlacementError) -> [Override] {
         let kept = try OverridePlan(self, members: members).overrides
         return kept.count <= Topology.overrideLimit ? kept : overrides
@@ -158,7 +159,8 @@ extension CoordinatorState {
             writer.part(WrittenOverride(change), field: 55)
         }
         for lock in locks.locks { writer.part(lock, field: 60) }
-        // Written even if empty, because its absence identifies an older release.
+        // Write this field even if it is empty, because a missing field means that an older release
+        // wrote the snapshot.
         writer.part(flushes, field: 65)
         return writer.bytes
     }

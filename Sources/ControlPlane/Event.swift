@@ -23,13 +23,14 @@ public enum Event: Equatable, Sendable {
     case leaderChanged(NodeID?, term: UInt64)
     /// The members that vote have changed.
     case votersChanged([NodeID])
-    /// The member's weight does not fit in the table, so the member was not added or updated.
+    /// The member was not added or updated, because the routing table cannot accommodate its
+    /// weight.
     case memberRefused(Member)
     /// A member's SWIM status has changed.
     case memberChanged(name: String, SWIMInstance.Status)
     /// A member answers over TCP but not UDP (true), or UDP works again (false).
     case datagramsBlocked(name: String, SWIMInstance.Address, Bool)
-    /// No member answers this node (true), or some do again (false).
+    /// No other member is responding to this node (true), or some are responding again (false).
     case deaf(Bool)
     /// Removals are suspended because most members are unresponsive (true), or resumed (false).
     case removalsFrozen(Bool)
@@ -39,11 +40,11 @@ public enum Event: Equatable, Sendable {
     case voteGivenUp
     /// A key was pinned or unpinned.
     case pinChanged(Command)
-    /// An operator changed a drain, a weight or the pause of rebalancing.
+    /// An operator changed a member's drain or weight, or paused or resumed rebalancing.
     case steered(OperatorOverrides.Change)
     /// The items under these prefixes were invalidated.
     case flushed([[UInt8]])
-    /// An operator broke the lock with this name.
+    /// An operator forcibly released the lock with this name.
     case lockSeized([UInt8])
 }
 
@@ -54,7 +55,7 @@ public struct EventTime: Equatable, Sendable {
     /// True if the entry was committed before this process started.
     public var isHistory = false
 
-    /// Creates an event time; without arguments, the present.
+    /// Creates an event time; the default means that the event is happening now.
     public init(unixMilliseconds: Int64? = nil, isHistory: Bool = false) {
         (self.unixMilliseconds, self.isHistory) = (unixMilliseconds, isHistory)
     }
@@ -89,8 +90,8 @@ extension ControlPlaneError: CustomStringConvertible {
         case .membership(let error): "membership: \(error)"
         case .consensus(let error): "consensus: \(error)"
         case .cannotFound(let error):
-            "a cluster cannot be founded with this node alone: \(error); a node of weight 0 has to"
-                + " --join one"
+            "this node cannot start a new cluster: \(error); a node with weight 0 must use --join"
+                + " to join an existing cluster"
         }
     }
 }

@@ -1,18 +1,18 @@
-// The prefix flushes that a cluster remembers. They are kept outside the routing table, so they can
-// be frequent, and in the log, so every node learns them before serving, however long it was down.
+// The list of recent prefix flushes. It is kept outside the routing table, so that flushes can be
+// frequent. It is replicated through the Raft log, so that every node learns of the flushes before
+// it serves, however long it was down.
 //
-// A flush is remembered as long as any node may still hold, or be sent, an item that it
-// invalidated.
+// A flush stays in the list while any node may still hold or receive an item that it invalidated.
 
 import Algorithms
 import Placement
 public import Primitives
 
-/// The part of the coordinator's state that remembers flushes of prefixes.
+/// The replicated list of recent prefix flushes.
 public struct FlushMemory: Equatable, Sendable {
     /// Flushes that some member may not have applied yet, sorted by number.
     public private(set) var flushes: [PrefixFlush] = []
-    /// Flushes up to this number may have been forgotten.
+    /// Flushes up to this number may have been dropped from the list.
     public private(set) var forgotten: UInt64 = 0
 
     /// Creates an empty list.
@@ -37,8 +37,9 @@ public struct FlushMemory: Equatable, Sendable {
     ) -> Bool {
         forget(sweptThrough: swept, topology)
         guard prefixes.count <= PrefixFlush.limit else { return false }
-        // A flush supersedes older flushes of longer prefixes. In sorted order, a prefix is
-        // directly followed by all strings that start with it, so a binary search finds it.
+        // A flush supersedes older flushes of longer prefixes that it covers. In sorted order, a
+        // prefix directly precedes all strings that start with it, so a binary search finds the
+        // covering prefix.
         var fresh: [[UInt8]] = []
         func isCovered(_ prefix: [UInt8]) -> Bool {
             let next = fresh.partitioningIndex { prefix.lexicographicallyPrecedes($0) }
@@ -64,9 +65,9 @@ public struct FlushMemory: Equatable, Sendable {
     }
 
     private mutating func forget(sweptThrough swept: UInt64, _ topology: Topology) {
-        // A removed member may return with its items, so keep the flushes that it missed. If too
-        // many accumulate, drop them; it then discards its items
-        // (``hasGap(after:known:applied:)``).
+        // A removed member may return with its items, so keep the flushes that it missed. Drop them
+        // anyway if too many accumulate. The member then discards its items when it returns (see
+        // ``hasGap(after:known:applied:)``).
         guard topology.previousOwners.isEmpty || flushes.count > PrefixFlush.limit / 2 else {
             return
         }

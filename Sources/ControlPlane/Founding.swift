@@ -6,12 +6,12 @@ import SWIM
 
 /// The founder's record of the expected nodes, kept until all of them have joined.
 ///
-/// They get their shares at once: the cluster holds nothing yet that is worth a hand-off, and a
-/// single first owner would have to give the shares away one after the other.
+/// These nodes get their shares of the keys immediately, because a new cluster holds nothing worth
+/// a hand-off. Otherwise the founder would have to hand off the shares one at a time.
 struct Founding: Sendable {
     private let expectedCount: Int
     private let deadline: Instant
-    /// The nodes that have been in the table, whether or not they still are.
+    /// The nodes that have been added to the routing table, including any since removed.
     private var arrived: [NodeID] = []
 
     /// Begins a founding of `count` nodes that ends at `deadline` even if some never join.
@@ -29,7 +29,8 @@ struct Founding: Sendable {
     static func isDue(at node: NodeID, expecting count: Int, members: [SWIMInstance.Member]) -> Bool
     {
         let present = members.count { $0.status == .alive && !$0.metadata.isNear }
-        // A suspected node may be founding the cluster right now, on a slow disk.
+        // Count suspected nodes too, because one may only be slow while writing a new cluster to
+        // disk.
         let rivals = members.filter { $0.status.isLive && $0.metadata.canFound }
         return present + 1 >= count && rivals.allSatisfy { $0.id > node }
     }

@@ -3,16 +3,17 @@ public import Primitives
 
 /// An estimate of hand-off duration.
 ///
-/// A hand-off has a fixed cost, for distributing four tables, plus a cost per byte. The latter
-/// starts as a guess, which every observed hand-off refines.
+/// A hand-off has a fixed cost, for distributing four routing tables, plus a cost per byte. The
+/// cost per byte starts as a guess, which every observed hand-off refines.
 public struct HandOffPace: Sendable {
     /// Seconds that a hand-off without items takes.
     private static let emptySeconds = 0.3
-    /// The initial estimate, which has the same weight as one observed hand-off.
+    /// The initial throughput estimate, which counts as much as one observed hand-off.
     private static let guess = (bytes: 64e6, seconds: 0.5)
-    /// The initial guess for the seconds from the switch to the end.
+    /// The initial estimate of the seconds between a hand-off's change of owner and its completion.
     private static let gapSeconds = 0.1
-    /// The typical share of the ring per hand-off; the leader sizes them to take about a second.
+    /// The typical share of the ring that one hand-off moves, given that the leader aims for about
+    /// a second each.
     private static let part = 0.2
     /// The number of recent hand-offs used for the estimate.
     private static let memory = 16
@@ -25,7 +26,8 @@ public struct HandOffPace: Sendable {
 
     /// Records the start of a hand-off of about `bytes`.
     public mutating func begin(_ id: UInt64, bytes: Double, at now: Instant) {
-        // A hand-off whose end was skipped by a snapshot would stay forever, so limit the list.
+        // Limit the list, because a hand-off whose final log entry was replaced by a snapshot would
+        // never be removed.
         if running.count >= Self.memory { running.removeFirst() }
         running.append((id, now, bytes, nil))
     }

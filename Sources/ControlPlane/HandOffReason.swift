@@ -8,7 +8,8 @@ public enum HandOffReason: Hashable, Sendable {
     case drain
     /// The source is overloaded, at this percentage of its fair share of the load.
     case load(percent: Int)
-    /// Cold arcs move in exchange for busy ones, to keep the key shares even.
+    /// Lightly loaded arcs move in exchange for busy ones, so that each member keeps its share of
+    /// the keys.
     case exchange
 
     /// True if the hand-off balances load rather than key shares.
@@ -22,7 +23,7 @@ public enum HandOffReason: Hashable, Sendable {
 
 // The wire encoding, as two numbers; the schema is HandOffBeginning in proto/control.proto.
 extension HandOffReason {
-    /// The number on the wire; `balance` is 0, which takes no byte.
+    /// The reason's wire code, with 0 for `balance` so that Protobuf omits the field.
     var code: UInt64 {
         switch self {
         case .balance: 0
@@ -32,7 +33,7 @@ extension HandOffReason {
         }
     }
 
-    /// The percentage of `load`; 0 for the others.
+    /// The percentage in a `load` reason; 0 for other reasons.
     var percent: UInt64 {
         if case .load(let percent) = self { UInt64(clamping: percent) } else { 0 }
     }

@@ -18,19 +18,19 @@ struct HandOffScheduler: Sendable {
         let target: NodeID
     }
 
-    /// The inputs of a plan.
+    /// The inputs from which a rebalancing plan was computed.
     private struct Basis: Equatable, Sendable {
         let epoch: UInt64
         let operatorOverrides: OperatorOverrides
         let counts: [RangeCount]
     }
 
-    /// Reports expire after this time; senders repeat them while they apply.
+    /// The time after which a hand-off report expires, unless its sender repeats it.
     private static let reportLifetime: Duration = .milliseconds(500)
     /// The first backoff in milliseconds, which doubles after each failure.
     private static let firstPause = 1_000
 
-    /// The latest hand-off to this node whose final updates have arrived.
+    /// The ID of the latest incoming hand-off for which the source's final updates have arrived.
     var delivered: UInt64 = 0
     /// The last plan and its inputs, cached because planning is slow.
     private var plan: (for: Basis, needed: Rebalancing)?
@@ -41,7 +41,7 @@ struct HandOffScheduler: Sendable {
     private var running: [(id: UInt64, since: Instant)] = []
     private var news: [(report: HandOffReport, at: Instant)] = []
     private var paused: [Pause] = []
-    /// Pairs whose last hand-off failed, most recent last.
+    /// The source and target pairs whose last hand-off failed, oldest failure first.
     private var failures: [Pair] = []
     private static let failureLimit = 256
 
@@ -126,11 +126,11 @@ struct HandOffScheduler: Sendable {
         failures.removeAll { $0 == Pair(source: handOff.source, target: handOff.target) }
     }
 
-    /// Returns a rank for the pair's last failure, higher if more recent; 0 if its last hand-off
-    /// did not fail.
+    /// Returns a rank for the last failed hand-off between two members, higher if more recent; 0 if
+    /// their last hand-off did not fail.
     ///
-    /// Without this, two members that cannot reach each other would be retried forever, starving
-    /// others.
+    /// Pairs with lower ranks go first, so that two members that cannot reach each other do not
+    /// starve other hand-offs.
     func lastFailure(from source: NodeID, to target: NodeID) -> Int {
         failures.firstIndex(of: Pair(source: source, target: target)).map { $0 + 1 } ?? 0
     }

@@ -14,9 +14,11 @@ public struct Identity: Equatable, Sendable {
     public var bootID: UInt64
     /// The node's last SWIM incarnation, or an upper bound on it.
     public var incarnation: UInt64
-    /// True if a previous process may have voted or acknowledged entries that this disk lacks.
+    /// True if a previous process may have cast votes or acknowledged entries that are missing from
+    /// this disk.
     ///
-    /// The node then cannot vote until it has caught up with a log in which it is not a voter.
+    /// The node may not vote until a leader has confirmed that it is not a voter and it has caught
+    /// up with that leader's log.
     public var isVoteVoid = false
 
     /// The node's ID.
@@ -45,7 +47,7 @@ extension Identity: ProtobufMessage {
     /// The identity as the bytes of a file, framed like a record of the log.
     public var framed: [UInt8] { RecordFrame.encode(protobuf) }
 
-    /// Reads what ``framed`` wrote; nil if the bytes are invalid.
+    /// Decodes an identity from the bytes of ``framed``; nil if they are invalid.
     public init?(framed bytes: [UInt8]) {
         guard case .record(let content) = RecordFrame.read(bytes, at: 0) else { return nil }
         do throws(ProtobufError) {

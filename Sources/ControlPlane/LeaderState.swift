@@ -1,4 +1,4 @@
-// The leader's record of the serve leases that it granted, or that an earlier leader may have.
+// The leader's record of serve leases, including any that an earlier leader may have granted.
 
 import Placement
 import Primitives
@@ -15,14 +15,16 @@ struct LeaderState: Sendable {
         var end: Instant
         /// The epoch that the node reported as installed.
         var installedEpoch: UInt64
-        /// The latest epoch that the leader has told this node is installed on all nodes.
+        /// The latest epoch that the leader has announced to this node as installed everywhere.
         var toldEpoch: UInt64 = 0
         var mayVote: Bool
         /// The time at which this process first reported the current value of `mayVote`.
         var mayVoteSince: Instant
         var lastHeard: Instant
-        /// The latest prefix flush that the node knows; `toldFlush` is the latest that the leader
-        /// has told it all nodes know, and `sweptFlush` the latest whose items it has removed.
+        /// The number of the latest prefix flush that the node knows.
+        ///
+        /// `toldFlush` is the latest flush announced to the node as known everywhere. `sweptFlush`
+        /// is the latest flush whose items the node has removed.
         var knownFlush: UInt64
         var toldFlush: UInt64 = 0
         var sweptFlush: UInt64
@@ -42,7 +44,7 @@ struct LeaderState: Sendable {
     /// The time by which all leases of earlier leaders have expired.
     let earlierLeasesEnd: Instant
     let beganAt: Instant
-    /// In ascending order of `id`.
+    /// The leader's records of the nodes, sorted by `id`.
     private(set) var entries: [Entry] = []
     /// Processes that this leader is about to remove; they get no more leases.
     var pendingRemovals: [(id: NodeID, bootID: UInt64)] = []
@@ -51,7 +53,8 @@ struct LeaderState: Sendable {
     var absentVoters: [(id: NodeID, since: Instant)] = []
     /// Members that joined during this leadership, and when.
     var arrivals: [(id: NodeID, at: Instant)] = []
-    /// Members that did not fit in the table; cleared when other members change.
+    /// Members that the routing table rejected, which are not proposed again until the membership
+    /// changes.
     var refused: [Member] = []
     /// Each learner's latest boot ID, and the time at which it was first seen.
     private var bootIDs: [(id: NodeID, bootID: UInt64, since: Instant)] = []
@@ -60,7 +63,8 @@ struct LeaderState: Sendable {
     var governedIndex: UInt64 = 0
     /// The latest remembered prefix flush, and the time at which it was first seen.
     var lastFlush: (number: UInt64, since: Instant)?
-    /// The flush that a node must know to get a lease, and the next such flush with its start time.
+    /// The latest flush that a node must know to get a lease, and the next flush to be required,
+    /// with its deadline.
     private var (dueFlush, nextFlush): (UInt64?, (number: UInt64, due: Instant)?) = (nil, nil)
     /// The earliest time for the next member removal.
     var nextRemoval: Instant
@@ -75,7 +79,7 @@ struct LeaderState: Sendable {
         nextChange = now
     }
 
-    /// The time after a quarantine at which its backoff resets.
+    /// The time after a quarantine ends at which its doubled duration is reset.
     private static let exileMemory: Duration = .seconds(600)
 
     /// Quarantines a node, doubling the duration each time.
@@ -93,17 +97,18 @@ struct LeaderState: Sendable {
             Quarantine(id: id, until: now.advanced(by: .milliseconds(wait)), milliseconds: wait))
     }
 
-    /// The age of the sender's process, relative to the last process heard from on that node.
+    /// The result of comparing a message's boot ID with the last one received from that node.
     enum Hearing {
         case same, restarted
-        /// An older process, whose acknowledgements may have been lost in the restart.
+        /// The message is from before the node's restart, so the entries that it acknowledges may
+        /// have been lost.
         case outdated
     }
 
     /// The time for which messages from a node's older process may still arrive after a restart.
     ///
-    /// If they continue beyond that, the older process is alive, and the newer one was another node
-    /// that tried to use its name.
+    /// If such messages keep arriving after that, the older process is still running. The newer
+    /// boot ID then came from a different node that tried to use the same name.
     private static let echo: Duration = .seconds(1)
 
     /// Records the boot ID in a message from a server, if that is one of the `learners`.
@@ -135,19 +140,19 @@ struct LeaderState: Sendable {
 
     /// Records the contents of a node's lease request.
     ///
-    /// Progress reported by a process that no table lists counts only after the node's last lease
-    /// has expired. That lease belongs to another process, whose copies may be served until then.
+    /// If no routing table has listed the requesting process, its progress is ignored until the
+    /// node's last lease has expired. That lease belongs to another process, whose copies may be
+    /// served until then.
     ///
     /// - Parameters:
-    /// - request: The node's request.
-    /// - id: The node.
-    /// - isNamed: True if a table lists this boot ID, or did.
-    /// If no table lists the process, its progress counts only after the node's last lease has
-    /// expired. That lease belongs to another process, whose copies may be served until then.
+    ///   - request: The node's request.
+    ///   - id: The node.
+    ///   - isNamed: True if the current or an earlier routing table lists this boot ID.
+    ///   - now: The leader's clock.
     mutating func note(_ request: LeaseRequest, from id: NodeID, isNamed: Bool, at now: Instant) {
         if let position = position(id) {
-            // As in ``hear(_:bootID:learners:at:)``: another process that claims the node's name
-            // must not make the leader ignore the real node.
+            // Ignore a lower boot ID only briefly, so that another process that claims the node's
+            // name cannot shut out the real node. See ``hear(_:bootID:learners:at:)``.
             guard
                 request.bootID >= entries[position].bootID
                     || now >= entries[position].bootIDSince.advanced(by: Self.echo)
@@ -188,13 +193,16 @@ struct LeaderState: Sendable {
             sweptFlush: request.sweptFlush, lastGranted: beganAt,
             hasDisk: request.mayVote || request.willVote)
         entries.insert(entry, at: next)
-        assert(zip(entries, entries.dropFirst()).allSatisfy { $0.id < $1.id }, "entries unsorted")
+        assert(
+            zip(entries, entries.dropFirst()).allSatisfy { $0.id < $1.id },
+            "the lease records are not sorted by node ID")
     }
 
     /// Returns true if a node has consistently reported for a short while that it may vote.
     ///
-    /// Delayed messages arrive in a burst, and the first may predate a full disk. If the node were
-    /// promoted on that basis, its own demotion could lack a quorum.
+    /// One report is not enough, because delayed messages arrive in a burst and the first may have
+    /// been sent before the node's disk filled up. If such a node were promoted, there might be no
+    /// quorum to demote it again.
     func isFitToVote(_ id: NodeID, at now: Instant) -> Bool {
         guard let entry = entry(id) else { return false }
         return entry.mayVote && now >= entry.mayVoteSince.advanced(by: Self.burst)
@@ -205,7 +213,7 @@ struct LeaderState: Sendable {
 
     /// Records that a node has a lease until `end`.
     mutating func grant(_ id: NodeID, until end: Instant, at now: Instant) {
-        assert(position(id) != nil, "the lease of \(id) would not be recorded")
+        assert(position(id) != nil, "granted a lease to \(id), which never requested one")
         guard let position = position(id) else { return }
         entries[position].end = max(entries[position].end, end)
         entries[position].lastGranted = now
@@ -223,13 +231,16 @@ struct LeaderState: Sendable {
     mutating func isUpToDate(
         _ known: UInt64, latest: UInt64, patience: Duration, at now: Instant
     ) -> Bool {
-        // A stalled previous leader may report its flushes as complete once its leases expire. So a
-        // new leader renews a lease only if the node knows all of those flushes.
+        // A stalled previous leader may report its flushes as complete once the leases that it
+        // granted have expired. So a new leader renews a lease only if the node knows all flushes
+        // from earlier terms.
         var due = dueFlush ?? latest
         if let next = nextFlush, now >= next.due { (due, nextFlush) = (next.number, nil) }
         if nextFlush == nil, latest > due { nextFlush = (latest, now.advanced(by: patience)) }
-        assert(due >= dueFlush ?? 0, "the flush that a lease requires fell to \(due)")
-        assert(nextFlush.map { $0.number > due } ?? true, "the next flush is already required")
+        assert(due >= dueFlush ?? 0, "the flush number required for a lease decreased to \(due)")
+        assert(
+            nextFlush.map { $0.number > due } ?? true,
+            "the next flush required for a lease is not newer than the current one")
         dueFlush = due
         return known >= due
     }
@@ -242,14 +253,16 @@ struct LeaderState: Sendable {
         entries[position].toldFlush = spreadFlush
     }
 
-    /// Records a process's admission, which restarts its lease timeout and clears pending removals.
+    /// Records that a process was added to the routing table, which cancels its pending removal and
+    /// restarts the time allowed for getting a lease.
     mutating func welcome(_ id: NodeID, bootID: UInt64, at now: Instant) {
         pendingRemovals.removeAll { $0.id == id && $0.bootID <= bootID }
         arrivals.removeAll { $0.id == id }
         arrivals.append((id, now))
     }
 
-    /// Returns the time of a member's last lease grant, or of its first chance to get one.
+    /// Returns the time at which a member was last granted a lease, or could first have asked this
+    /// leader for one.
     func leaseless(since id: NodeID) -> Instant {
         let granted = entry(id)?.lastGranted ?? beganAt
         let arrived = arrivals.first { $0.id == id }?.at ?? beganAt
@@ -273,7 +286,7 @@ struct LeaderState: Sendable {
         return now < entry.end && entry.installedEpoch < epoch
     }
 
-    /// Returns the latest prefix flush that all members have swept, at most `newest`.
+    /// Returns the latest prefix flush whose items all members have removed, at most `newest`.
     func sweptFlush(_ newest: UInt64, of topology: Topology) -> UInt64 {
         topology.members.reduce(newest) { swept, member in
             guard let entry = entry(member.id), entry.bootID == member.bootID else { return 0 }
@@ -298,7 +311,8 @@ struct LeaderState: Sendable {
         // is no longer a member.
         guard now >= earlierLeasesEnd else { return 0 }
         let oldest = entries.filter { now < $0.end }.map(progress).min() ?? newest
-        // A follower may be ahead of the leader, which still grants leases for its own table.
+        // Cap the result, because a follower may have applied more of the log than the leader,
+        // which still grants leases for its own older routing table.
         return min(oldest, newest)
     }
 }

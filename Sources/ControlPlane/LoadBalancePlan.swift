@@ -1,9 +1,9 @@
-// Plans the arc moves that even out the load. One plan covers all nodes' reports, so a node with
-// three times its share can unload to several others without waiting for new reports.
+// Plans the arc moves that even out the load. One plan covers all nodes, so a node with three times
+// its fair load can shed arcs to several others without waiting for new reports.
 //
-// Busy arcs go to the least loaded nodes, and an arc too busy for any node is split. Key shares
-// must stay even, or ordinary rebalancing would undo the moves. So if a node would own too few or
-// too many keys, cold arcs first move the other way.
+// Busy arcs go to the least loaded nodes, and an arc that is too busy for any node is split. Each
+// node must keep its share of the keys, or ordinary rebalancing would undo the moves. So if a node
+// would own too few or too many keys, lightly loaded arcs first move in the opposite direction.
 
 import Placement
 import Primitives
@@ -37,7 +37,7 @@ struct LoadBalancePlan {
         /// The node's share of the ring, and the bounds that it must stay within.
         var share: Double
         let bounds: ClosedRange<Double>
-        /// The node's arcs, densest first.
+        /// The node's arcs, sorted by load per unit of ring length, highest first.
         var pieces: [Piece]
 
         var ratio: Double { load / fair }
@@ -45,20 +45,23 @@ struct LoadBalancePlan {
 
     /// The target: no node has more than this multiple of its fair share.
     static let goal = 1.15
-    /// The second pass fills receivers up to this multiple of their fair share.
+    /// The load, as a multiple of the fair share, that a receiving node may reach in the second
+    /// planning pass.
     ///
-    /// In a large cluster, the first pass leaves each receiver little room.
+    /// A second pass is needed because in a large cluster each node can take little load before it
+    /// reaches its fair share.
     private static let brim = 1.1
-    /// The smallest useful move, as a fraction of the receiver's fair load; less is just noise.
+    /// The smallest load worth moving, as a fraction of the receiver's fair load.
     private static let least = 0.05
-    /// An arc is busy if its density is at least this multiple of the average.
+    /// An arc counts as busy if its load per unit of ring length is at least this multiple of the
+    /// average.
     private static let busy = 2.0
     /// The maximum number of hand-offs per plan, after which the load is measured again.
     private static let limit = 24
 
     /// The hand-offs, to be made in this order.
     private(set) var moves: [Move] = []
-    /// The part of the budget that the moves use.
+    /// The share of the ring that the moves count against ``LoadBalancer/budget``.
     private(set) var cost = 0.0
 
     private var nodes: [Node]
@@ -93,15 +96,16 @@ struct LoadBalancePlan {
         let gap = min(from.load - level * from.fair, level * to.fair - to.load)
         let least = Self.least * to.fair
         guard gap >= least, moves.count + 2 <= Self.limit else { return }
-        // Negative if either node is outside its bounds; the exchange then corrects that.
+        // The share of the ring that can move before either node leaves its bounds. If this is
+        // negative, a node is already out of bounds and the exchange corrects that.
         let room = min(from.share - from.bounds.lowerBound, to.bounds.upperBound - to.share)
         let swap = max(
             0, min(from.bounds.upperBound - from.share, to.share - to.bounds.lowerBound))
         let busy = busiest(gap, room + swap, of: from, for: to)
         let idle = idlest(busy.share - room, of: to, for: from)
         guard let idle, busy.load - idle.load >= least else { return }
-        // A move costs no budget if its share of the load is at least ten times its share of the
-        // keys.
+        // A move does not count against the budget if its share of the load is at least ten times
+        // its share of the keys.
         let price = max(0, busy.share + idle.share - 0.1 * (busy.load - idle.load) / total)
         guard cost + price <= budget else { return }
         cost += price
@@ -128,7 +132,8 @@ struct LoadBalancePlan {
                 part.left.append(piece)
                 continue
             }
-            // If a few keys dominate, the load of a part of the piece is unpredictable.
+            // Do not split a piece that is dominated by a few keys, because the load of each part
+            // would be unpredictable.
             let isDivisible = piece.largestKey <= 0.5 * fraction * piece.load
             part.add(piece, fraction < 1 && !isDivisible ? 0 : fraction)
         }
@@ -149,7 +154,7 @@ struct LoadBalancePlan {
 }
 
 extension LoadBalancePlan {
-    /// The pieces that move, and those that stay.
+    /// A division of a node's ring sections into those that move and those that stay.
     fileprivate struct Part {
         var taken: [Piece] = []
         var left: [Piece] = []
@@ -176,7 +181,9 @@ extension LoadBalancePlan {
 }
 
 extension LoadBalancePlan.Node {
-    /// Exchanges `other` for `part`; the received pieces do not move again in this plan.
+    /// Updates the node after it gives away `other` and receives `part`.
+    ///
+    /// The received pieces are not moved again in this plan.
     fileprivate mutating func take(
         _ part: LoadBalancePlan.Part, instead other: LoadBalancePlan.Part
     ) {

@@ -1,10 +1,10 @@
-// Load-based rebalancing. If many keys on one node are busy, and copies do not help because they
-// are also written, some of its arcs move to less loaded nodes.
+// Load-based rebalancing. If many keys on one node are busy, and copies do not help because the
+// keys are also written, some of that node's arcs move to less loaded nodes.
 //
-// Several rules prevent oscillation. It starts only after 30 seconds of overload, and stops below
-// the threshold at which it started. The load is measured again after each plan. An arc neither
-// returns to a recent owner nor moves often. And only a few keys move per minute, unless they carry
-// much load.
+// Several rules prevent oscillation. Rebalancing starts only after 30 seconds of overload, and
+// continues until the load is well below the starting threshold. The load is measured again after
+// each plan. An arc neither returns to a recent owner nor moves often. Only a few keys move per
+// minute, unless they carry a large part of the load.
 
 import Placement
 import Primitives
@@ -16,12 +16,12 @@ struct LoadBalancer: Sendable {
     /// It is the c of consistent hashing with bounded loads (Mirrokni, Thorup and Zadimoghaddam,
     /// SODA 2018).
     static let trigger = 1.25
-    /// The time for which an overload must last.
+    /// The time for which a node must stay overloaded before arcs are moved.
     static let overloadDuration: Duration = .seconds(30)
     /// The maximum share of the ring moved per minute; arcs with ten times the average load are
     /// exempt.
     static let budget = 0.02
-    /// The pause after a hand-off, until nodes have measured their load again.
+    /// The time to wait after a hand-off, so that the nodes can measure their load again.
     static let pause: Duration = .seconds(4)
     /// Below this many operations per second in the cluster, no node counts as overloaded.
     static let leastOperations = 1_000.0
@@ -29,8 +29,10 @@ struct LoadBalancer: Sendable {
     private static let reportLifetime: Duration = .seconds(7)
     /// The time after which a plan is dropped as outdated.
     private static let planLifetime: Duration = .seconds(60)
-    /// The safety margin inside the bounds of ``Rebalancing/trigger``, in percent of the fair
-    /// share, so that rounding cannot trigger a rebalancing.
+    /// The distance that a member's key share keeps from the limits in ``Rebalancing/trigger``, in
+    /// percent of the fair share.
+    ///
+    /// It prevents rounding from triggering an ordinary rebalancing.
     private static let margin = 0.5
     private static let entryLimit = 1_024
 
@@ -50,7 +52,7 @@ struct LoadBalancer: Sendable {
     /// The planned hand-offs that have not started, and the members that the plan assumed.
     private var planned: [LoadBalancePlan.Move] = []
     private var plannedFor: (members: [Member], until: Instant) = ([], Instant(nanoseconds: .min))
-    /// The parts of the budget that plans have used.
+    /// The amount of `budget` that each recent plan used, and when.
     private var spent: [(cost: Double, at: Instant)] = []
 
     mutating func note(_ report: HeatReport, from id: NodeID, at now: Instant) {
@@ -175,8 +177,10 @@ extension LoadBalancer {
         }
     }
 
-    /// Returns each member's arcs with their load, dividing the unattributed load among the
-    /// unreported arcs by size.
+    /// Returns each member's arcs with their load.
+    ///
+    /// Load that a report does not attribute to an arc is divided among the unlisted arcs in
+    /// proportion to their size.
     private func pieces(_ table: RoutingTable, _ reports: [HeatReport]) -> [[LoadBalancePlan.Piece]]
     {
         let counts = reports.map { report in

@@ -4,7 +4,8 @@ public import Primitives
 
 /// Identifies one lock request by node, process, connection and request number.
 public struct LockCaller: Equatable, Hashable, Sendable {
-    /// A request number that matches no request, used after a client has retried.
+    /// A request number that matches no request, which is stored after a retry so that a late
+    /// withdrawal cannot release the lock.
     static let anyRequest: UInt64 = 0
 
     /// The node that the client is connected to.
@@ -17,7 +18,7 @@ public struct LockCaller: Equatable, Hashable, Sendable {
     public var request: UInt64
 }
 
-/// The claim of a lock's holder or of a waiter.
+/// A client's request to hold a lock, whether granted or still queued.
 public struct LockClaim: Equatable, Sendable {
     /// The allowed range of a lock's TTL, in seconds.
     public static let secondsRange = 1...86_400
@@ -29,7 +30,7 @@ public struct LockClaim: Equatable, Sendable {
     /// is only matched within its connection.
     public static let uniqueOpaqueBytes = 16
 
-    /// The client that claims it.
+    /// The client that requested the lock.
     public var caller: LockCaller
     /// The client's opaque token for the request; empty for none.
     public var opaque: [UInt8] = []

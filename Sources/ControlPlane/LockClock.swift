@@ -1,13 +1,14 @@
-// The leader's timers for lock expiry. A renewal costs a message, but no log entry.
+// The leader's timers for lock expiry. A renewal normally needs a message, but no log entry.
 //
-// A holder counts the TTL from its request, on its own clock. The leader counts from receiving the
-// request, plus 1 %. A new leader does not know of renewals, but was elected after the rounds that
-// confirmed them, so it gives every lock its full TTL from the election.
+// A holder counts the TTL from sending its request, on its own clock. The leader counts from
+// receiving the request, and adds 1 %. A new leader does not know about earlier renewals. They were
+// all confirmed before the election, so it gives every lock its full TTL from the election.
 //
 // Repeated leader changes must not keep an abandoned lock alive. So a leader that has not heard
-// from a holder logs the lock's remaining time ("ages" it), after which a renewal needs an entry.
-// The next leader grants only that remainder. It trusts only its direct predecessor, because a
-// leader in between may have run a release that renews such a lock without an entry.
+// from a holder writes the lock's remaining time to the Raft log ("ages" the lock). From then on, a
+// renewal also needs a log entry. The next leader allows only that remaining time. It trusts only
+// its direct predecessor's record, because a leader in between may have run an older release that
+// renews an aged lock without an entry.
 
 import Primitives
 
@@ -18,13 +19,15 @@ struct LockClock: Sendable {
         var at: Instant
         /// True if this leader has heard from the holder.
         var isHeard: Bool
-        /// The time at which this leader proposed the expiry, after which renewals fail.
+        /// The time at which this leader proposed expiring the lock; renewals fail once this is
+        /// set.
         var proposedAt: Instant?
-        /// The remaining milliseconds that this leader last logged.
+        /// The lock's remaining milliseconds, as this leader last recorded them in the Raft log.
         var told: Int?
     }
 
-    /// The locks that have expired, and those whose remaining time should be logged.
+    /// The locks that have expired, and the locks whose remaining time should be written to the
+    /// Raft log.
     struct Findings: Sendable {
         var ended: [EndedLock] = []
         var aged: [AgedLock] = []
@@ -34,11 +37,14 @@ struct LockClock: Sendable {
     private static let patience: Duration = .seconds(1)
     /// The minimum interval between scans of all locks.
     private static let pause: Duration = .milliseconds(20)
-    /// The interval between log entries that record locks' remaining time; a new leader also waits
-    /// this long for renewals before writing the first.
+    /// The minimum interval between Raft entries that record the remaining time of locks.
+    ///
+    /// A new leader also waits this long for renewals before it writes the first such entry.
     private static let agingPause: Duration = .seconds(1)
-    /// The minimum and maximum milliseconds between two records of a lock's remaining time, which
-    /// are normally a sixteenth of its TTL apart.
+    /// The allowed interval, in milliseconds, between two records of the same lock's remaining
+    /// time.
+    ///
+    /// Within this range, the interval is a sixteenth of the lock's TTL.
     private static let agingSteps = 1_000...60_000
 
     /// This leader's term.
@@ -73,7 +79,8 @@ struct LockClock: Sendable {
         ends[name] = nil
     }
 
-    /// Shortens a lock's timer to the remaining time that the previous leader logged.
+    /// Shortens a lock's timer to the remaining time that the previous leader recorded in the Raft
+    /// log.
     mutating func shorten(_ lock: Lock) {
         guard let end = ends[lock.name], end.stamp == lock.stamp, !end.isHeard,
             end.proposedAt == nil, end.told == nil
@@ -89,14 +96,16 @@ struct LockClock: Sendable {
         return end.proposedAt != nil
     }
 
-    /// Returns true if this leader has proposed logging the lock's remaining time, after which a
-    /// renewal needs a log entry.
+    /// Returns true if this leader has proposed a Raft entry that records the lock's remaining
+    /// time.
+    ///
+    /// Once it has, a renewal also needs an entry.
     func hasAged(_ lock: Lock) -> Bool {
         guard let end = ends[lock.name], end.stamp == lock.stamp else { return false }
         return end.told != nil
     }
 
-    /// Scans all locks, in name order.
+    /// Returns the locks that have expired or need their remaining time recorded, in name order.
     mutating func look(at table: LockTable, _ now: Instant) -> Findings {
         guard now >= nextLook else { return Findings() }
         var findings = Findings()
@@ -126,13 +135,13 @@ struct LockClock: Sendable {
         return findings
     }
 
-    /// Returns a lock's remaining time if it should be logged now.
+    /// Returns a lock's remaining milliseconds if they should be written to the Raft log now.
     private func newAge(of lock: Lock, _ end: End, at now: Instant) -> Int? {
         guard !end.isHeard, end.proposedAt == nil else { return nil }
         let left = Int(now.duration(to: end.at).wholeNanoseconds / 1_000_000) + 1
         guard let told = end.told else {
-            // If the previous leader logged a remaining time, log it again at once, because the
-            // next leader trusts only its direct predecessor.
+            // If the previous leader recorded a remaining time, record it again at once, because
+            // the next leader trusts only its direct predecessor's record.
             let isKnown = lock.left?.term == formerTerm
             return isKnown || now >= beganAt.advanced(by: Self.agingPause) ? left : nil
         }

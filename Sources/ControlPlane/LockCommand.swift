@@ -1,10 +1,11 @@
-// Commands about locks in the coordinator's log.
+// The lock commands in the Raft log.
 
 /// A change of the cluster's locks.
 public enum LockCommand: Equatable, Sendable {
     /// Grants a lock, or queues the claim if the lock is held and `waits` is true.
     case acquire([UInt8], LockClaim, waits: Bool)
-    /// Cancels a departed caller's request, freeing its queue position or its lock.
+    /// Cancels the request of a client that has stopped waiting, which removes it from the queue or
+    /// releases its lock.
     case withdraw([UInt8], LockCaller)
     /// Renews a lock with a new TTL.
     case renew([UInt8], token: UInt64, seconds: Int, LockCaller)
@@ -14,10 +15,10 @@ public enum LockCommand: Equatable, Sendable {
     case expire([EndedLock])
     /// Records the remaining time of locks whose holders the leader of `term` has not heard from.
     case age([AgedLock], term: UInt64)
-    /// Breaks a lock, whoever holds it.
+    /// Forcibly releases a lock, whoever holds it.
     case seize([UInt8], LockCaller)
 
-    /// The maximum number of locks that one command expires or ages.
+    /// The maximum number of locks in one `expire` or `age` command.
     static let endedLimit = 256
 
     /// The requesting client; nil for the leader's own commands.
@@ -46,6 +47,6 @@ public struct AgedLock: Equatable, Sendable {
     public var name: [UInt8]
     /// The lock's ``Lock/stamp``; the command has no effect if that has changed.
     public var stamp: UInt64
-    /// The time left, as the leader counts it.
+    /// The lock's remaining time, on the leader's clock.
     public var milliseconds: Int
 }

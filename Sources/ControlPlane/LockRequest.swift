@@ -11,7 +11,7 @@ public struct LockRequest: Equatable, Sendable {
         case renew(token: UInt64, seconds: Int)
         /// Release the lock.
         case release(token: UInt64)
-        /// Break the lock, whoever holds it.
+        /// Forcibly release the lock, whoever holds it.
         case seize
     }
 
@@ -19,7 +19,7 @@ public struct LockRequest: Equatable, Sendable {
     public var name: [UInt8]
     /// The number of the client's connection, unique within the node's process.
     public var session: UInt64
-    /// The action.
+    /// The operation to perform on the lock.
     public var action: Action
 
     /// Creates a request.
@@ -36,7 +36,7 @@ public enum LockAnswer: Equatable, Sendable {
     case held(token: UInt64)
     /// Another client holds the lock, and the wait has timed out.
     case taken
-    /// The lock was released or broken.
+    /// The lock was released, by its holder or by force.
     case done
     /// The lock is not held.
     case notFound
@@ -60,9 +60,9 @@ public struct LockRenewal: Equatable, Sendable {
     public var seconds: Int
 }
 
-/// The leader's answer, once a quorum has confirmed that it leads.
+/// The leader's reply to a lock renewal, sent once a quorum has confirmed its leadership.
 public struct LockVerdict: Equatable, Sendable {
-    /// The leader's finding about a renewal.
+    /// The result of a lock renewal.
     public enum Finding: UInt8, Equatable, Sendable {
         /// The lock's timer was restarted.
         case renewed = 1
@@ -70,14 +70,15 @@ public struct LockVerdict: Equatable, Sendable {
         case notFound
         /// The lock is held with a different token.
         case otherToken
-        /// The renewal must go through the log, because the TTL changes or the lock was aged.
+        /// The renewal needs a Raft entry, because it changes the TTL or the lock's remaining time
+        /// is already recorded in the log.
         case needsEntry
     }
 
     /// The boot ID of the node that asked.
     public var bootID: UInt64
-    /// The request that it answers.
+    /// The request number of the renewal being answered.
     public var request: UInt64
-    /// The finding.
+    /// The result of the renewal.
     public var finding: Finding
 }

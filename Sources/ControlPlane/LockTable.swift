@@ -2,8 +2,9 @@
 // the same holder and queue. The entry's index is the holder's fencing token, which therefore
 // increases with each holder, across leader changes and restarts.
 //
-// The table has no clock. The leader times locks (`LockClock`) and expires them with an entry that
-// names the lock and its stamp. A late entry finds a different stamp and does nothing.
+// The table has no clock. The leader times locks (`LockClock`) and expires a lock with an entry
+// that gives its name and the index of its last grant or renewal (`stamp`). The entry has no effect
+// if the stamp has changed in the meantime.
 
 import Algorithms
 import Primitives
@@ -14,16 +15,19 @@ public struct Lock: Equatable, Sendable {
     public var name: [UInt8]
     /// The holder's fencing token: the index of the entry that made it the holder.
     public var token: UInt64
-    /// The index of the last entry that granted or renewed the lock; an expiry must match it.
+    /// The index of the last entry that granted or renewed the lock.
+    ///
+    /// An `expire` command takes effect only if it carries this index.
     public var stamp: UInt64
-    /// The remaining time last logged by a leader; nil if none was logged since ``stamp``.
+    /// The remaining time that a leader last recorded in the Raft log; nil if none was recorded
+    /// since the last grant or renewal.
     public var left: Remainder?
     /// The holder.
     public var holder: LockClaim
     /// The waiting clients, in arrival order.
     public var waiters: [LockClaim] = []
 
-    /// A lock's remaining time, as logged by a leader.
+    /// A lock's remaining time, as a leader recorded it in the Raft log.
     public struct Remainder: Equatable, Sendable {
         /// The remaining milliseconds, on the leader's clock.
         public var milliseconds: Int
@@ -40,7 +44,8 @@ public struct Lock: Equatable, Sendable {
 
 /// The held locks and their waiters.
 public struct LockTable: Equatable, Sendable {
-    /// The maximum number of held locks; with 50-byte names they take 1 MB in a snapshot.
+    /// The maximum number of held locks, which take 1 MB in a snapshot if their names are 50 bytes
+    /// long.
     public static let lockLimit = 10_000
     /// The maximum number of waiters for one lock.
     public static let queueLimit = 1_000
@@ -59,13 +64,13 @@ public struct LockTable: Equatable, Sendable {
         case queued
         /// Another client holds the lock, and the caller does not want to wait.
         case held
-        /// The lock was released, renewed or broken.
+        /// The lock was renewed, released or forcibly released.
         case done
         /// The lock is not held.
         case notFound
         /// The lock is held with a different token.
         case otherToken
-        /// The caller's node is not a member with that boot ID.
+        /// The caller's node is not in the routing table, or is listed with a different boot ID.
         case stranger
         /// The limit on locks or waiters is reached.
         case tooMany
@@ -168,8 +173,9 @@ public struct LockTable: Equatable, Sendable {
             return .repeated(token: locks[place].token)
         }
         if claim.repeats(locks[place].holder) {
-            // The client has retried and may have received either answer. A late withdrawal of one
-            // of its requests must not release the lock, so match none; the lock can still expire.
+            // The client has retried and may have received the answer to either request. Store a
+            // request number that matches neither, so that a late withdrawal cannot release the
+            // lock. The lock can still expire.
             locks[place].holder = claim
             locks[place].holder.caller.request = LockCaller.anyRequest
             locks[place].hear(at: index)
@@ -218,7 +224,7 @@ public struct LockTable: Equatable, Sendable {
         let place = place(of: name)
         guard isLock(name, at: place) else { return .notFound }
         guard locks[place].token == token else { return .otherToken }
-        assert(index > token, "entry \(index) ends \(token)")
+        assert(index > token, "log entry \(index) releases a lock granted by later entry \(token)")
         let waiters = locks[place].waiters
         guard let next = waiters.firstIndex(where: { isPresent($0.caller) }) else {
             waiterCount -= waiters.count
@@ -234,9 +240,10 @@ public struct LockTable: Equatable, Sendable {
         return .done
     }
 
-    /// Drops the waiters of processes that are no longer members.
+    /// Drops the waiters whose node processes are no longer members.
     ///
-    /// Their locks stay until they expire, because a holder may renew through another node.
+    /// Locks acquired through those processes stay until they expire, because a holder may renew
+    /// through another node.
     mutating func dropWaiters(unless isPresent: (LockCaller) -> Bool) {
         guard waiterCount > 0 else { return }
         for place in locks.indices where !locks[place].waiters.isEmpty {

@@ -76,7 +76,8 @@ extension LeaseRequest: ProtobufMessage {
         try fields.varint(3, &installedEpoch)
         try fields.varint(4, &settledEpoch)
         try fields.bool(5, &mayVote)
-        // Written even if 0, because their absence identifies an older release without flushes.
+        // Write these fields even if they are 0, because missing fields identify an older release
+        // without prefix flushes.
         var (known, swept) = (Optional(knownFlush), Optional(sweptFlush))
         try fields.varint(6, &known)
         try fields.varint(7, &swept)
@@ -89,8 +90,10 @@ extension LeaseResponse: ProtobufMessage {
     /// The longest lease accepted from the wire.
     static let millisecondsLimit = 600_000
 
-    /// The default values; `isNoVoter` is false, so only an explicit true lets a silenced voter
-    /// resume.
+    /// The values of absent fields.
+    ///
+    /// `isNoVoter` defaults to false, so that a voter that lost its disk resumes sending only when
+    /// the leader explicitly confirms its demotion.
     package static var blank: Self {
         Self(
             clock: 0, bootID: 0, milliseconds: 0, settledEpoch: 0, spreadEpoch: 0, isNoVoter: false,

@@ -15,16 +15,17 @@ public struct Message: Equatable, Sendable {
     public var cluster: UInt64
     /// The intended receiver; nil if only an address is known.
     ///
-    /// A connection may be redirected, and a vote must not count for a different node.
+    /// The receiver checks this, because an address may lead to a different node, whose vote must
+    /// not be counted.
     public var receiver: NodeID?
     /// The message itself.
     public var body: Body
 
     /// The kinds of messages between control planes.
     public enum Body: Equatable, Sendable {
-        /// Membership.
+        /// A SWIM membership message.
         case swim(SWIMInstance.Message)
-        /// Consensus.
+        /// A Raft message.
         case raft(RaftInstance.Message)
         /// A request to the leader for a serve lease.
         case leaseRequest(LeaseRequest)
@@ -79,7 +80,8 @@ public struct LeaseRequest: Equatable, Sendable {
     public var bootID: UInt64
     /// The epoch installed on all of the node's event loops.
     public var installedEpoch: UInt64
-    /// The latest epoch that the node knows to be settled.
+    /// The latest epoch up to which, as far as the node knows, all previous owners have stopped
+    /// serving their lost arcs.
     public var settledEpoch: UInt64
     /// True if the node has a disk and could vote.
     public var mayVote: Bool
@@ -99,7 +101,8 @@ public struct LeaseResponse: Equatable, Sendable {
     public var bootID: UInt64
     /// The lease's length from `clock`, in milliseconds; 0 if it is refused.
     public var milliseconds: Int
-    /// All ownership changes up to this epoch are settled, so the new owners may serve.
+    /// New owners may serve the arcs that they gained up to this epoch, because the previous owners
+    /// have stopped.
     public var settledEpoch: UInt64
     /// Every node that may serve has installed the table of this epoch.
     public var spreadEpoch: UInt64

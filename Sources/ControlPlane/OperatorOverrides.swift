@@ -1,5 +1,5 @@
-// Operators' overrides of rebalancing. They are replicated like the routing table but are not part
-// of it; they change it only through the hand-offs that they cause.
+// Operators' overrides of rebalancing. The overrides are replicated through Raft but are not part
+// of the routing table. They affect the table only by causing hand-offs.
 
 public import Primitives
 
@@ -47,7 +47,8 @@ public struct OperatorOverrides: Equatable, Sendable {
         case unweigh(NodeID)
     }
 
-    /// The maximum number of drains and of weights, equal to the maximum cluster size.
+    /// The maximum number of drains, and separately of weight overrides, which equals the maximum
+    /// cluster size.
     public static let limit = 1_024
 
     /// True while rebalancing is paused.

@@ -3,10 +3,10 @@
 import Algorithms
 import Primitives
 
-/// A request of a client of this node that is not answered yet.
+/// An unanswered lock request from one of this node's clients.
 struct LockJob: Sendable {
     enum Phase: Equatable, Sendable {
-        /// The request is undecided, and is resent at this time.
+        /// The leader has not decided the request yet, so it is resent at this time.
         case asking(again: Instant)
         /// The request is in the lock's queue.
         case queued
@@ -20,11 +20,12 @@ struct LockJob: Sendable {
     var phase: Phase
     /// The deadline for a decision from the leader.
     var decisionDeadline: Instant
-    /// The token of a grant that may have expired already, and that the leader must confirm first.
+    /// The token of a granted lock that may already have expired, kept until the leader confirms
+    /// that the lock is still held.
     var unconfirmed: UInt64?
     /// True if the renewal must go through the log.
     var needsEntry = false
-    /// True if a snapshot skipped entries, one of which may have decided this request.
+    /// True if a snapshot replaced log entries that may have decided this request.
     var isUncertain = false
     /// The error to report if the request times out undecided.
     var refusal = Answer.Refusal.noLeader
@@ -56,11 +57,11 @@ struct PendingLockRequests: Sendable {
 
     /// The maximum number of orphaned locks tracked; any others expire after their TTL.
     private static let orphanLimit = 4_096
-    /// The number of recent grants remembered, so that a lock is released if its client disconnects
-    /// just then.
+    /// The number of recent grants that are remembered, so that a lock can be released if its
+    /// client disconnects while the grant is being sent.
     private static let grantLimit = 256
 
-    /// In ascending order of their callers' request numbers.
+    /// The pending lock requests, sorted by request number.
     private(set) var jobs: [LockJob] = []
     var orphanedLocks: [OrphanedLock] = []
     private var grants: [Grant] = []
@@ -74,7 +75,8 @@ struct PendingLockRequests: Sendable {
 
     mutating func add(_ job: LockJob) {
         assert(
-            job.caller.request > jobs.last?.caller.request ?? 0, "requests are numbered in order")
+            job.caller.request > jobs.last?.caller.request ?? 0,
+            "lock request numbers must increase")
         jobs.append(job)
     }
 

@@ -5,7 +5,8 @@ package import Primitives
 
 /// A pinned key.
 public struct Pin: Equatable, Sendable {
-    /// The allowed number of copies, limited to what status reports can list.
+    /// The allowed number of copies of a pinned key; the maximum is the most that a status report
+    /// can list.
     public static let copiesRange = 1...64
     /// The maximum key length, which is memcached's limit.
     static let keyBytes = 250
@@ -24,7 +25,8 @@ public struct Pin: Equatable, Sendable {
 
 /// The pins of a cluster.
 public struct PinTable: Equatable, Sendable {
-    /// The maximum number of pins; each takes 250 bytes in a snapshot and work four times a second.
+    /// The maximum number of pins, limited because each takes 250 bytes in a snapshot and is
+    /// checked four times a second.
     public static let limit = 256
 
     /// The pins, sorted by key.

@@ -15,13 +15,13 @@ struct RangeReports: Sendable {
     private static let entryLimit = 1_024
     /// Reports expire after this time; owners report about every second.
     private static let reportLifetime: Duration = .seconds(5)
-    /// The time for which a moved range is assumed to keep its item count.
+    /// The time for which a range that moved without its items is assumed to keep its item count.
     ///
-    /// Its new owner starts empty, and would otherwise be given more and more ranges until they
-    /// refill.
+    /// The new owner starts empty. Without this assumption it would look underused, and would be
+    /// given more and more ranges.
     private static let expectationLifetime: Duration = .seconds(30)
-    /// The time for which item counts stay valid after a table change; ranges move with their
-    /// items.
+    /// The time for which the last item counts are still used after a routing table change, which
+    /// is safe because ranges move with their items.
     private static let countLifetime: Duration = .seconds(10)
 
     private var entries: [Entry] = []
@@ -70,7 +70,7 @@ struct RangeReports: Sendable {
         expected = [:]
         for count in counts { expected[count.mark] = count.items }
         expectedUntil = now.advanced(by: Self.expectationLifetime)
-        // Earlier reports are about another table.
+        // Discard the earlier reports, because they describe the ranges before this change.
         entries = []
         last = nil
     }

@@ -1,4 +1,4 @@
-// A node's counts of its own ranges.
+// A node's item counts for the key ranges that it owns.
 
 public import Placement
 

@@ -1,10 +1,10 @@
-// Plans the hand-offs that a cluster needs, and chooses the next.
+// Plans the hand-offs that a cluster needs, and chooses the next one.
 //
-// The plan is recomputed after each hand-off, from only the table and the operators' overrides. It
-// starts with every arc at its current owner. Arcs of draining members go to their successors on
-// the ring; then it moves as little as possible to bring every member near its fair share. So a new
-// member gets its share, and nothing moves between the others. Ranges are weighted by their item
-// counts, and move whole.
+// The plan is recomputed after each hand-off, from only the routing table and the operators'
+// overrides. It starts with every arc at its current owner. Arcs of draining members go to their
+// successors on the ring. The plan then moves as little as possible to bring every member near its
+// fair share. So a new member gets its share, and nothing moves between the other members. Ranges
+// are weighted by their item counts, and are never split by a move.
 
 public import Placement
 public import Primitives
@@ -21,7 +21,8 @@ public struct Rebalancing: Equatable, Sendable {
         public var arcs: [Arc]
         /// Each arc's share of the ring.
         fileprivate var shares: [Double]
-        /// The arcs' total share of the ring, 0 through 1; under `range` placement, of all items.
+        /// The arcs' total share of the ring, from 0 to 1, or their share of all items under
+        /// `range` placement.
         public var share: Double
         /// True if the source is being drained.
         public var isDrain: Bool
@@ -29,14 +30,14 @@ public struct Rebalancing: Equatable, Sendable {
 
     /// Nothing moves while every member is within these bounds of its fair share.
     static let trigger = LoadBounds.even
-    /// The tighter bounds that a rebalancing aims for, so that rounding or a split does not restart
-    /// it.
+    /// The bounds that a rebalancing aims for, which are tighter than `trigger` so that rounding or
+    /// a split does not start another rebalancing.
     static let goal = LoadBounds(capPercent: 103, floorPercent: 97)
-    /// With more overrides than this, arcs first return to their default owners, to keep the table
-    /// small.
+    /// If there are more placement overrides than this, arcs first return to their default owners,
+    /// to keep the routing table small.
     static let overrideLimit = Topology.overrideLimit / 2
-    /// A transfer counts as a sliver if it is smaller than this fraction of another transfer's
-    /// hand-off.
+    /// A transfer is postponed if it is smaller than this fraction of a more urgent hand-off from
+    /// the same source.
     private static let sliver = 0.05
 
     /// The transfers, most urgent first; empty if the cluster is balanced.
@@ -127,11 +128,11 @@ public struct Rebalancing: Equatable, Sendable {
         }
     }
 
-    /// Drops tiny transfers (slivers) whose source also has a much larger, more urgent transfer.
+    /// Drops tiny transfers whose source also has a much larger, more urgent transfer.
     ///
-    /// Rounding can add slivers to every plan, and a large transfer that failed once would wait
-    /// behind them for thousands of hand-offs. If it keeps failing, slivers still run during its
-    /// backoff.
+    /// Rounding can add tiny transfers to every plan, so a large transfer that failed once could
+    /// wait behind thousands of them. If the large transfer keeps failing, the tiny ones still run
+    /// during its backoff.
     private static func withoutSlivers(_ transfers: [Transfer], part: Double) -> [Transfer] {
         var largest: [NodeID: Double] = [:]
         return transfers.filter { transfer in
@@ -141,7 +142,7 @@ public struct Rebalancing: Equatable, Sendable {
         }
     }
 
-    /// Returns the moves that are needed, and the sum of all arcs' counts.
+    /// Returns the moves that are needed, and the total size of all arcs, in ring units or items.
     private static func moves(
         _ topology: Topology, _ draining: [NodeID], _ counts: [RangeCount]
     ) -> (moves: [OverridePlan.Move], whole: UInt64) {
@@ -149,7 +150,7 @@ public struct Rebalancing: Equatable, Sendable {
         for index in members.indices where draining.contains(members[index].id) {
             members[index].weight = 0
         }
-        // If no owner would remain, every member keeps its arcs.
+        // Planning fails if every owner is draining, in which case nothing moves.
         let loads = topology.loads(of: counts)
         guard var plan = try? OverridePlan(topology, members: members, loads: loads) else {
             return ([], 1)
@@ -166,7 +167,8 @@ public struct Rebalancing: Equatable, Sendable {
         return (plan.moves, OverridePlan.wholeRing)
     }
 
-    /// The limit on boundary key bytes per hand-off, half of the maximum size of a log entry.
+    /// The maximum total size of the range boundary keys in one hand-off, which is half the maximum
+    /// size of a log entry.
     private static let handOffBytes = 512 << 10
 
     /// Returns a transfer's first arcs, up to `share` of the ring.
@@ -180,9 +182,9 @@ public struct Rebalancing: Equatable, Sendable {
                 rest -= own
                 continue
             }
-            // Split an arc that does not fit, unless half of `share` is already used. Moving only
-            // the arcs that fit could take hundreds of hand-offs. An oversized range moves whole,
-            // alone.
+            // Split an arc that does not fit, unless half of `share` is already used, because
+            // moving only whole arcs could take hundreds of hand-offs. A key range is never split,
+            // so an oversized range gets a hand-off of its own.
             if case .keys = arc, !part.isEmpty { return part }
             return part.isEmpty || rest > share / 2 ? part + [arc.first(rest / own)] : part
         }
@@ -191,10 +193,10 @@ public struct Rebalancing: Equatable, Sendable {
 }
 
 extension Topology {
-    /// Returns the topology with the operators' weights and unchanged owners, or `self` if the
+    /// Returns the topology with the operators' weights applied and no arcs moved, or `self` if the
     /// result would be invalid.
     ///
-    /// Members whose target weight is 0 keep their current weight.
+    /// A weight override of 0 is not applied.
     public func weighed(_ operatorOverrides: OperatorOverrides) -> Topology {
         var members = members
         for index in members.indices {

@@ -27,11 +27,11 @@ public struct RebalancingCost: Equatable, Sendable {
         fileprivate var density: Double { share > 0 ? Double(bytes) / share : 0 }
     }
 
-    /// The cost of one move, or of all.
+    /// The cost of one transfer or of a whole plan.
     public struct Part: Equatable, Sendable {
         /// Bytes that go from one member to another.
         public var bytes: UInt64 = 0
-        /// The time that it takes.
+        /// The estimated duration, in seconds.
         public var seconds = 0.0
     }
 
@@ -50,8 +50,8 @@ public struct RebalancingCost: Equatable, Sendable {
             Self.cost(of: transfer.share, from: transfer.from, holdings, pace)
         }
         self.transfers = transfers
-        // Each member sends one hand-off and receives one at a time, so the busiest sets the
-        // duration.
+        // A member sends one hand-off and receives one at a time, so the busiest member determines
+        // the total duration.
         func seconds(_ isMeant: (Rebalancing.Transfer) -> Bool) -> Double {
             zip(plan.transfers, transfers).reduce(0) { $0 + (isMeant($1.0) ? $1.1.seconds : 0) }
         }
@@ -60,7 +60,7 @@ public struct RebalancingCost: Equatable, Sendable {
         }
         let bytes = transfers.reduce(0) { $0 + $1.bytes }
         total = Part(bytes: bytes, seconds: busiest.max() ?? 0)
-        // The bound cannot exceed this plan's own bytes, which were rounded down.
+        // Cap the lower bound at this plan's total, which may be smaller because of rounding.
         leastBytes = plan.isDone ? 0 : min(bytes, Self.least(holdings))
         dip = pace.dip(moving: plan.transfers.map(\.share).max() ?? 0)
     }
@@ -76,8 +76,8 @@ public struct RebalancingCost: Equatable, Sendable {
 
     /// Returns the minimum bytes that any plan must move.
     ///
-    /// Members above their share must shed the excess, and those below it must receive their
-    /// deficit, at best from the emptiest member.
+    /// Members above their fair share must give up the excess. Members below it must receive the
+    /// shortfall, which costs the fewest bytes if it comes from the emptiest member.
     private static func least(_ holdings: [Holding]) -> UInt64 {
         let bounds = Rebalancing.trigger
         let (cap, floor) = (Double(bounds.capPercent) / 100, Double(bounds.floorPercent) / 100)

@@ -9,7 +9,8 @@ import Primitives
 struct RecentMoves: Sendable {
     /// The time for which an arc may not return to a previous owner.
     static let length: Duration = .seconds(600)
-    /// The maximum moves per arc in that time: one move and one correction.
+    /// The maximum number of moves of one arc within `length`, which allows one move and one
+    /// correction.
     static let moveLimit = 2
     /// The maximum number of entries; the oldest are dropped.
     private static let entryLimit = 4_096

@@ -12,7 +12,7 @@ public enum Request: Equatable, Sendable {
     case flushPrefix([UInt8])
     /// Permanently remove the dead member with this name.
     case forget(name: String)
-    /// Split an arc at this mark.
+    /// Split an arc of the ring in two at this position or key.
     case split(ArcMark)
     /// Start a new epoch, because this node is running out of item versions.
     case renew
@@ -22,9 +22,9 @@ public enum Request: Equatable, Sendable {
     case pin(Pin)
     /// Unpin a key.
     case unpin(key: [UInt8])
-    /// Change an override of rebalancing.
+    /// Pause or resume rebalancing, or change a member's drain or weight.
     case steer(OperatorOverrides.Change)
-    /// Acquire, renew, release or break a lock.
+    /// Acquire, renew, release or forcibly release a lock.
     case lock(LockRequest)
 }
 
@@ -51,7 +51,7 @@ public enum Answer: Equatable, Sendable {
         case busy
         /// There is no member of that name.
         case noSuchMember
-        /// The member is alive: it has to leave by itself.
+        /// The member cannot be forgotten, because it is still alive.
         case memberAlive
         /// The node belongs to no cluster yet.
         case noCluster
@@ -84,7 +84,9 @@ struct Ticket: Sendable {
     let number: UInt64
     let kind: Kind
 
-    /// True for a proposal, which needs ticks to time out; Raft times out reads itself.
+    /// True for a proposal, which needs regular ticks so that it can time out.
+    ///
+    /// Raft times out reads itself.
     var isProposal: Bool { if case .proposal = kind { true } else { false } }
 }
 

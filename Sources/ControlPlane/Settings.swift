@@ -16,8 +16,8 @@ extension ControlPlaneInstance {
 
         /// The interval between serve lease requests, chosen so that four fit in one lease.
         public var leaseAskMilliseconds = 400
-        /// Milliseconds between lease requests while an ownership change is unsettled, scaled up
-        /// for clusters of more than four nodes.
+        /// Milliseconds between lease requests while new owners are waiting for permission to
+        /// serve, scaled up for clusters of more than four nodes.
         public var unsettledAskMilliseconds = 40
         /// Milliseconds that a lease lasts.
         public var leaseMilliseconds = 1_800
@@ -29,21 +29,23 @@ extension ControlPlaneInstance {
         /// Milliseconds before a node removed for lack of a lease may rejoin, doubling each time up
         /// to ``comebackLimitMilliseconds``.
         public var comebackMilliseconds = 10_000
-        /// The maximum of that wait, in milliseconds.
+        /// The maximum time, in milliseconds, that a node removed for lack of a lease must wait
+        /// before rejoining.
         public var comebackLimitMilliseconds = 300_000
         /// Milliseconds that a voter must be dead before another one takes its place.
         public var voterReplacementMilliseconds = 30_000
         /// The longest time that the third node with a disk waits to become a voter before it is
-        /// added to the table anyway.
+        /// added to the routing table anyway.
         ///
         /// Becoming a voter takes about 0.2 s unless a disk is slow.
         public var thirdVoterMilliseconds = 2_000
         /// Milliseconds that a leader's disk may stall before another server should take over.
         public var diskStallMilliseconds = 1_000
-        /// The time for which a new leader stays in office despite a slow disk, because an election
-        /// also needs disk writes.
+        /// The time for which a new leader keeps leading despite a slow disk, because another
+        /// election would also need disk writes.
         public var diskTrialMilliseconds = 15_000
-        /// Milliseconds between member removals, which limits the damage of a wrong decision.
+        /// The minimum milliseconds between member removals, to limit the damage if members are
+        /// wrongly declared dead.
         public var removalMilliseconds = 50
         /// Milliseconds between the leader's checks for needed changes while the cluster is idle.
         public var lookMilliseconds = 100
@@ -52,11 +54,14 @@ extension ControlPlaneInstance {
         public var movesItems = false
         /// The time that a node waits before founding a cluster, in case one already exists.
         public var newsMilliseconds = 1_000
-        /// The period after founding in which nodes get their shares without hand-offs; items
-        /// stored during it may be lost.
+        /// The period after a cluster is founded in which joining nodes get their keys without
+        /// hand-offs.
+        ///
+        /// Items stored during this period may be lost.
         public var foundingMilliseconds = 10_000
-        /// The maximum backoff after a failed hand-off, in milliseconds; it doubles from one
-        /// second.
+        /// The maximum backoff after a failed hand-off, in milliseconds.
+        ///
+        /// The backoff starts at one second and doubles with each failure.
         public var handOffPauseLimitMilliseconds = 60_000
         /// Milliseconds that rebalancing waits for a lost member, which may return with its items.
         public var returnMilliseconds = 30_000
@@ -74,21 +79,22 @@ extension ControlPlaneInstance {
         public var heritageVersion: UInt16 = 1
         /// The timeout of a client's or operator's request, in milliseconds.
         public var requestMilliseconds = 5_000
-        /// Milliseconds that a leaving node gets to hand off its items; 0 skips that step.
+        /// Milliseconds that a leaving node gets to hand off its items; 0 leaves without hand-offs.
         public var drainMilliseconds = 10_000
-        /// Milliseconds allowed for the remaining steps of leaving.
+        /// Milliseconds that a leaving node gets, after its hand-offs, to leave the routing table
+        /// and the Raft configuration.
         public var leaveMilliseconds = 8_000
         /// The maximum number of requests in flight; more are refused.
         public var requestLimit = 256
         /// The maximum number of lock requests in flight per node, including waiting clients.
         public var lockRequestLimit = 4_096
-        /// Milliseconds that a lock request waits for a leader, which is longer than an election.
+        /// Milliseconds that a lock request waits for a leader, chosen to outlast an election.
         public var lockTimeoutMilliseconds = 2_000
 
         /// Creates the default settings.
         ///
-        /// Raft runs over TCP, so heartbeats can be rarer than on a lossy network. They make up
-        /// most of an idle leader's cost.
+        /// Heartbeats make up most of an idle leader's cost. They can be less frequent than on a
+        /// lossy network, because Raft runs over TCP.
         public init() { raft.heartbeatMilliseconds = 100 }
 
         var leaseAsk: Duration { .milliseconds(leaseAskMilliseconds) }

@@ -5,9 +5,9 @@ import Primitives
 
 /// The ownership changes that a previous owner may not know about yet.
 ///
-/// A change is settled once every member that lost an arc has installed the new table or lost its
-/// lease. A settled change stays settled, so servers share the settled epoch, and a new leader need
-/// not work it out again.
+/// A change is called settled once every member that lost an arc has installed the new routing
+/// table or lost its lease. This can never be undone, so nodes share the latest settled epoch and a
+/// new leader need not compute it again.
 struct SettledEpochs: Equatable, Sendable {
     /// A table change in which members lost arcs.
     struct Change: Equatable, Sendable {
@@ -16,16 +16,18 @@ struct SettledEpochs: Equatable, Sendable {
         var losers: [NodeID]?
     }
 
-    /// The maximum number of changes tracked; beyond it, the oldest two are merged, which is safe.
+    /// The maximum number of changes tracked.
+    ///
+    /// Beyond it, the two oldest changes are merged, which can only make new owners wait longer.
     static let limit = 1_024
 
-    /// All changes up to this epoch are settled.
+    /// Up to this epoch, all previous owners have stopped serving the arcs that they lost.
     private(set) var epoch: UInt64 = 0
     /// The latest epoch.
     private(set) var newest: UInt64 = 0
     private(set) var changes: [Change] = []
 
-    /// Starts from a table whose history is unknown.
+    /// Starts tracking from a routing table whose previous owners are unknown.
     mutating func begin(at topology: Topology) {
         newest = topology.epoch
         changes = [Change(epoch: newest, losers: nil)]
@@ -44,7 +46,8 @@ struct SettledEpochs: Equatable, Sendable {
         changes[0].losers = nil
     }
 
-    /// Records that all changes up to `settled` are settled.
+    /// Records that all previous owners have stopped serving the arcs that they lost up to epoch
+    /// `settled`.
     mutating func learn(_ settled: UInt64) {
         epoch = max(epoch, settled)
         changes.removeAll { $0.epoch <= epoch }

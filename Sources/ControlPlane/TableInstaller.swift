@@ -2,18 +2,18 @@
 //
 // add ─▶ all loops use it ─▶ stale copies are recalled ─▶ shards adopt its epoch ─▶ done
 //
-// Shards adopt the epoch last, or a loop still on the old table could issue a version of the new
-// epoch. The control plane is told only after that, or a write acknowledged under the new table
-// could have a version below its bound. Later prefix flushes take the same steps with the same
-// table.
+// Shards adopt the epoch last, so that an event loop that still uses the old table cannot issue an
+// item version of the new epoch. The control plane is told only after that, so that no write
+// acknowledged under the new table gets a version from an older epoch. A prefix flush goes through
+// the same steps with an unchanged table.
 public import Placement
 public import Primitives
 
-/// Installs tables on a node's event loops, one at a time and never out of order.
+/// Installs routing tables on a node's event loops, one at a time and never out of order.
 ///
-/// Of the tables that arrive meanwhile, only the latest is kept. Its installation starts before the
-/// previous one is reported as finished, because that report can immediately produce another table
-/// if the leader is the only voter.
+/// If several tables arrive during an installation, only the latest is kept. Its installation
+/// starts before the previous one is reported as finished, because that report can immediately
+/// produce another table if the leader is the only voter.
 public struct TableInstaller: Sendable {
     /// An installation step.
     public enum State: Sendable {
@@ -21,9 +21,10 @@ public struct TableInstaller: Sendable {
         case idle
         /// The table was sent to the event loops.
         case telling(TableUpdate)
-        /// All event loops use the table, and copies of this node's keys may need to be recalled.
+        /// All event loops use the routing table, and other nodes' copies of this node's keys may
+        /// still need to be invalidated.
         case recalling(TableUpdate)
-        /// The shards were told to issue versions in the table's epoch.
+        /// The shards were told to issue item versions in the new routing table's epoch.
         case adopting(TableUpdate)
     }
 

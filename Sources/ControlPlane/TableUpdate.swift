@@ -5,7 +5,7 @@ public import Primitives
 
 /// A routing table for all event loops, with the prefix flushes that they must know.
 public struct TableUpdate: Equatable, Sendable {
-    /// The table's topology.
+    /// The members and the placement of keys.
     public let topology: Topology
     /// The prefix flushes so far.
     public let flushes: ClusterFlushes

@@ -10,10 +10,12 @@ internal import Routing
 internal import SWIM
 internal import TLS
 
-/// The items saved by this node's previous process, as far as cluster startup needs to know them.
+/// The facts that cluster startup needs about the items saved by this node's previous process.
 package protocol InheritedItems {
-    /// Returns the boot ID of the process that saved the items; if the cluster cannot know that
-    /// process, discards the items and returns 0.
+    /// Returns the boot ID of the process that saved the items.
+    ///
+    /// If the items were not saved by a member of `cluster`, this discards the items and returns
+    /// 0.
     func heritage(in cluster: UInt64, _ logger: Logger) -> UInt64
     /// The latest cluster flush applied to the saved items; 0 if there are no items.
     var knownFlush: UInt64 { get }
@@ -23,7 +25,7 @@ package protocol InheritedItems {
 package final class ClusterStart {
     /// The default peer port is the client port plus this offset.
     static let peerPortDistance = 10_000
-    /// The maximum number of concurrent peer greetings, given enough file descriptors.
+    /// The maximum number of peer handshakes in progress, if there are enough file descriptors.
     package static let greetingLimit = 256
 
     package let cluster: ClusterShared
@@ -60,7 +62,7 @@ package final class ClusterStart {
 
     /// Creates the control plane of a clustered node.
     ///
-    /// `pages` returns the admin pages' address for the advertised host; `former` represents the
+    /// `pages` returns the admin HTTP address for the advertised host. `former` represents the
     /// items saved by the previous process.
     package init(
         _ told: ClusterConfiguration, client: Listener, sockets: PeerSockets,
@@ -179,7 +181,8 @@ package final class ClusterStart {
 }
 
 extension Identity {
-    /// Continues the identity stored in a data directory; `known` is nil for a new directory.
+    /// Restores the identity stored in a data directory, with a higher boot ID; `known` is nil for
+    /// a new directory.
     fileprivate mutating func resume(from known: Identity?, in path: String) throws(NodeError) {
         guard let known else { return }
         guard known.name == name else {

@@ -22,7 +22,7 @@ package protocol ControlledNode: Sendable {
     /// The event loops' counters of forwarded requests, for `stats cluster`.
     var clusterStatistics: [(String, String)] { get }
 
-    /// Leaves an order in a loop's mailbox.
+    /// Queues a command in an event loop's mailbox.
     func send(_ order: LoopOrder, loop: Int)
     /// Wakes an event loop so that it sends the replies to completed requests.
     func wake(loop: Int)
@@ -33,7 +33,7 @@ package protocol ControlledNode: Sendable {
     func holders(of hash: UInt64, isOwn: Bool) -> [NodeID]
     /// Starts invalidating all copies of this node's keys.
     func recallCopies()
-    /// True once no recalled copy can be served.
+    /// True once all copies invalidated by `recallCopies()` can no longer be served.
     var areCopiesRecalled: Bool { get }
     /// Cancels a pending delayed `flush_all`.
     func cancelFlush()
@@ -48,7 +48,8 @@ package struct LoopUpkeep {
     /// An event loop that finishes no iteration for this long is considered hung.
     package static let hangNanoseconds: Int64 = 1_000_000_000
 
-    /// The earliest time at which any event loop last finished an iteration; nil until one has.
+    /// The time at which the slowest event loop last finished an iteration; nil until any has
+    /// finished one.
     package var oldestTurn: Instant?
     /// The total size of the stored items, in bytes.
     package var storedBytes: Int
@@ -64,7 +65,7 @@ package struct LoopUpkeep {
 
 /// A command from the control thread to an event loop.
 package enum LoopOrder: Sendable {
-    /// Take over a peer link whose greeting is complete.
+    /// Take over a peer connection that has completed its handshake.
     case adoptPeer(GreetedPeer)
     /// Use this table from now on.
     case install(ClusterTable)
@@ -74,10 +75,10 @@ package enum LoopOrder: Sendable {
     case suspect(NodeID, Bool)
 }
 
-/// A peer link that the control thread passes to an event loop.
+/// A peer connection that the control thread passes to an event loop.
 ///
-/// `@unchecked Sendable` is safe because the control thread drops the TLS session when passing it
-/// on.
+/// `@unchecked Sendable` is safe because the control thread keeps no reference to the TLS session
+/// after passing it on.
 package struct GreetedPeer: @unchecked Sendable {
     package let descriptor: Int32
     package let node: NodeID

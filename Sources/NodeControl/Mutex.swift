@@ -1,4 +1,5 @@
-// Under the thread sanitizer, replace Synchronization's `Mutex` with one that it understands.
+// Thread sanitizer builds replace Synchronization's `Mutex` with a lock that the sanitizer
+// recognizes.
 #if KILN_THREAD_SANITIZER
     package import NodeTransport
 
