@@ -3,16 +3,16 @@
 internal import CNear
 public import Primitives
 
-/// The read samples of one region.
+/// The sampled key reads that client processes report for one shared-memory region.
 ///
-/// The contents are untrusted and all accesses are bounded. A reader that corrupts them affects
-/// only statistics and which copies its own region keeps.
+/// Clients can write anything here, so every access is bounds-checked. A client that corrupts the
+/// samples affects only statistics and which copies its own region keeps.
 public struct RegionCounts {
     /// The capacity of the ring buffer of samples.
     public static let ringCount = Int(NEAR_RING_ENTRIES)
-    /// The target sampling rate of all readers combined, the same as for one event loop.
+    /// The target number of samples per second from all of a region's readers combined.
     public static let samplesPerSecond = 60_000.0
-    /// The longest sampling period, in reads.
+    /// The upper limit of ``period``, so that readers sample at least one in this many reads.
     public static let longestPeriod = 1_024
 
     private let counts: UnsafeMutableRawPointer
@@ -21,7 +21,7 @@ public struct RegionCounts {
     /// Readers sample one in this many reads.
     public private(set) var period = 1
 
-    /// Initializes the counts at an address, which must point to ``RegionShape/countsBytes`` zeroed
+    /// Initializes the sample area at `counts`, the address of ``RegionShape/countsBytes`` zeroed
     /// bytes.
     public init(writing counts: UInt) {
         self.counts = .at(counts)

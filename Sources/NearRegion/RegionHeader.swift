@@ -1,8 +1,8 @@
-// The start of a region, which describes its layout and holds the leases under which its copies may
-// be served.
+// The header of a shared-memory region. It describes the region's layout and holds the read leases
+// that allow clients to use the copies in the region.
 internal import CNear
 
-/// The single writer of a region's header and lease cells.
+/// The only writer of a shared-memory region's header and read leases.
 public struct RegionHeader {
     private let region: UnsafeMutableRawPointer
     /// A test hook that is called after each write that readers can observe.
@@ -50,16 +50,17 @@ public struct RegionHeader {
     /// The version of the memory layout, which readers check.
     public static let layout = Int(NEAR_LAYOUT)
 
-    /// Sets the time until which the copies from one owner may be served.
+    /// Sets the time until which clients may use the region's copies of one owner's keys.
     ///
     /// - Parameters:
-    ///   - cell: The owner's slot, below ``RegionShape/cellCount``.
+    ///   - cell: The index of the owner's lease, below ``RegionShape/cellCount``.
     ///   - session: The session that the copies must belong to.
     ///   - end: The lease's expiry time in nanoseconds on the region's clock, or 0 for no lease.
     public func setLease(_ cell: Int, session: UInt64, end: UInt64) {
         let cell = region + Int(NEAR_HEADER_BYTES) + cell * Int(NEAR_CELL_BYTES)
         if near_load_relaxed(cell + Int(NEAR_CELL_SESSION)) != session {
-            // Clear the expiry first, so that readers never pair it with the new session.
+            // Clear the expiry first, so that readers never see the old expiry with the new
+            // session.
             near_store_relaxed(cell + Int(NEAR_CELL_END), 0)
             afterStep?()
             near_store_release(cell + Int(NEAR_CELL_SESSION), session)
@@ -88,7 +89,7 @@ public struct RegionHeader {
 }
 
 extension UnsafeMutableRawPointer {
-    /// Converts an address, the form in which callers pass memory to this module, to a pointer.
+    /// Converts an integer address from a caller to a pointer, trapping if it is null.
     static func at(_ address: UInt) -> UnsafeMutableRawPointer {
         guard let memory = UnsafeMutableRawPointer(bitPattern: address) else {
             preconditionFailure("the address is null")

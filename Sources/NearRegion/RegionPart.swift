@@ -1,17 +1,18 @@
-// One part of a region: a hash table whose buckets hold index words that point to items in a log.
+// One partition of a shared-memory region: a hash table plus a log of items. Each bucket holds
+// 64-bit index words, which point to items in the log.
 //
 // An index word is updated atomically, and an item never changes while a word points to it. Readers
 // therefore need no lock, and the region stays readable if the writer crashes at any point.
 internal import CNear
 public import Primitives
 
-/// The metadata of a copy in a region.
+/// The metadata of an item that is copied into a shared-memory region.
 public struct RegionCopy: Equatable, Sendable {
     /// The key's hash.
     public var hash: KeyHash
-    /// The session in which the copy was fetched.
+    /// The ID of the read lease session in which the copy was fetched from the key's owner.
     public var session: UInt64
-    /// The lease cell of the key's owner.
+    /// The index of the owner's read lease in the region's header.
     public var cell: Int
     /// The time at which the copy expires, in nanoseconds on the region's clock.
     public var expiry: UInt64 = .max
@@ -30,11 +31,11 @@ public struct RegionCopy: Equatable, Sendable {
     }
 }
 
-/// The single writer of one part of a region.
+/// The only writer of one partition of a shared-memory region.
 public struct RegionPart: ~Copyable {
     private let buckets: UnsafeMutableRawPointer
     private let log: UnsafeMutableRawPointer
-    /// A read counter for each index word; readers write these, so they are untrusted.
+    /// A read counter for each hash table entry, untrusted because client processes write it.
     private let seen: UnsafeMutableRawPointer
     private let secret: UInt64
     private let shape: RegionShape
@@ -44,7 +45,7 @@ public struct RegionPart: ~Copyable {
     private var head = 0
     /// The offsets of the items to keep while a segment is being recycled.
     private var kept: [Int] = []
-    /// The number of copies.
+    /// The number of copies stored in this part of the region.
     public private(set) var count = 0
     /// The number of copies evicted.
     public private(set) var evictions: UInt64 = 0
@@ -125,7 +126,7 @@ public struct RegionPart: ~Copyable {
         return true
     }
 
-    /// Returns true if there is a copy of a key that belongs to that session.
+    /// Returns true if the region has a copy of the key that was fetched in `session`.
     public func holds(_ hash: KeyHash, of session: UInt64) -> Bool {
         let bucket = bucket(of: hash)
         guard let slot = slot(of: hash, in: bucket) else { return false }
@@ -168,9 +169,9 @@ public struct RegionPart: ~Copyable {
         }
     }
 
-    /// Updates an index word and then increments the bucket's change counter.
+    /// Updates a hash table entry and then increments its bucket's change counter.
     ///
-    /// A reader that finds the counter unchanged after reading an item has read a consistent item.
+    /// Readers check the counter before and after reading an item to detect a concurrent change.
     private func change(_ bucket: UnsafeMutableRawPointer, _ slot: Int, to word: UInt64) {
         near_store_release(bucket + 8 * (slot + 1), word)
         afterStep?()
@@ -178,7 +179,7 @@ public struct RegionPart: ~Copyable {
         afterStep?()
     }
 
-    /// Points an index word at the item at `place`, evicting an entry if the bucket is full.
+    /// Adds the item at log offset `place` to the hash table, evicting another if necessary.
     private mutating func addToIndex(to place: Int, _ hash: KeyHash) {
         let bucket = bucket(of: hash)
         var slot = slot(of: hash, in: bucket)
@@ -213,7 +214,7 @@ public struct RegionPart: ~Copyable {
 
     // MARK: The log
 
-    /// Recycles the oldest segment, evicting its copies except for some that have been read.
+    /// Reuses the oldest log segment, evicting all its copies except some recently read ones.
     private mutating func reuseOldest() {
         head = (head + 1) % shape.segments
         let start = head * Int(NEAR_SEGMENT_BYTES)
@@ -236,8 +237,8 @@ public struct RegionPart: ~Copyable {
             }
             place += byteCount
         }
-        // No index word points into this segment now. A reader that loaded one earlier must see the
-        // bucket's new counter before it can see overwritten bytes.
+        // The hash table no longer points into this segment. The fence ensures that a reader still
+        // using an old pointer sees the bucket's counter change before it sees overwritten bytes.
         near_fence_release()
         end = start
         for place in kept {

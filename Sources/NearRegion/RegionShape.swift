@@ -1,11 +1,11 @@
 // The sizes and offsets of the parts of a region.
 internal import CNear
 
-/// The layout of a region and of its accompanying counts file.
+/// The layout of a shared-memory region and of the file in which clients count their reads.
 public struct RegionShape: Equatable, Sendable {
-    /// The maximum number of regions on a node, which has one per user account with near clients.
+    /// The maximum number of regions on a node; each Unix user with near clients needs one.
     public static let regionLimit = 8
-    /// The number of lease cells, one for each owner of keys.
+    /// The number of read leases that a region can hold, one for each node that owns keys.
     public static let cellCount = Int(NEAR_CELLS)
     /// The maximum size of a value in a region; larger values must be requested from the node.
     public static let valueLimit = Int(NEAR_VALUE_LIMIT)
@@ -13,7 +13,7 @@ public struct RegionShape: Equatable, Sendable {
     static let partLimit = 64
     /// The minimum number of segments, so that one stays readable while another is recycled.
     static let leastSegments = 2
-    /// The log bytes provided for each bucket of seven index words.
+    /// The number of bytes of item storage per hash bucket; a bucket has seven entries.
     static let bytesPerBucket = 512
 
     /// The number of parts, a power of two.
@@ -23,8 +23,9 @@ public struct RegionShape: Equatable, Sendable {
     /// The number of segments in each part's log.
     let segments: Int
 
-    /// Divides about `byteCount` bytes into one part per writer, or fewer parts if they would be
-    /// below the minimum size.
+    /// Divides about `byteCount` bytes into one part per writer.
+    ///
+    /// Fewer parts are used if each would otherwise be below the minimum size.
     public init(byteCount: Int, writers: Int) {
         let room = byteCount - Self.firstPart
         var parts = 1
@@ -64,6 +65,6 @@ public struct RegionShape: Equatable, Sendable {
 
     /// The size of the region's file.
     public var regionBytes: Int { Self.firstPart + parts * partBytes }
-    /// The size of the counts file.
+    /// The size of the file in which clients record their reads.
     public var countsBytes: Int { Int(NEAR_COUNTS_SEEN) + parts * buckets * 8 }
 }

@@ -1,8 +1,8 @@
 // Commands that cannot be executed immediately, because they are forwarded or must wait on this
 // node.
 //
-// Methods that reserve a slot in a connection's reply queue take the `reply` bytes that the event
-// loop has built so far for that connection, and queue them ahead of the slot.
+// Several methods here reserve a slot in a connection's reply queue. Their `reply` parameter holds
+// the replies to the connection's earlier commands, which are queued first to preserve the order.
 internal import Coherence
 public import DataPlane
 public import MemcacheProtocol
@@ -44,7 +44,7 @@ extension ClusterRouter {
             let reader = copies.reader(of: key, hash, ownedBy: owner, gate, forwarder)
             return .member(reader, isToHolder: reader != owner)
         }
-        // A write waits until this node may serve its key. A read is a miss until then.
+        // A write waits until this node may serve its key, whereas a read misses at once.
         guard place == .unsettled, ForwardFailure(command).isOfChange, !replies.isPeer(connection),
             let own = gate.pointee.table.ownIndex
         else { return .refused(place.refusal) }
@@ -67,7 +67,7 @@ extension ClusterRouter {
         forwarder.forward(command, text, to: member, of: connection)
     }
 
-    /// Adds a key to the batch that is sent to its owner at the end of the command line.
+    /// Adds a key of a multi-key read to the batch that will be sent to the key's owner.
     public mutating func gather(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ verb: Verb, exptime: Int32,
         for member: Int, of connection: ConnectionNumber, behind reply: inout ReplyBuffer
@@ -84,7 +84,7 @@ extension ClusterRouter {
         line.send(behind: &reply, &forwarder, host)
     }
 
-    /// Moves the replies built for a connection into its queue, after its pending replies.
+    /// Moves `reply` into the connection's queue, behind the replies that are still pending.
     public mutating func holdBack(_ reply: inout ReplyBuffer, of connection: ConnectionNumber) {
         if reply.count > 0 { forwarder.replies.append(&reply, to: connection, host) }
     }
@@ -97,11 +97,10 @@ extension ClusterRouter {
         return copies.heldKey(key, hash, gate)
     }
 
-    /// Calls `read` to answer from a copy, unless that could overtake an earlier command on the
-    /// connection.
+    /// Calls `read` to answer from a local copy, unless the read would overtake an earlier command.
     ///
-    /// If there is no copy, this requests one from the owner, and calls `awaited` if a copy can be
-    /// fetched.
+    /// If the copy is missing, this requests it from the key's owner. `awaited` is called if that
+    /// request is now in flight.
     ///
     /// - Returns: The route that the read must take instead, or nil if it was answered.
     @inlinable @inline(__always)
@@ -120,7 +119,7 @@ extension ClusterRouter {
         of connection: ConnectionNumber?, fetches: Bool, _ awaited: () -> Void
     ) -> KeyRoute {
         if fetches && copies.fetch(key, hash, held, &forwarder) { awaited() }
-        // A request is forwarded only once, so the sending node must ask the owner itself.
+        // A peer's request must not be forwarded again, so the peer has to ask the owner itself.
         return replies.isPeer(connection)
             ? .refused(.moved) : .member(Int(held.owner), isToHolder: false)
     }
@@ -144,11 +143,10 @@ extension ClusterRouter {
         }
     }
 
-    /// Returns true if a command must wait behind an earlier command for the same connection and
-    /// key.
+    /// Returns true if an earlier command on this connection and key is still deferred.
     ///
-    /// Unordered reads from another node do not wait, because the waiting command may be from a
-    /// different client.
+    /// This is always false for another node's unordered reads. That node's clients share one link,
+    /// so the deferred command may belong to a different client.
     public func mustWait(behindEarlier hash: KeyHash, of connection: ConnectionNumber) -> Bool {
         guard request(of: connection)?.isUnordered != true,
             let queue = replies.connections.find(connection)
@@ -164,8 +162,8 @@ extension ClusterRouter {
         of connection: ConnectionNumber, in shard: inout ShardInstance
     ) -> Deferral {
         let request = request(of: connection)
-        // Another node's multi-key reads and unordered reads never wait. Keys that are blocked are
-        // left out of the reply.
+        // Another node's multi-key reads and unordered reads never wait for an invalidation, so
+        // this key is reported as a miss.
         if let request, isPart || request.isUnordered { return .skipped }
         let deadline = request?.deadline ?? Instant(nanoseconds: .max)
         return deferred.enqueue(text, key: key, hash, until: deadline, in: &shard)
@@ -186,8 +184,8 @@ extension ClusterRouter {
             {
                 return true
             }
-            // Many clients share a link, so keep it open. The sending node closes its client's
-            // connection instead.
+            // Do not close a peer's link, because many clients share it. Refuse the request
+            // instead, which makes the peer close only the affected client's connection.
             if request != nil { served?.refusal = .withheld }
             return request != nil
         }
@@ -200,10 +198,9 @@ extension ClusterRouter {
         return true
     }
 
-    /// Schedules a key's deletion for after its copies are invalidated, or returns false if it has
-    /// no copies.
+    /// Schedules a key to be deleted once its copies are invalidated.
     ///
-    /// This is used when the write that would have replaced the value is rejected.
+    /// This removes the old value after a rejected write. Returns false if the key has no copies.
     public mutating func deleteLater(
         _ key: RawSpan, _ hash: KeyHash, in shard: inout ShardInstance
     ) -> Bool {
@@ -212,7 +209,7 @@ extension ClusterRouter {
 
     // MARK: Fills
 
-    /// Collects a shard's fill lease events after a command, while the shard's lock is held.
+    /// Collects the fill leases that a command won or ended; the shard's lock must be held.
     public mutating func collectFills(
         from shard: inout ShardInstance, for connection: ConnectionNumber
     ) {
@@ -281,9 +278,9 @@ extension ClusterRouter {
         fills.reads.read(of: connection) != nil
     }
 
-    /// Ends the wait of a client that has stopped sending.
+    /// Stops waiting for another client's fill, because this client has stopped sending.
     ///
-    /// If `isAtOnce` is false, the wait ends after the next reply from the key's owner.
+    /// If `isAtOnce` is false, the read is answered after the next reply from the key's owner.
     public mutating func endWait(of connection: ConnectionNumber, isAtOnce: Bool = true) {
         fills.reads.askOnceMore(connection)
         if isAtOnce { fills.reads.giveUp(connection, &forwarder) }

@@ -51,10 +51,10 @@ extension ClusterRouter {
         return message
     }
 
-    /// Handles the queued replies about copies and fills.
+    /// Handles the queued replies from other nodes about copies and fill leases.
     ///
-    /// The replies are not handled on arrival, because they must be checked against the clock and
-    /// serve lease that are read at the start of the event loop iteration.
+    /// Replies are queued on arrival because checking them needs an up-to-date clock and serve
+    /// lease, which are read at the start of each event loop iteration.
     mutating func takeAnswers() {
         for message in answers {
             let (sender, time) = (message.sender, now.instant)
@@ -71,7 +71,7 @@ extension ClusterRouter {
                 if isDone { host.notify(.copiesRecalled) }
             case .fillOver(let hash, wasHeld: true): fills.endings.note(hash)
             case .fillOver(let hash, wasHeld: false): fills.reads.leaseIsUnknown(hash, at: time)
-            // Only a node with hot key detection disabled replies directly on the link.
+            // A hot key query is answered on this link only if the peer has detection disabled.
             case .account: _ = host.handle(message)
             default: break
             }
@@ -131,7 +131,7 @@ extension ClusterRouter {
 
     // MARK: Requests on incoming links
 
-    /// Returns the reason to refuse another node's request unparsed, or nil if it may be executed.
+    /// Checks the header of another node's request, and returns the reason to refuse it, if any.
     ///
     /// The event loop calls ``Forwarder/mustWaitForTable(_:_:)`` first.
     public func refusal(of frame: PeerFrame) -> ServeGate.Refusal? {
@@ -139,7 +139,7 @@ extension ClusterRouter {
         return gate.pointee.refusal(epoch: frame.epoch, deadline: frame.deadline, at: now.instant)
     }
 
-    /// Appends the refusal of a request that was not parsed.
+    /// Appends a frame that refuses another node's request, without returning the request's text.
     public func refuse(
         _ identifier: UInt64, _ reason: ServeGate.Refusal, into output: inout ByteWriter
     ) {
@@ -172,8 +172,9 @@ extension ClusterRouter {
         if !isPart { served?.refusal = reason }
     }
 
-    /// Finishes the reply to another node's request, returning `text` to the sender if it was
-    /// refused.
+    /// Finishes the reply to another node's request.
+    ///
+    /// If the request was refused, the reply carries `text` so that the sender can retry it.
     public mutating func endRequest(
         _ text: UnsafeRawBufferPointer, of connection: ConnectionNumber,
         into reply: inout ReplyBuffer
@@ -183,14 +184,13 @@ extension ClusterRouter {
         let isSlowed = request.isSlowed && request.refusal == nil && !request.isDeferred
         let pins = request.finish(text, epoch: forwarder.epoch, at: now.instant, into: &reply)
         for pin in pins { host.use(pin.shard) { $0.unpin(pin.value.token) } }
-        // A write's reply is a single line, so it has no spliced values.
+        // Only replies to writes are delayed, and those never reference values in a shard.
         guard isSlowed, reply.splices.isEmpty else { return }
         slowed.delay(Array(reply.bytes.unsafeBytes[start...]), to: connection, at: now.instant)
         reply.bytes.truncate(to: start)
     }
 
-    /// Discards the current request because its connection closed, and returns false if there is
-    /// none.
+    /// Discards the request being executed after its link closed; returns false if there is none.
     public mutating func abandonRequest() -> Bool { served.take() != nil }
 
     // MARK: Other event loops
@@ -203,8 +203,8 @@ extension ClusterRouter {
         }
     }
 
-    /// Runs the commands that waited for a key's invalidation, and sends each result to its event
-    /// loop.
+    /// Runs the commands that waited for a key's copies to be invalidated, and sends each result to
+    /// the event loop that received the command.
     mutating func runQueue(_ hash: KeyHash) {
         let (host, gate, now) = (host, gate?.pointee, now)
         let results = host.use(hash) { shard in

@@ -36,23 +36,22 @@ public struct ClusterRouter: ~Copyable {
     let host: any RouterHost
     /// The node's boot ID.
     private let bootID: UInt64
-    /// Decides where each key is served, or nil if the node is standalone or has not joined a
-    /// cluster yet.
+    /// The gate that decides where each key is served, or nil if the node is not in a cluster.
     ///
     /// It is held by pointer so that a key lookup does no reference counting on the routing table.
     public private(set) var gate: UnsafeMutablePointer<ServeGate>?
     /// The time of the current event loop iteration.
     private(set) var now = ClockReading(instant: Instant(nanoseconds: 0), unixSeconds: 0)
-    /// The request from another node that is being executed.
+    /// The request that is currently being executed on behalf of another node, if any.
     public internal(set) var served: ServedRequest?
-    /// Replies from owners and holders, queued until the event loop has read the clock.
+    /// Other nodes' replies about copies and fills, queued until the loop has read the clock.
     var answers: [CoherenceMessage] = []
     /// True while keys of a command line are batched and not yet sent to other nodes.
     ///
     /// This and ``hasDeferred`` are stored properties because event loops check them for every
     /// command.
     public internal(set) var isGathering = false
-    /// True while any command of this event loop is waiting for an invalidation.
+    /// True while a command from this event loop waits for its key's copies to be invalidated.
     public internal(set) var hasDeferred = false
     private var effectsDone = 0
 
@@ -88,7 +87,7 @@ public struct ClusterRouter: ~Copyable {
         _modify { yield &forwarder.replies }
     }
 
-    /// True if the loop has effects to carry out.
+    /// True if the router has queued actions for the event loop to carry out.
     @inlinable
     public var hasEffects: Bool { !forwarder.effects.isEmpty }
 
@@ -105,8 +104,9 @@ public struct ClusterRouter: ~Copyable {
         return effect
     }
 
-    /// Emits an effect for each connection whose reply queue has changed, and returns false if
-    /// there is none.
+    /// Emits a `reply` effect for each connection whose reply queue has changed.
+    ///
+    /// Returns false if no queue has changed.
     public mutating func flush() -> Bool {
         guard !replies.dirty.isEmpty else { return false }
         forwarder.replies.flush(effects: &forwarder.effects)
@@ -163,7 +163,7 @@ public struct ClusterRouter: ~Copyable {
     /// Returns the milliseconds until the router's next timer is due, capped at `longest`.
     public func waitMilliseconds(longest: Int64) -> Int64 {
         var wait = min(longest, fills.waitMilliseconds ?? longest)
-        // A routing table change usually completes well before the next tick, so retry soon.
+        // Wake up soon to retry, because a routing table change usually completes quickly.
         if !forwarder.retries.isEmpty { wait = min(wait, 3) }
         if deferred.isWaiting { wait = min(wait, DeferredCommands.stepMilliseconds) }
         if let due = copies.renewalDue {
@@ -173,7 +173,7 @@ public struct ClusterRouter: ~Copyable {
         return slowed.isActive ? min(wait, 1) : wait
     }
 
-    /// Removes expired holders and expired copies from this event loop's shards.
+    /// Removes expired copies, and records of expired holders, from this event loop's shards.
     public func sweepCopies() {
         guard let leases = host.leaseCells, case let now = now.instant else { return }
         host.forEach(of: host.loop, among: host.loops) { shard in
@@ -188,7 +188,7 @@ public struct ClusterRouter: ~Copyable {
 
     // MARK: Routing tables
 
-    /// Installs a new routing table, or applies new flushes if the table is unchanged.
+    /// Applies new flushes, and installs the routing table if it has changed.
     ///
     /// Nothing is served under a new table until the serve lease has been read again.
     public mutating func install(_ next: ServeGate, _ own: OwnHandOffs, _ flushes: ClusterFlushes) {
@@ -210,8 +210,8 @@ public struct ClusterRouter: ~Copyable {
 
     /// Makes this event loop's shards issue item versions in `epoch`, starting at `counter`.
     ///
-    /// This is called once no event loop uses an older table, so the arcs that this node gave away
-    /// can no longer change here.
+    /// Call this only after every event loop has installed that epoch's routing table. From then
+    /// on, this node cannot modify keys that it no longer owns.
     public mutating func adopt(epoch: UInt64, counter: UInt64 = 0) {
         // Items below the table's lowest version are invalid in every arc, so they can be freed.
         let (lowest, now) = (forwarder.table?.lowestVersion ?? .lowest, host.now)

@@ -49,7 +49,7 @@ extension ClusterRouter {
         try deferred.checkInvariants(forwarder)
         for queue in replies.connections.queues {
             let (number, read) = (queue.pointee.number, fills.reads.read(of: queue.pointee.number))
-            // Allow for a request to the owner that was sent just before the deadline.
+            // Allow 1.5 s extra, because a request sent just before the deadline may be in flight.
             if let read, read.deadline.advanced(by: .milliseconds(1_500)) < forwarder.now {
                 throw BrokenInvariant(description: "\(number) is waiting past its deadline")
             }
@@ -141,7 +141,7 @@ private struct Claims {
     private var requests: [PendingRequest] = []
     private var claims: [Claim] = []
 
-    /// Adds a request; those of closed connections are ignored later.
+    /// Records the reply slots that a request will fill.
     mutating func add(_ request: PendingRequest) {
         for slot in request.slot..<request.slot + Int(request.readCount) {
             claims.append(
@@ -154,7 +154,9 @@ private struct Claims {
 
     mutating func sort() { claims.sort(by: Claim.comes) }
 
-    /// Removes and returns a connection's claims; connections must be visited in ascending order.
+    /// Removes and returns the reply slots that a connection's pending requests will fill.
+    ///
+    /// Connections must be visited in ascending order.
     private mutating func take(of number: ConnectionNumber) -> [Claim] {
         let end = claims.firstIndex { $0.place > number.place } ?? claims.count
         defer { claims.removeFirst(end) }

@@ -4,13 +4,13 @@ public import Primitives
 
 /// The place where a key is served, from one event loop's point of view.
 public enum KeyPlace: Equatable, Sendable {
-    /// This node serves the key; items below `notBefore` are misses.
+    /// This node serves the key, treating items with a version below `notBefore` as misses.
     case here(notBefore: Version)
     /// The member with this index in the routing table owns the key.
     case other(Int)
     /// This node owns the key but must not serve it at the moment.
     case withheld
-    /// Like ``withheld``, but the cluster is configured to answer plain reads anyway.
+    /// This node owns the key and has no serve lease, but is configured to answer reads anyway.
     case stale(notBefore: Version)
     /// This node owns the key, but the previous owner may still be serving it.
     case unsettled
@@ -19,9 +19,10 @@ public enum KeyPlace: Equatable, Sendable {
     /// A write must wait, because an earlier `flush_all` has not finished.
     case flushing
 
-    /// Converts a gate's verdict.
+    /// Creates a place from the serve gate's decision about a key.
     ///
-    /// A request is forwarded only once, so a peer is told that the key has moved.
+    /// If `isPeer` is true, another node's key becomes ``moved``, because a request must not be
+    /// forwarded twice.
     @inlinable
     public init(_ verdict: ServeGate.Verdict, isPeer: Bool) {
         switch verdict {
@@ -41,7 +42,8 @@ public enum KeyPlace: Equatable, Sendable {
         }
     }
 
-    /// Resolves ``stale(notBefore:)`` for a read or a write; a write always needs a serve lease.
+    /// Turns ``stale(notBefore:)`` into ``here(notBefore:)`` for a read or ``withheld`` for a
+    /// write.
     @inlinable
     public func seen(byRead isRead: Bool) -> KeyPlace {
         guard case .stale(let notBefore) = self else { return self }
@@ -62,8 +64,9 @@ public enum KeyPlace: Equatable, Sendable {
 public enum KeyRoute: Equatable, Sendable {
     /// Answer from a local copy if there is one, otherwise ask the owner.
     case copy(HeldKey)
-    /// Forward to the member with this index: the owner, a holder, or this node itself after a
-    /// short delay.
+    /// Forward to the member with this index, which is the key's owner or holds a copy.
+    ///
+    /// If the member is this node, the command is retried after a short delay.
     case member(Int, isToHolder: Bool)
     /// Refuse the command.
     case refused(ServeGate.Refusal)

@@ -5,7 +5,7 @@ public import Placement
 public import Primitives
 internal import Storage
 
-/// A node's shards, each of which one event loop at a time can use briefly.
+/// A node's shards, with exclusive access for one event loop at a time.
 public protocol ShardSet {
     /// The number of shards.
     var count: Int { get }
@@ -41,7 +41,7 @@ public protocol RouterHost: AnyObject, ShardSet, SharedHandOffProgress {
     /// Calls `body` with the sessions of the nodes that hold copies of this node's keys.
     func useSessions<Result: Sendable>(_ body: (inout ReadSessions) -> Result) -> Result
 
-    /// Calls `body` with the read leases, and then publishes the lease from `owner` to all readers.
+    /// Calls `body` to update the read leases, then makes `owner`'s lease visible to all readers.
     func useLeases<Result: Sendable>(
         of owner: NodeID, _ body: (inout ReadLeaseTable) -> Result
     ) -> Result
@@ -63,7 +63,7 @@ public protocol RouterHost: AnyObject, ShardSet, SharedHandOffProgress {
 public enum RouterEvent: Sendable {
     /// A message to deliver to another event loop.
     case mail(RouterMail, loop: Int)
-    /// A hand-off has produced an effect.
+    /// A hand-off needs the node to act, for example by reporting to the control plane.
     case handOff(LoopHandOffs.Effect)
     /// This many bytes of hand-off data were sent.
     case sentHandOffBytes(Int)
@@ -71,7 +71,7 @@ public enum RouterEvent: Sendable {
     case copyStored([UInt8], KeyHash)
     /// The copy of a key was invalidated, and the acknowledgement is about to be sent to its owner.
     case copyEnded(KeyHash)
-    /// No node serves copies of this node's keys any more.
+    /// All copies of this node's keys on other nodes have been invalidated or have expired.
     case copiesRecalled
     /// Other nodes may hold copies of items that new flushes have invalidated.
     case flushedCopies
@@ -79,7 +79,7 @@ public enum RouterEvent: Sendable {
 
 /// A message from one loop's router to another's.
 public enum RouterMail: Sendable {
-    /// The results of the receiver's deferred commands, which have either run or been refused.
+    /// The results of deferred commands, sent to the event loop that received the commands.
     case results([DeferredResult])
     /// The fill lease of this key has ended.
     case fillOver(KeyHash)
@@ -102,7 +102,7 @@ extension ShardSet {
         use(shard(of: hash), body)
     }
 
-    /// Empties `reply` and releases the pins of its spliced values.
+    /// Empties `reply` and unpins the shard values that it references.
     func drop(_ reply: inout ReplyBuffer) {
         for splice in reply.splices { use(splice.shard) { $0.unpin(splice.value.token) } }
         reply.removeAll()
@@ -110,7 +110,7 @@ extension ShardSet {
 }
 
 extension RouterHost {
-    /// Calls `body` with the read sessions, after advancing their latest known time to `now`.
+    /// Updates the read sessions' clock to `now`, and then calls `body` with the sessions.
     func useSessions<Result: Sendable>(
         at now: Instant, _ body: (inout ReadSessions) -> Result
     ) -> Result {
@@ -132,7 +132,7 @@ extension ShardInstance {
 }
 
 extension ReplyBuffer {
-    /// The whole reply as one array, with the spliced values copied in.
+    /// The whole reply as one array, including copies of the shard values that it references.
     var flat: [UInt8] {
         var flat: [UInt8] = []
         flat.reserveCapacity(count)

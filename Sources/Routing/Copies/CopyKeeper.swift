@@ -11,11 +11,11 @@ internal import DataPlane
 internal import Placement
 internal import Primitives
 
-/// Another node's key of which this node may hold a copy.
+/// A key that another node owns and that this node may keep a copy of.
 public struct HeldKey: Equatable, Sendable {
     /// The owner's index in the routing table.
     public let owner: Int32
-    /// The slot of the owner's read lease.
+    /// The index of the owner's read lease in this node's lease table.
     let lease: Int32
 }
 
@@ -24,7 +24,7 @@ struct CopyKeeper: ~Copyable {
     private let host: any RouterHost
     /// The hot keys of other nodes, as announced by their owners.
     var hotKeys: [(owner: NodeID, keys: [CoherenceMessage.HotKey])] = []
-    /// This node's role for each announced hot key, under the event loop's routing table.
+    /// Records, for each hot key, whether this node holds a copy and which nodes can be read from.
     private(set) var roles = CopyRoles()
     /// Chooses among the nodes that may answer a read.
     private var choice: ReadChoice
@@ -36,7 +36,7 @@ struct CopyKeeper: ~Copyable {
         choice = ReadChoice(balance)
     }
 
-    /// Recomputes the roles after the hot keys or the routing table changed.
+    /// Recomputes which copies this node should hold after the hot keys or routing table changed.
     mutating func refresh(_ forwarder: borrowing Forwarder) {
         guard let table = forwarder.table, host.copiesHotKeys else { return roles = CopyRoles() }
         roles = CopyRoles(hotKeys, table, own: forwarder.id) { [host] owner in
@@ -49,7 +49,7 @@ struct CopyKeeper: ~Copyable {
 
     /// Returns the owner and lease of a key that this node may hold a copy of, otherwise nil.
     ///
-    /// An announcement from the key's previous owner is ignored.
+    /// The result is also nil if the node that announced the key as hot no longer owns it.
     func heldKey(
         _ key: RawSpan, _ hash: KeyHash, _ gate: UnsafePointer<ServeGate>
     ) -> HeldKey? {
@@ -59,8 +59,9 @@ struct CopyKeeper: ~Copyable {
         return HeldKey(owner: Int32(role.owner), lease: role.lease)
     }
 
-    /// Chooses whether the owner or a holder answers a read whose connection has nothing else
-    /// pending.
+    /// Chooses the node to read a key from: its owner, or a node that holds a copy.
+    ///
+    /// The client's connection must have no other pending commands.
     mutating func reader(
         of key: RawSpan, _ hash: KeyHash, ownedBy owner: Int, _ gate: UnsafePointer<ServeGate>,
         _ forwarder: borrowing Forwarder
@@ -100,7 +101,7 @@ struct CopyKeeper: ~Copyable {
         return true
     }
 
-    /// Stores the copy from the reply to a fetch.
+    /// Stores a copy that the key's owner sent in reply to a fetch.
     func store(_ copy: CoherenceMessage.Copy, at now: ClockReading) {
         let hash = KeyHash(of: copy.key.span.bytes)
         host.use(hash) { $0.storeCopy(copy, hash, at: now) }
@@ -119,9 +120,9 @@ struct CopyKeeper: ~Copyable {
         return answer
     }
 
-    /// Invalidates all copies of a session and returns the reply for their owner.
+    /// Invalidates all copies fetched in `session`, and returns the reply to send to their owner.
     ///
-    /// Their memory is freed later.
+    /// The copies' memory is freed later.
     func forget(_ session: UInt64, of owner: NodeID) -> CoherenceMessage.Body? {
         host.useLeases(of: owner) { leases in
             _ = leases.forget(session, of: owner)

@@ -6,11 +6,11 @@ internal import Primitives
 
 /// One event loop's view of other nodes' hot keys and replicated arcs.
 struct CopyRoles {
-    /// This node's role for a key that another node owns.
+    /// Describes who owns a hot key, whether this node copies it, and who can answer reads of it.
     struct Role {
         /// The owner's index in the routing table.
         var owner: Int
-        /// The slot of the owner's read lease.
+        /// The index of the owner's read lease in this node's lease table.
         var lease: Int32
         /// True if this node should hold a copy.
         var isHolder: Bool
@@ -20,7 +20,7 @@ struct CopyRoles {
         var candidates: [Int]
     }
 
-    /// The roles for replicated arcs, keyed by arc index.
+    /// This node's role for the keys of each replicated arc, keyed by arc index.
     private var arcs: [Int: Role] = [:]
     private var set = HotSet()
     private var roles: [Role] = []
@@ -45,8 +45,8 @@ struct CopyRoles {
     ) {
         let topology = table.topology
         var keys: [HotSet.Key] = []
-        // Keep only the first key with each hash, because `roles` must have the same indexes as
-        // `set`.
+        // Skip keys with a duplicate hash, as `set` does, so that an index into `set` is also valid
+        // for `roles`.
         var known: Set<UInt64> = []
         for (id, hotKeys) in hotKeys {
             guard id != own, let owner = topology.memberIndex(of: id), let lease = lease(id) else {
@@ -92,7 +92,7 @@ struct CopyRoles {
 
     /// Returns this node's role for another node's key, or nil if the key is not copied.
     ///
-    /// A key that is not hot itself has the role of its arc.
+    /// If the key is not hot but its arc is replicated, the role for the arc is returned.
     @inline(__always)
     func role(
         of key: RawSpan, _ hash: KeyHash, _ gate: UnsafePointer<ServeGate>
@@ -101,12 +101,12 @@ struct CopyRoles {
         return arcs.isEmpty ? nil : arcs[Int(ServeGate.route(gate, key, hash).arc)]
     }
 
-    /// Returns true if a key is not hot itself, so any copy of it belongs to a replicated arc.
+    /// Returns true if a key is not hot, and so is copied only if its whole arc is replicated.
     func isOfArc(_ hash: KeyHash) -> Bool { set.index(of: hash) == nil }
 }
 
 extension Topology {
-    /// Returns the holders that answer reads for other nodes, excluding this node.
+    /// Filters `holders` down to the other nodes that accept forwarded reads.
     fileprivate func readers(among holders: [Int], besides own: NodeID?) -> [Int] {
         holders.filter { members[$0].id != own && members[$0].weight > 0 }
     }

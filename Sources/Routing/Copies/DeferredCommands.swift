@@ -22,11 +22,11 @@ internal import Primitives
 public enum Deferral: Equatable, Sendable {
     /// The key has no copies, so the command can run now.
     case notHeld
-    /// The command was queued with this ticket.
+    /// The command was queued, and `ticket` identifies it until it has run.
     case deferred(ticket: UInt64)
     /// The command was rejected because too many are waiting.
     case refused
-    /// The key is part of another node's request that cannot wait, and is left out of the reply.
+    /// The key is treated as a miss, because it belongs to a forwarded read that must not wait.
     case skipped
 }
 
@@ -37,12 +37,12 @@ struct DeferredCommand: Equatable, Sendable {
     let ticket: UInt64
 }
 
-/// The owner's side of copies for one event loop: its deferred commands and its messages to
-/// holders.
+/// One event loop's commands that wait for copies to be invalidated, and its messages to the nodes
+/// that hold those copies.
 struct DeferredCommands: ~Copyable {
     /// The maximum number of deferred commands per event loop; further commands are rejected.
     static let limit = 1 << 14
-    /// The interval at which invalidation rounds are checked for timeouts.
+    /// The interval at which unacknowledged invalidations are checked for timeouts.
     static let stepMilliseconds: Int64 = 5
 
     private let host: any RouterHost
@@ -51,13 +51,13 @@ struct DeferredCommands: ~Copyable {
     private var nextNumber: UInt64 = 0
     /// The invalidations to send to holders at the end of the event loop iteration.
     private var effects: [InvalidationRounds.Effect] = []
-    /// The shards with invalidation rounds that this event loop monitors.
+    /// The indexes of the shards whose pending invalidations this event loop checks for timeouts.
     private var shards: [Int] = []
     private var nextStep = Instant(nanoseconds: 0)
 
     init(_ host: any RouterHost) { self.host = host }
 
-    /// True if this event loop has invalidation rounds to monitor.
+    /// True if this event loop has pending invalidations to check for timeouts.
     var isWaiting: Bool { !shards.isEmpty }
 
     // MARK: Holders
@@ -70,7 +70,7 @@ struct DeferredCommands: ~Copyable {
         var copy = CoherenceMessage.Copy(
             number: fetch.number, session: fetch.session, key: fetch.key)
         let hash = KeyHash(of: fetch.key.span.bytes)
-        // If the holder has a newer table, another node may already own the key.
+        // Provide no copy if the holder's routing table is newer, because the key may have moved.
         guard host.copiesHotKeys, let gate, epoch <= gate.table.epoch,
             case .serve(let notBefore) = gate.verdict(fetch.key.span.bytes, hash)
         else { return copy }
@@ -99,8 +99,8 @@ struct DeferredCommands: ~Copyable {
         in shard: inout ShardInstance
     ) -> Deferral {
         guard replies.count < Self.limit else { return .refused }
-        // Start the holders' timeout now, because this event loop iteration may have begun long
-        // ago.
+        // Read the clock again, so that a slow event loop iteration does not shorten the time that
+        // holders have to acknowledge.
         let (ticket, now) = (DeferredResult.ticket(nextNumber, of: host.loop), host.now)
         let command = QueuedCommand(
             ticket: ticket, bytes: text, key: key.withUnsafeBytes { Array($0) },
@@ -113,10 +113,9 @@ struct DeferredCommands: ~Copyable {
         return .deferred(ticket: ticket)
     }
 
-    /// Schedules a key's deletion for after its copies are invalidated, or returns false if it has
-    /// no copies.
+    /// Schedules a key to be deleted once its copies are invalidated.
     ///
-    /// This is used when the write that would have replaced the value is rejected.
+    /// This removes the old value after a rejected write. Returns false if the key has no copies.
     mutating func deleteLater(
         _ key: RawSpan, _ hash: KeyHash, in shard: inout ShardInstance, at now: Instant
     ) -> Bool {
@@ -146,7 +145,7 @@ struct DeferredCommands: ~Copyable {
     /// - Returns: The command's reply destination, or nil if the ticket is unknown.
     mutating func finish(_ result: DeferredResult, _ forwarder: inout Forwarder) -> DeferredReply? {
         guard let reply = replies.removeValue(forKey: result.ticket) else { return nil }
-        // A closed connection is never found, even if a new connection has reused its entry.
+        // Drop the reply if the connection has closed in the meantime.
         guard let queue = forwarder.replies.connections.find(reply.connection) else { return reply }
         queue.pointee.deferred.removeAll { $0.ticket == result.ticket }
         for earlier in queue.pointee.deferred
@@ -194,25 +193,24 @@ struct DeferredCommands: ~Copyable {
 
     /// Invalidates all copies of a key that is no longer hot.
     mutating func recall(_ hash: KeyHash) {
-        // Read the clock again. With the last iteration's time, holders would seem to time out.
+        // Read the clock again, because an outdated start time would make holders time out early.
         let (host, now) = (host, host.now)
         host.use(hash) { $0.rounds.recall(hash, at: now, effects: &effects) }
         watch(host.shard(of: hash))
     }
 
-    /// Records a holder's acknowledgement, and returns true if it completes the round.
+    /// Records that a holder invalidated its copy, and returns true if no other holder is awaited.
     func acknowledge(_ copy: CoherenceMessage.Invalidation, by holder: NodeID) -> Bool {
         host.use(copy.hash) {
             $0.rounds.acknowledge(copy.hash, id: copy.id, by: holder, session: copy.session)
         }
     }
 
-    /// Checks the rounds for timeouts if a check is due, and returns the keys whose rounds are
-    /// complete.
+    /// Checks invalidations for timeouts if due, and returns the keys whose commands can now run.
     mutating func step(at now: Instant) -> [KeyHash] {
         guard now >= nextStep else { return [] }
         nextStep = now.advanced(by: .milliseconds(Self.stepMilliseconds))
-        // A shard whose last round completes in this call is removed in the next call.
+        // Stop checking the shards whose invalidations have all completed.
         shards.removeAll { [host] in !host.use($0) { $0.rounds.hasRounds } }
         return shards.flatMap { number in
             host.use(number) { shard in
@@ -232,7 +230,7 @@ struct DeferredCommands: ~Copyable {
         effects.removeAll(keepingCapacity: true)
     }
 
-    /// Starts monitoring a shard that may have rounds in progress.
+    /// Starts checking a shard's pending invalidations for timeouts.
     private mutating func watch(_ shard: Int) {
         if !shards.contains(shard) { shards.append(shard) }
     }
@@ -241,7 +239,9 @@ struct DeferredCommands: ~Copyable {
 extension DeferredResult {
     private static let end = Array("END\r\n".utf8)
 
-    /// Returns the reply, or nil if the command was not run; `isWhole` adds `END` to a retrieval.
+    /// Returns the reply text, or nil if the command was not run.
+    ///
+    /// If `isWhole` is true, the reply to a retrieval includes the final `END`.
     fileprivate func text(isWhole: Bool) -> [UInt8]? {
         reply.map { isWhole && isRetrieval ? $0 + Self.end : $0 }
     }

@@ -6,7 +6,7 @@ struct DeferredReply: Sendable {
     /// The connection to reply on, which may have closed in the meantime.
     let connection: ConnectionNumber
     let command: PeerCommand
-    /// The ID of another node's request, or nil for a client's command.
+    /// The request number if another node forwarded the command, or nil if a local client sent it.
     let request: UInt64?
     /// True for one key of a multi-key read, whose `END` is sent separately.
     let isPart: Bool
@@ -16,19 +16,19 @@ struct DeferredReply: Sendable {
     var isOvertaken = false
 }
 
-/// The outcome of a deferred command.
+/// The result of a command that had to wait for its key's copies to be invalidated.
 public struct DeferredResult: Sendable {
-    /// The ticket of a command whose reply is discarded.
+    /// A special ticket that marks an internal command, whose reply is discarded.
     static let nobody = UInt64.max
     private static let loopShift: UInt64 = 48
 
-    /// The command's ticket, which also identifies its event loop.
+    /// The command's ID, whose top bits identify the event loop that received the command.
     package let ticket: UInt64
     /// The command's bytes, so that it can be forwarded if it was not run.
     let command: [UInt8]
     /// The reply without a retrieval's `END`, or nil if the command was not run.
     var reply: [UInt8]?
-    /// True for a retrieval, whose last hit is followed by `END`.
+    /// True if the command is a retrieval such as `get`, so its reply must end with `END`.
     var isRetrieval = false
     /// The fill lease that the command won, if any.
     var grant: FillLeases.Grant?

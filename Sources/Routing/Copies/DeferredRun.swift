@@ -8,15 +8,15 @@ internal import Primitives
 extension ShardInstance {
     /// The maximum total size of the replies to one key's queued commands.
     ///
-    /// Every queued command may return the value. Commands beyond this limit are handed back to be
-    /// retried.
+    /// The limit is needed because each command may return a large value. Once it is exceeded, the
+    /// remaining commands are not run and must be retried.
     private static let replyBytesLimit = 32 << 20
 
-    /// Ends a key's invalidation round and runs its queued commands in order.
+    /// Runs a key's queued commands in order, now that its copies are invalidated.
     ///
-    /// Nothing runs if another event loop has already ended the round or it is not complete after
-    /// all. Lease, ownership and deadline are checked now, because this is when a command takes
-    /// effect. A command that fails these checks is returned without a reply.
+    /// Nothing runs if another event loop has already done so, or if a holder is still awaited.
+    /// Each command's deadline, the serve lease and the key's ownership are checked just before it
+    /// runs. If a check fails, the command is not run and its result has no reply.
     mutating func runQueue(
         _ hash: KeyHash, _ gate: ServeGate?, at turn: ClockReading, _ host: any RouterHost
     ) -> [DeferredResult] {
@@ -33,7 +33,7 @@ extension ShardInstance {
             result.isRetrieval =
                 host.run(command, in: &self, at: Moment(turn, notBefore: bound), reply: &output)
                 .isRetrieval
-            // Pass on any fill lease, so that the client's own event loop can record the winner.
+            // If the command won a fill lease, pass it to the client's event loop to be recorded.
             result.grant = fills.hasPendingEvents ? fills.takeGrant() : nil
             replyBytes += output.count
             result.reply = takeFlat(&output)

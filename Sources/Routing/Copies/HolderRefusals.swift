@@ -1,11 +1,11 @@
-// Remembers holders that had no copy. A refused read costs one more round trip than going straight
-// to the owner.
+// Tracks the nodes that were asked for a hot key but had no copy. Reads avoid them briefly, because
+// a refused read costs an extra round trip.
 internal import Primitives
 
 /// The nodes that recently had no copy of a hot key.
 ///
-/// A holder that refuses a read fetches the key, and normally has the copy by the time its entry
-/// here expires. If it has no space for the copy, it is asked only occasionally.
+/// Such a node is skipped for a short time, which is normally enough for it to fetch the copy. A
+/// node that has no space for the copy is therefore asked only occasionally.
 struct HolderRefusals {
     private static let limit = 64
     private static let pauseNanoseconds: Int64 = 10_000_000

@@ -52,7 +52,7 @@ public struct ReadChoice: Sendable {
     private let balance: ReadBalance
     /// The number of reads balanced so far.
     private var turn: UInt64 = 0
-    /// All event loops can use the same seed, because each balances different reads.
+    /// The random generator; a fixed seed is fine because event loops balance different reads.
     private var random = SeededGenerator(seed: 0)
 
     init(_ balance: ReadBalance) { self.balance = balance }

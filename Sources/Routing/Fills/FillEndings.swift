@@ -4,21 +4,21 @@ internal import Primitives
 /// Tracks the fill leases that an event loop's clients and peers wait for, and reports when they
 /// end.
 struct FillEndings: Sendable {
-    /// The maximum number of keys that other nodes can wait for.
+    /// The maximum number of keys for which other nodes can await the end of a fill lease.
     private static let listenerLimit = 4_096
 
     private let loop, loops: Int
     /// The links to the nodes that wait for a fill lease to end, keyed by the key's hash.
     private var listeners: [UInt64: [ConnectionNumber]] = [:]
-    /// True if other nodes are waiting.
+    /// True if another node is waiting for a fill lease to end.
     var hasListeners: Bool { !listeners.isEmpty }
     /// The fill leases that have ended but have not been reported to the event loops yet.
     private var endings: [FillLeases.Ending] = []
     /// True if some fill leases have ended and the event loops must be notified.
     var hasUndispatched: Bool { !endings.isEmpty }
-    /// The keys whose fill leases have ended, and whose waiting reads this event loop must wake.
+    /// The keys whose fill leases have ended, so that reads waiting for them can be retried.
     private var over: [KeyHash] = []
-    /// True if this event loop has waiters to wake.
+    /// True if a fill lease has ended and the reads waiting for it have not been woken yet.
     var hasEnded: Bool { !over.isEmpty }
     /// The shards that have fill leases for which this event loop is waiting.
     private var shards: [Int] = []
@@ -34,8 +34,10 @@ struct FillEndings: Sendable {
         endings += shard.fills.takeEndings()
     }
 
-    /// Queues this event loop's notifications of finished fill leases, and returns those for other
-    /// loops.
+    /// Distributes the ended fill leases to the event loops that wait for them.
+    ///
+    /// This loop's notifications are queued. Those for other loops are returned for the caller to
+    /// send.
     mutating func dispatch() -> [(loop: Int, hash: KeyHash)] {
         let ended = endings
         endings.removeAll(keepingCapacity: true)
@@ -63,8 +65,9 @@ struct FillEndings: Sendable {
 
     // MARK: Subscriptions
 
-    /// Asks a shard to notify this event loop when a key's fill lease ends; false if there is no
-    /// lease.
+    /// Asks a shard to notify this event loop when a key's fill lease ends.
+    ///
+    /// Returns false if the key has no fill lease.
     mutating func listen(
         _ hash: KeyHash, in shards: borrowing some ShardSet, at now: Instant
     ) -> Bool {
@@ -89,7 +92,7 @@ struct FillEndings: Sendable {
         return true
     }
 
-    /// Collects the leases that have timed out.
+    /// Expires the fill leases that have timed out, and queues notifications for them.
     mutating func step(in shards: borrowing some ShardSet, at now: Instant) {
         for number in self.shards {
             endings += shards.use(number) { shard in
@@ -99,6 +102,6 @@ struct FillEndings: Sendable {
         }
     }
 
-    /// Stops monitoring all shards, because there are no more waiters.
+    /// Stops checking shards for expired fill leases; call this when nothing waits for one.
     mutating func rest() { shards.removeAll() }
 }

@@ -1,7 +1,7 @@
-// Fill leases from the point of view of one event loop: which connections hold a lease, and which
-// wait for one to end.
+// One event loop's fill leases. A fill lease gives one client, the winner, the right to load a
+// missing key while other clients wait.
 //
-// 1. A lease ends when its winner's connection closes, whichever node the winner is connected to.
+// 1. A lease ends if the winner disconnects, even if the winner is a client of another node.
 // 2. When a lease ends, each waiting read is retried at the key's current owner.
 internal import Coherence
 internal import DataPlane
@@ -16,16 +16,18 @@ struct LoopFills {
         var hash: KeyHash
         /// The time at which the client won the lease.
         var since: Instant
-        /// The node that granted the lease and the request that won it, or nil if this node granted
-        /// it.
+        /// The remote node that granted the lease and the request number, or nil for a local lease.
         var owner: (id: NodeID, request: UInt64)?
     }
 
-    /// The maximum number of leases tracked per connection; older leases end only by timeout.
-    static let winLimit = 256
-    /// The maximum reply bytes that waiting reads may copy in one event loop iteration.
+    /// The maximum number of fill leases tracked per connection.
     ///
-    /// A thousand clients may be waiting for the same large value.
+    /// Beyond this, the oldest lease is forgotten, so it is not released when the client
+    /// disconnects.
+    static let winLimit = 256
+    /// The maximum total size of replies to waiting reads in one event loop iteration.
+    ///
+    /// The limit is needed because a thousand clients may be waiting for the same large value.
     private static let turnBytes = 4 << 20
     /// The interval at which waiting reads and leases are checked for timeouts.
     private static let stepMilliseconds: Int64 = 10
@@ -90,8 +92,8 @@ struct LoopFills {
     /// Returns true if this client recently won the fill lease of a key.
     ///
     /// Many clients read the key again after winning, and would otherwise wait for their own fill.
-    /// This returns true only once per win, because by the next read the key may have been filled
-    /// and then lost again.
+    /// Only the first such read returns true, because by a later read the key may have been filled
+    /// and gone missing again.
     mutating func isFilling(_ hash: KeyHash, _ connection: ConnectionNumber, at now: Instant)
         -> Bool
     {
@@ -103,8 +105,10 @@ struct LoopFills {
         return true
     }
 
-    /// Releases a lease because its winner disconnected; `request` identifies a winner on another
-    /// node.
+    /// Releases a fill lease because the client that held it has disconnected.
+    ///
+    /// If that client is on another node, `request` is the number of the request that won the
+    /// lease.
     mutating func release(
         _ hash: KeyHash, of connection: ConnectionNumber, request: UInt64?, at now: Instant
     ) {
@@ -136,8 +140,9 @@ struct LoopFills {
 
     // MARK: Requests to the owner
 
-    /// Sends a connection's waiting read to the key's owner, and returns the number of bytes
-    /// copied.
+    /// Sends a connection's waiting read to the key's owner.
+    ///
+    /// Returns the size of the reply if the read was executed locally, otherwise 0.
     @discardableResult
     mutating func ask(
         _ connection: ConnectionNumber, at now: ClockReading, _ forwarder: inout Forwarder
@@ -161,7 +166,8 @@ struct LoopFills {
             let result = host.run(command, in: &shard, at: moment, reply: &output).result
             var answer = shard.takeFlat(&output)
             if let classic = read.classic, result.outcome != .refused {
-                // A classic client knows nothing about leases, so it gets only a value or a miss.
+                // `get` and `gets` cannot express fill leases, so reply with only a value or a
+                // miss.
                 if result.outcome == .hit && result.fill == .none {
                     shard.appendHit(
                         classic, key: read.key.span.bytes, hash: read.hash, at: moment,
@@ -181,7 +187,7 @@ struct LoopFills {
         return answer.count
     }
 
-    /// Collects a shard's fill lease events after a command from `connection`.
+    /// Collects the fill leases that a command from `connection` has won or ended in a shard.
     mutating func collect(
         from shard: inout ShardInstance, for connection: ConnectionNumber, request: UInt64?,
         _ forwarder: borrowing Forwarder
@@ -199,7 +205,7 @@ struct LoopFills {
         reads.lose(connection, reply, isHeld: isHeld, &forwarder)
     }
 
-    /// Handles an owner's reply to request `identifier`, which may have won a fill lease.
+    /// Handles the owner's reply to a forwarded read, recording any fill lease that the read won.
     mutating func handleReply(
         _ reply: PeerReply, to request: PendingRequest, _ identifier: UInt64, from owner: NodeID,
         _ forwarder: inout Forwarder

@@ -2,7 +2,7 @@ internal import DataPlane
 internal import MemcacheProtocol
 internal import Primitives
 
-/// A read whose client prefers to wait while another client fills the key.
+/// A read that missed and can wait for another client to fill the key.
 struct WaitingRead: Sendable {
     /// The state of a waiting read.
     enum State: Sendable {
@@ -15,10 +15,9 @@ struct WaitingRead: Sendable {
         case ready
     }
 
-    /// The backoff range for retries when the owner knows of no lease, in nanoseconds.
+    /// The first and longest retry delay in nanoseconds, used if the owner reports no fill lease.
     ///
-    /// The delay grows because a thousand clients may be waiting on an owner that has just taken
-    /// over.
+    /// The delay grows so that a thousand waiting clients do not overload a key's new owner.
     private static let (firstPause, longestPause): (Int64, Int64) = (10_000_000, 200_000_000)
 
     /// The command to send to the owner.
@@ -29,7 +28,7 @@ struct WaitingRead: Sendable {
     let hash: KeyHash
     /// The time at which the client stops waiting and gets a miss.
     let deadline: Instant
-    /// The classic command that the client sent, or nil for a meta get.
+    /// The client's command if it was `get` or `gets`, or nil for a meta get.
     let classic: Verb?
     /// The reply to send if the owner is unreachable.
     let failure: ForwardFailure
@@ -39,7 +38,7 @@ struct WaitingRead: Sendable {
     /// The reply to send if the wait times out.
     var losingReply: [UInt8] = []
     var pause = Self.firstPause
-    /// False once the client has stopped sending.
+    /// True if the read may keep waiting, which it must not once the client has stopped sending.
     var mayWait = true
 
     /// The read as a command to forward to the key's owner.
@@ -56,13 +55,13 @@ struct WaitingRead: Sendable {
         return pause
     }
 
-    /// Returns the meta get that is sent in place of a classic get.
+    /// Returns the meta get that is sent to the owner in place of a client's `get` or `gets`.
     ///
-    /// On a miss it creates a stub, which lasts long enough for a slow origin to respond. Classic
-    /// commands do not see the stub.
+    /// On a miss, the meta get creates a placeholder item (a stub) that lasts long enough for a
+    /// slow backend to respond. Non-meta commands do not see the stub.
     static func question(for key: UnsafeRawBufferPointer) -> [UInt8] {
         var text = ByteWriter(capacity: 400)
-        // Send the key as is, because the longest keys would be too long in base64.
+        // Do not encode the key in base64, because a long key would then exceed the length limit.
         text.append("mg ")
         text.append(unsafe: key)
         text.append(" f c v N30\r\n")

@@ -15,7 +15,9 @@ internal import Primitives
 struct WaitingReads: Sendable {
     /// The maximum number of waiting reads; further reads are answered immediately.
     private static let limit = 1 << 14
-    /// The time to wait for a notification before retrying, in case the key has a new owner.
+    /// The longest time that a read waits to be told that a fill lease has ended.
+    ///
+    /// The read is then retried anyway, because the key may have a new owner.
     private static let retryNanoseconds: Int64 = 500_000_000
 
     private var reads: [ConnectionNumber: WaitingRead] = [:]
@@ -35,7 +37,7 @@ struct WaitingReads: Sendable {
         _ read: WaitingRead, of connection: ConnectionNumber, _ forwarder: inout Forwarder
     ) {
         guard let queue = forwarder.replies.connections.find(connection) else { return }
-        // The read may create a stub, so it is ordered like a write.
+        // This read may create a placeholder item, so later commands must not overtake it.
         if read.failure.isOfChange { queue.pointee.keys.markOrdered(read.hash) }
         var read = read
         read.slot = forwarder.reserveReply(read.hash, queue)
@@ -100,7 +102,7 @@ struct WaitingReads: Sendable {
         _ request: PendingRequest, _ reply: PeerReply,
         _ forwarder: inout Forwarder
     ) -> Bool {
-        // Do not mistake the reply to another read for the reply to the waiting read.
+        // If this request is not the connection's waiting read, deliver its reply unchanged.
         guard request.waitsForFill, let read = reads[request.connection],
             read.slot == request.slot
         else {
@@ -118,12 +120,12 @@ struct WaitingReads: Sendable {
         return false
     }
 
-    /// Ends a connection's wait at the owner's next reply, whatever that reply says.
+    /// Makes a waiting read accept the owner's next reply, even if the key is still not filled.
     mutating func askOnceMore(_ connection: ConnectionNumber) { reads[connection]?.mayWait = false }
 
-    /// Ends the wait of a client that has stopped sending.
+    /// Answers a waiting read at once, because its client has stopped sending.
     ///
-    /// If a request to the owner is in flight, its reply is used instead.
+    /// This does nothing if the read is in flight to the owner, whose reply will answer it.
     mutating func giveUp(_ connection: ConnectionNumber, _ forwarder: inout Forwarder) {
         guard let read = reads[connection], case .waiting = read.state else { return }
         remove(connection, read.hash)
@@ -149,16 +151,17 @@ struct WaitingReads: Sendable {
         ready += connections
     }
 
-    /// Retries a key's reads soon, because the owner has no lease for it and will send no
-    /// notification.
+    /// Schedules an early retry of a key's waiting reads, after the owner reported no fill lease.
+    ///
+    /// Without a lease, the owner will never send the notification that the reads are waiting for.
     mutating func leaseIsUnknown(_ hash: KeyHash, at now: Instant) {
         for connection in waiting[hash.value] ?? [] {
             guard var read = reads[connection], case .waiting(let askAt) = read.state else {
                 continue
             }
             let soon = now.advanced(by: .nanoseconds(read.pause))
-            // The owner sends one such notification per waiting read, and each one reaches this
-            // loop for all reads. Increase a read's delay only once.
+            // This method runs once per waiting read and visits all of them each time. Skip reads
+            // that are already rescheduled, so that their backoff doubles only once.
             guard soon < askAt else { continue }
             read.state = .waiting(askAt: soon)
             _ = read.takePause()
@@ -200,7 +203,9 @@ struct WaitingReads: Sendable {
         }
     }
 
-    /// Marks a read as sent and returns true, or answers it and returns false if it has timed out.
+    /// Marks a waiting read as sent to the owner and returns true.
+    ///
+    /// If the read has timed out, this answers it instead and returns false.
     private mutating func ask(
         _ connection: ConnectionNumber, _ read: WaitingRead, at now: Instant,
         _ forwarder: inout Forwarder

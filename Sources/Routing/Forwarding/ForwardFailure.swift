@@ -4,28 +4,28 @@ public import Primitives
 
 /// The way a forwarded command's failure is reported to its client.
 ///
-/// A read becomes a miss, and a write gets an error. A command that expects no reply closes the
-/// connection, because there is no other way to notify its client.
+/// A read becomes a miss, and a write gets an error. If the command expects no reply, the
+/// connection is closed, because there is no other way to notify the client.
 ///
-/// A client that offered to fill a missing key is told that another client is filling it, so it
-/// retries shortly. An error would send it and all other clients to the origin at once.
+/// A client that asked for a fill lease is told that another client holds it, so that it retries
+/// shortly. An error would make all such clients query the backing database at once.
 public enum ForwardFailure: UInt8, Sendable {
-    /// No output, so the keys in this part of a retrieval are misses.
+    /// Nothing is sent, so the client sees the affected keys as misses.
     case nothing
-    /// `END`, which is a retrieval without hits.
+    /// The client gets `END`, as if none of its keys were found.
     case end
-    /// `EN`, which is a meta get miss.
+    /// The client gets `EN`, the miss reply of a meta get.
     case metaMiss
-    /// A `Z` reply, which tells the client of a meta get with `N` to retry.
+    /// The client gets the `Z` flag, which says that another client is filling the key.
     ///
     /// `fillingValue` is the same reply with an empty value.
     case filling
     case fillingValue
-    /// An error line.
+    /// The client gets a `SERVER_ERROR` line.
     case error
     /// The connection is closed.
     case close
-    /// No output, even on success, because the client gets a different reply afterwards.
+    /// The result is discarded even on success, because the client is sent a separate reply.
     case silent
 
     /// Chooses the failure mode for a single-key command.
@@ -41,8 +41,8 @@ public enum ForwardFailure: UInt8, Sendable {
             }
             let changes = ["N", "R", "T", "E"].contains { meta.has($0) }
             self = changes ? .error : command.noreply ? .nothing : .metaMiss
-        // A client that uses `q` treats the reply to its next `mn` as success, so close the
-        // connection instead.
+        // A quiet (`q` or `noreply`) command has no reply that could report the failure, so the
+        // connection is closed instead.
         default: self = command.noreply ? .close : .error
         }
     }
@@ -50,7 +50,7 @@ public enum ForwardFailure: UInt8, Sendable {
     /// Chooses the failure mode for one key of a retrieval, which may be one of several keys.
     public init(_ verb: Verb, isPart: Bool) {
         let changes = verb == .gat || verb == .gats
-        // Some keys may already have been touched, so the whole command fails.
+        // A multi-key `gat` fails as a whole, because it may already have touched some keys.
         self = changes ? (isPart ? .close : .error) : isPart ? .nothing : .end
     }
 
@@ -62,7 +62,7 @@ public enum ForwardFailure: UInt8, Sendable {
         }
     }
 
-    /// The reply for a key that this node owns but must not serve at the moment.
+    /// The error for a key that this node owns but cannot serve, because it has no serve lease.
     public static let withheld: StaticString = "SERVER_ERROR no serve lease\r\n"
 
     /// Returns the reply to send to the client.

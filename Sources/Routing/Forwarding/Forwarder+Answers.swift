@@ -49,7 +49,8 @@ extension Forwarder {
         guard let queue = replies.connections.find(request.connection) else { return }
         replies.markDirty(queue)
         guard !hasOvertaken(request) else { return answerFailure(request, isKnown: true) }
-        // An error for one part of a multi-key read counts as no hits.
+        // If an owner answers its share of a multi-key read with an error, treat its keys as
+        // misses.
         var bytes = request.isPart ? PeerReply(payload).hits : payload
         if request.failure == .silent { bytes = UnsafeRawBufferPointer(start: nil, count: 0) }
         if request.verb.mayReturnValue {
@@ -101,7 +102,7 @@ extension Forwarder {
             }
             return
         }
-        // Retry each of the joined reads separately.
+        // The request batched several reads in one frame, so split it and retry each read.
         var rest = payload.dropFirst()
         for number in 0..<Int(request.readCount) {
             let line = rest.prefix { $0 != UInt8(ascii: "\n") }
@@ -138,8 +139,8 @@ extension Forwarder {
             links[link]?.pointee.hasBeside(request) == true
             || queue.pointee.keys.isFollowed(request.hash)
         guard request.failure.isOfChange || !isFollowed else { return false }
-        // The command that the peer sent back will be forwarded, so check that its key is
-        // unchanged.
+        // The retry uses the command text that the peer sent back, so verify that the text still
+        // has the original key.
         let text = Array(payload.dropFirst())
         guard
             request.isPart

@@ -54,10 +54,10 @@ extension Forwarder {
 
     // MARK: Messages
 
-    /// Sends a message to a node if its link is open and not full.
+    /// Sends a message to a node, or drops it if the link is closed or full.
     ///
-    /// Dropping the message is safe: an unresponsive holder's session expires, and announcements
-    /// are repeated.
+    /// Dropping is safe: a holder that misses an invalidation loses its copies when its session
+    /// expires, and hot key announcements are repeated.
     public mutating func sendMessage(_ body: CoherenceMessage.Body, to node: NodeID) {
         sendMessage(CoherenceMessage(sender: id, body: body).protobuf, to: node)
     }

@@ -9,8 +9,8 @@ extension Forwarder {
 
     /// Forwards a command to a member and reserves the connection's next reply slot for it.
     ///
-    /// If the link is opening for the first time, the command waits for it. On any other link that
-    /// is not open, the command fails immediately.
+    /// If the link is not open, the command fails immediately. The exception is a link's first
+    /// connection attempt, for which the command waits.
     mutating func forward(
         _ command: borrowing PeerCommand, _ text: UnsafeRawBufferPointer, to member: Int,
         of connection: ConnectionNumber
@@ -28,8 +28,8 @@ extension Forwarder {
 
     /// Sends a request whose reply slot is already reserved.
     ///
-    /// If the member is this node, it owns the key but may not serve it yet, so the request is
-    /// retried shortly.
+    /// `member` can be this node, if it owns the key but may not serve it yet. In that case the
+    /// request is queued for a retry.
     @inline(__always)
     mutating func send(
         _ request: PendingRequest, _ text: UnsafeRawBufferPointer, to member: Int,
@@ -43,7 +43,7 @@ extension Forwarder {
         pauseIfNeeded(queue, after: request)
     }
 
-    /// Sends a waiting read, whose reply slot is already reserved, to the key's owner.
+    /// Sends a read that may wait for a fill to the key's owner, using its reserved reply slot.
     mutating func ask(for read: WaitingRead, of connection: ConnectionNumber) {
         guard let queue = replies.connections.find(connection) else { return }
         var command = read.command
@@ -98,8 +98,8 @@ extension Forwarder {
     private mutating func pauseIfNeeded(
         _ queue: UnsafeMutablePointer<ReplyQueue>, after request: borrowing PendingRequest
     ) {
-        // Later commands go to the owner, so they must wait for the holder's reply. Otherwise they
-        // could return an older value, or this read could see their writes.
+        // Pause the connection until the holder replies. Later commands go to the owner, so they
+        // could otherwise return an older value than this read, or write before this read runs.
         if request.isToHolder { queue.pointee.pauseUntilAnswered() }
         if queue.pointee.isFull(afterRead: request.verb.mayReturnValue) {
             effects.append(.pause(queue.pointee.number))
@@ -108,7 +108,9 @@ extension Forwarder {
 
     // MARK: Frames
 
-    /// Sends a request or queues it until its link opens; otherwise fails it and returns false.
+    /// Sends a request, or queues it until its link opens.
+    ///
+    /// If neither is possible, this fails the request and returns false.
     mutating func dispatch(
         _ request: PendingRequest, _ text: UnsafeRawBufferPointer, over number: Int
     ) -> Bool {

@@ -8,7 +8,7 @@ extension Forwarder {
     mutating func keepForRetry(
         _ request: PendingRequest, _ text: [UInt8], epoch: UInt64
     ) -> Bool {
-        // Without a routing table, the retry list is never processed.
+        // Refuse the retry if there is no routing table, because it would never be sent.
         guard table != nil, now < request.lastSending,
             let queue = replies.connections.find(request.connection)
         else { return false }
@@ -58,11 +58,10 @@ extension Forwarder {
             || links.places.contains { $0?.pointee.hasBeside(request) ?? false }
     }
 
-    /// Returns true if an answered read overtook an earlier request that is still waiting for a
-    /// retry.
+    /// Returns true if `request` is a read that overtook an earlier request still awaiting a retry.
     ///
-    /// Such a read must become a miss. If the answered request may have changed the item, the
-    /// earlier requests fail instead, and this returns false.
+    /// The caller must turn such a read into a miss. If a write overtook earlier requests, this
+    /// fails those requests and returns false.
     mutating func hasOvertaken(_ request: PendingRequest) -> Bool {
         guard !retries.isEmpty, retries.holds(before: request) else { return false }
         guard request.failure.isOfChange else { return true }

@@ -67,7 +67,7 @@ public struct Forwarder: ~Copyable {
     /// answered.
     mutating func install(_ table: RoutingTable) {
         for number in links.install(table, effects: &effects) {
-            // A departing node still answers the requests it has received.
+            // Keep the link until the departing node has answered the requests in flight.
             links[number]?.pointee.isRetiring = true
             forgetIfRetired(number)
         }
@@ -135,7 +135,7 @@ public struct FinishedRequest: Equatable, Sendable {
 
     /// The times at which the client's command started and finished.
     public let beganAt, endedAt: Instant
-    /// The number of reads joined in the request.
+    /// The number of reads that were batched into the request.
     public let readCount: Int32
     /// The request's command.
     public let verb: Verb

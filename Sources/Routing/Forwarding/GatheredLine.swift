@@ -4,7 +4,7 @@ internal import DataPlane
 public import MemcacheProtocol
 public import Primitives
 
-/// A retrieval command being built for one owner.
+/// The text of a multi-key retrieval that is being built for one owner's keys.
 public struct RetrievalText: ~Copyable {
     private var text = ByteWriter(capacity: 512)
     /// The number of keys added.
@@ -13,16 +13,16 @@ public struct RetrievalText: ~Copyable {
     private(set) var hash = KeyHash(value: 0)
     /// The offset of the space before the first key.
     private var keysStart = 0
-    /// The index of this part of the client's command.
+    /// The index of this request among those that the client's command was split into.
     fileprivate(set) var part: Int32 = 0
 
-    /// Creates an empty line.
+    /// Creates a command with no keys.
     public init() {}
 
     /// The bytes built so far, valid until the next change.
     public var bytes: UnsafeRawBufferPointer { text.unsafeBytes }
 
-    /// The keys, with a space before each.
+    /// The command's keys as text, with a space before each key.
     var keys: UnsafeRawBufferPointer {
         UnsafeRawBufferPointer(rebasing: text.unsafeBytes[keysStart...])
     }
@@ -80,17 +80,17 @@ struct GatheredLine: ~Copyable {
 
     /// Returns true if the keys gathered so far must be sent before another is added.
     ///
-    /// `gat` and `gats` send one key per request, because an owner can defer only single-key
-    /// commands while it invalidates copies. Keys are also sent first if they belong to another
-    /// connection, which closed in the middle of its command.
+    /// This happens in two cases. First, `gat` and `gats` send one key per request, because only
+    /// single-key commands can wait for an invalidation at the owner. Second, the gathered keys may
+    /// be left over from a connection that closed in the middle of a command.
     func mustSend(before member: Int, of next: ConnectionNumber) -> Bool {
         connection != nil && (changes && texts[member].keyCount > 0 || connection != next)
     }
 
     /// Adds a key to the batch that is sent to its owner at the end of the command line.
     ///
-    /// `composed` is the size of the client's reply so far; local hits within it precede this key's
-    /// hit.
+    /// `composed` is the current size of the client's reply, which marks where this key's hit
+    /// belongs among the local hits.
     mutating func add(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ verb: Verb, exptime: Int32,
         for member: Int, _ queue: UnsafeMutablePointer<ReplyQueue>, at composed: Int
@@ -125,7 +125,7 @@ struct GatheredLine: ~Copyable {
         if reply.count > 0 { forwarder.replies.append(&reply, to: connection, host) }
         forwarder.replies.markDirty(queue)
         let slot = ownHits.map { expectMerged(with: $0, queue) }
-        // An unreachable owner fails immediately, without affecting the other owners' keys.
+        // Send one request per owner, so that an unreachable owner affects only its own keys.
         for member in texts.indices where texts[member].keyCount > 0 {
             let command = PeerCommand(
                 changes ? .gat : .get, texts[member].hash, changes ? .close : .nothing)
@@ -154,13 +154,14 @@ struct GatheredLine: ~Copyable {
         return queue.pointee.expect(order.keyCount, from: merge)
     }
 
-    /// Removes and returns the local hits in `reply` that come between keys owned by other nodes.
+    /// Removes and returns the local hits after offset `start`, to be merged with remote hits.
     private static func takeHits(
         from start: Int, _ reply: inout ReplyBuffer, _ host: any RouterHost
     ) -> [UInt8] {
         guard reply.count > start else { return [] }
         if !reply.splices.isEmpty {
-            // Copy the pinned values, because only a reply that is sent immediately may hold pins.
+            // Copy the values out of their shards, because a queued reply must not pin shard
+            // memory.
             let composed = reply.flat
             host.drop(&reply)
             reply.bytes.append(composed.span.bytes)

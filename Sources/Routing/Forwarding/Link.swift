@@ -3,7 +3,7 @@
 internal import Placement
 public import Primitives
 
-/// The output for another node, which the router fills and its event loop sends.
+/// The outgoing bytes of a link, which the router appends and the event loop sends.
 public final class SendBuffer {
     /// The buffered bytes, including those already sent.
     @exclusivity(unchecked) public var bytes = ByteWriter(capacity: 4_096)
@@ -39,15 +39,16 @@ struct Link: ~Copyable {
             && output.unsent < OpenLink.outputLimit
     }
 
-    /// True if so much is in flight that clients' further requests must wait.
+    /// True if the link's backlog is so large that new client requests must wait.
     var isBusy: Bool {
         guard let open = state.open, !isSuspect, !open.pointee.isStalled else { return false }
         return open.pointee.inFlight >= OpenLink.inFlightLimit
             || output.unsent >= OpenLink.busyOutput
     }
 
-    /// True if blocked clients can resume, because the backlog is down to half or the link is
-    /// unusable.
+    /// True if clients blocked on this link can resume.
+    ///
+    /// They can once the backlog is down to half its limit, or the link is unusable.
     var isCalm: Bool {
         guard let open = state.open, !isSuspect, !open.pointee.isStalled else { return true }
         return open.pointee.inFlight <= OpenLink.inFlightLimit / 2
@@ -57,8 +58,7 @@ struct Link: ~Copyable {
     /// True if requests are in flight.
     var isAwaited: Bool { state.open.map { $0.pointee.inFlight > 0 } ?? false }
 
-    /// Returns true if another request on the same connection, possibly for the same key, is in
-    /// flight or queued.
+    /// Returns true if the link has another request from the same client that may use the same key.
     func hasBeside(_ request: PendingRequest) -> Bool {
         switch state {
         case .opening(let waiting): waiting.hasBeside(request)
@@ -93,8 +93,9 @@ enum LinkState: ~Copyable {
         }
     }
 
-    /// Queues a request until the link opens, or returns false if this is not the first attempt or
-    /// the queue is full.
+    /// Queues a request until the link's first connection attempt finishes.
+    ///
+    /// Returns false if that attempt has already finished or the queue is full.
     mutating func keep(_ request: PendingRequest, _ text: UnsafeRawBufferPointer) -> Bool {
         switch consume self {
         case .opening(var waiting):

@@ -2,8 +2,7 @@
 public import Placement
 public import Primitives
 
-/// The links to all members, to members that have just left, and to this node itself if it needs
-/// one.
+/// An event loop's links to current members, recently departed members and, if needed, itself.
 public struct LinkTable: ~Copyable {
     private(set) var places: [UnsafeMutablePointer<Link>?] = []
     /// Maps each member's index in the routing table to its link number, or to -1 for this node.
@@ -69,16 +68,16 @@ public struct LinkTable: ~Copyable {
         numbers.indices.contains(place) && numbers[place] >= 0 ? numbers[place] : nil
     }
 
-    /// Returns the link to a node, which may be this node, or nil if there is none.
+    /// Returns the number of the link to a node, or nil if there is none.
     ///
-    /// A node whose address changed briefly has two links; this returns the one in the current
-    /// table.
+    /// After a node changes its address, it briefly has two links. This returns the link to the
+    /// address in the current routing table.
     public func number(of id: NodeID) -> Int? {
         numbers.first { self[$0]?.pointee.member.id == id }
             ?? places.firstIndex { $0?.pointee.member.id == id }
     }
 
-    /// Returns a link's peer and its output buffer.
+    /// Returns the member at the other end of a link, and the link's output buffer.
     public func end(of number: Int) -> (member: Member, output: SendBuffer)? {
         self[number].map { ($0.pointee.member, $0.pointee.output) }
     }
@@ -105,10 +104,10 @@ public struct LinkTable: ~Copyable {
 
     // MARK: Load
 
-    /// Returns true if a member has so many requests in flight that clients' further requests must
-    /// wait.
+    /// Returns true if the link to a member is so backlogged that new client requests must wait.
     ///
-    /// Sending them anyway would use more memory, and refusing them would cause false misses.
+    /// Clients wait because sending more would use too much memory, and failing their requests
+    /// would cause false misses.
     public func isBusy(at place: Int) -> Bool {
         number(at: place).flatMap { self[$0] }?.pointee.isBusy ?? false
     }

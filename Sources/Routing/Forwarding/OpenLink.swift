@@ -9,9 +9,9 @@ internal import Primitives
 /// Request numbers continue when a link is reopened and are never reused, so a late reply can never
 /// be matched to the wrong request.
 struct OpenLink: ~Copyable {
-    /// Further requests wait once this many are in flight, and fail once twice as many are.
+    /// The number of requests in flight at which new ones wait; at twice this number they fail.
     static let inFlightLimit = 4096
-    /// Requests fail if `outputLimit` bytes are unsent, and wait if `busyOutput` bytes are.
+    /// The unsent bytes at which new requests fail (`outputLimit`) or wait (`busyOutput`).
     static let (outputLimit, busyOutput) = (64 << 20, 16 << 20)
     /// The number of the first request on a link; coherence messages use 0.
     static let firstNumber: UInt64 = 1
@@ -19,12 +19,12 @@ struct OpenLink: ~Copyable {
     private static let timeQuestion = UInt64.max
     /// The maximum number of reads per frame; more would delay the first reply too long.
     private static let readLimit: Int32 = 32
-    /// Reads share a frame only while replies are smaller than this many bytes.
+    /// The average reply size above which reads are no longer batched into one frame.
     ///
-    /// For larger replies, the cost of a frame is negligible.
+    /// Batching gains little for large replies, because the frame overhead is then negligible.
     private static let shortReplyBytes = 2 << 10
 
-    /// The last frame in the output, if it contains only plain reads.
+    /// The most recent frame in the output buffer, to which further reads may be appended.
     private struct LastFrame {
         var start: Int
         var end: Int
@@ -47,8 +47,7 @@ struct OpenLink: ~Copyable {
     private(set) var inFlight = 0
     /// The send time of the outstanding clock probe, if any.
     private var timeAskedAt: Instant?
-    /// A ring buffer of requests starting at ``oldest``; its size is a power of two and starts
-    /// small.
+    /// The requests in flight, in a ring buffer that grows by doubling and starts at ``oldest``.
     private var requests: [PendingRequest?] = Array(repeating: nil, count: 64)
     private var oldest: UInt64
     private var next: UInt64
@@ -94,7 +93,8 @@ struct OpenLink: ~Copyable {
             if requests.count < Self.inFlightLimit {
                 addPlaces()
             } else if let first = requests[place(of: oldest)].take() {
-                // A request waiting at its owner for an invalidation must not block newer requests.
+                // The ring is full. Move its oldest request aside, so that one slow request does
+                // not block newer ones.
                 stragglers.append((oldest, first))
                 passAnswered()
             }
@@ -177,10 +177,9 @@ struct OpenLink: ~Copyable {
         }
     }
 
-    /// Returns true if another request on the same connection, possibly for the same key, is in
-    /// flight.
+    /// Returns true if another request from the same client is in flight and may use the same key.
     func hasBeside(_ request: PendingRequest) -> Bool {
-        // `request` itself has already been removed.
+        // `request` cannot match itself, because it has already been removed from the link.
         for number in oldest..<next {
             if requests[place(of: number)]?.mayConflict(request) == true { return true }
         }
@@ -189,7 +188,7 @@ struct OpenLink: ~Copyable {
 
     // MARK: Several reads in one frame
 
-    /// Records that the output ends with a plain read's frame, which later reads may join.
+    /// Records the position of a read's frame, so that later reads can be appended to it.
     mutating func beginFrame(
         from start: Int, to end: Int, of request: PendingRequest, at turn: Instant
     ) {
@@ -203,9 +202,8 @@ struct OpenLink: ~Copyable {
 
     /// Adds a read to the last frame in the output, or returns false if it needs its own frame.
     ///
-    /// A read can join only a frame from the same connection, with nothing in between in the output
-    /// or the reply queue. A pipeline of reads then costs one frame, one reply and one request
-    /// lookup.
+    /// The frame must belong to the same connection, and nothing may follow it in the output or in
+    /// the reply queue. Batching lets pipelined reads share one frame, one reply and one lookup.
     mutating func join(
         _ text: UnsafeRawBufferPointer, _ hash: KeyHash, _ queue: borrowing ReplyQueue,
         isToHolder: Bool, output: inout ByteWriter, sent: Int, at turn: Instant
@@ -249,11 +247,10 @@ struct OpenLink: ~Copyable {
         return request
     }
 
-    /// Sends a clock probe, which is a request without a command, if the link has been idle for a
-    /// long time.
+    /// Sends an empty request to measure the peer's clock offset if the link has long been idle.
     ///
-    /// Otherwise the first request after the idle period would get a deadline that is too early or
-    /// already past. An unanswered probe is repeated after the same interval.
+    /// An outdated offset would give the next request a deadline that is too early or already past.
+    /// An unanswered probe is repeated after the same interval.
     mutating func askForTimeIfDue(at now: Instant, epoch: UInt64, output: inout ByteWriter) {
         guard clockDistance.needsRefresh(at: now) else { return }
         if let timeAskedAt {

@@ -8,34 +8,36 @@ struct PendingRequest: Sendable {
     static let timeoutNanoseconds: Int64 = 1_000_000_000
     /// The other node must start executing the request at least this long before the timeout.
     ///
-    /// The other node reads its clock once per event loop iteration, and the rest of that iteration
-    /// must finish before this node gives up.
+    /// The margin is needed because that node checks deadlines only once per event loop iteration,
+    /// and the iteration must finish before this node gives up.
     static let turnNanoseconds: Int64 = 100_000_000
 
     /// The connection that gets the reply.
     let connection: ConnectionNumber
-    /// The reply slot in the connection's queue, or the first slot if several reads were joined.
+    /// The reply's slot in the connection's queue, or the first slot for a batch of reads.
     var slot: Int
     /// The hash of the key, if the request has only one.
     var hash: KeyHash
     /// The time at which the request times out.
     let deadline: Instant
-    /// A bit mask with one bit set for each key, chosen by its hash.
+    /// A 64-bit Bloom filter of the request's keys, with one bit per key.
     var keyBits: UInt64
     /// The flags that any reply to a meta get must echo.
     let echo: [UInt8]?
-    /// The number of joined reads, which have consecutive reply slots.
+    /// The number of reads batched into this request; their reply slots are consecutive.
     var readCount: Int32 = 1
     /// The number of keys in a multi-key retrieval.
     let keyCount: Int32
-    /// The request's part of a merged retrieval, or ``noPart`` if it is not merged.
+    /// The request's index within a retrieval split across nodes, or ``noPart`` if no merge is
+    /// needed.
     let part: Int32
     /// The number of retries so far.
     var attempts: Int32 = 0
-    /// The command under which the request's latency is recorded.
+    /// The command type, used to label the request's latency metric.
     let verb: Verb
     let failure: ForwardFailure
-    /// True for part of a multi-key retrieval, whose reply has its `END` removed.
+    /// True if the request is one owner's share of a multi-key read, so its reply's `END` is
+    /// dropped.
     let isPart: Bool
     /// True if the request only reads and its client has no pending write to the same keys.
     var isUnordered: Bool
@@ -76,7 +78,7 @@ struct PendingRequest: Sendable {
         Instant(nanoseconds: deadline.nanoseconds - Self.timeoutNanoseconds)
     }
 
-    /// Returns the joined read with this index as a separate request.
+    /// Returns one read from this batch as a separate request.
     func single(_ number: Int, _ hash: KeyHash) -> PendingRequest {
         var single = self
         single.readCount = 1
@@ -90,7 +92,7 @@ struct PendingRequest: Sendable {
 
     /// Returns true if the two requests may share a key; false positives are possible.
     func mayShareKey(with other: PendingRequest) -> Bool {
-        // Part of a multi-key retrieval can have any number of keys.
+        // The keys of a multi-key retrieval are not tracked, so assume that they overlap.
         if isPart || other.isPart { return true }
         if readCount == 1 && other.readCount == 1 { return hash == other.hash }
         return keyBits & other.keyBits != 0
@@ -106,16 +108,15 @@ struct PendingRequest: Sendable {
 
     // MARK: Retry timing
 
-    /// The shortest and longest delay before retrying a request while an ownership change settles.
+    /// The shortest and longest delay before retrying a request whose key is changing owners.
     ///
-    /// A hand-off takes a few milliseconds, and other changes take longer.
+    /// The range is wide because a hand-off takes milliseconds but other changes take longer.
     private static let retryDelayNanoseconds: ClosedRange<Int64> = 3_000_000...50_000_000
-    /// The time already waited is divided by this to get the retry delay, which limits added
-    /// latency.
+    /// The retry delay is the time already waited divided by this, so that it adds little latency.
     private static let retryDelayDivisor: Int64 = 4
-    /// A request is not retried with less than this time left before its deadline.
+    /// The minimum time that must remain before a request's deadline for it to be retried.
     ///
-    /// Otherwise a slow reply could be mistaken for a dead link.
+    /// With less time, a slightly slow reply would time out and make the link look dead.
     private static let marginNanoseconds: Int64 = 400_000_000
 
     /// The latest time at which the request may be sent.
@@ -136,7 +137,7 @@ struct PendingRequest: Sendable {
 
 /// A client's command to be forwarded to another node.
 public struct PeerCommand: Sendable {
-    /// The command under which latency is recorded.
+    /// The command type, used to label the latency metric.
     public let verb: Verb
     /// The hash of the key, or of the last key if there are several.
     public let hash: KeyHash

@@ -1,14 +1,13 @@
 // Requests that were refused because the routing table had just changed. They are resent to the
 // owner in the newer table.
 //
-// An owner sends the request back along with its refusal, so the forwarding node keeps no copy.
-// Retries cover two cases: the key has moved and the forwarding node's table is out of date, or the
-// new owner must wait until the previous owner has stopped serving. A request that got no reply is
-// never resent.
+// A refusal includes the request's text, so the forwarding node need not keep it. Retries cover two
+// cases: the forwarding node's table is out of date, or the new owner must wait until the previous
+// owner has stopped serving. A request that got no reply is never resent.
 //
-// Commands on the same connection and key keep their order. A write is resent only when no other
-// such command is in flight, and later commands are resent after it is answered. A later read that
-// the owner has already executed becomes a miss, because it did not see the write.
+// Commands on the same connection and key stay in order. A write is resent only when none of them
+// is in flight, and later commands are resent only after the write is answered. If the owner has
+// already executed a later read, that read becomes a miss, because it did not see the write.
 internal import Primitives
 
 /// A request that waits to be sent again.
@@ -36,9 +35,9 @@ struct RetryList {
         guard waiting.count < Self.limit, bytes + retry.text.count <= Self.bytesLimit else {
             return false
         }
-        // A request that is refused again may be older than some that are already listed. Keep each
-        // connection's requests in command order, because part of a multi-key retrieval may share
-        // keys with any of them.
+        // Insert in command order, because a request that was refused twice may be older than those
+        // already listed. Order by connection rather than by key, because a multi-key retrieval may
+        // share keys with any of the connection's requests.
         let place =
             waiting.firstIndex {
                 $0.request.connection == retry.request.connection
@@ -54,8 +53,8 @@ struct RetryList {
         take { retry, _ in request.follows(retry.request) }.map(\.request)
     }
 
-    /// Returns true if an earlier request on the same connection, possibly for the same key, is
-    /// waiting.
+    /// Returns true if an earlier request from the same client, possibly on the same key, is
+    /// listed.
     func holds(before request: PendingRequest) -> Bool {
         waiting.contains { request.follows($0.request) }
     }
@@ -78,8 +77,9 @@ struct RetryList {
         }
     }
 
-    /// Removes and returns the entries that match `isWanted`, which also gets the preceding
-    /// entries.
+    /// Removes and returns the entries for which `isWanted` returns true.
+    ///
+    /// `isWanted` receives each entry together with all entries before it.
     private mutating func take(
         _ isWanted: (Retry, ArraySlice<Retry>) -> Bool
     ) -> [Retry] {

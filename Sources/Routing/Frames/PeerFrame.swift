@@ -6,11 +6,11 @@ public import Primitives
 public struct PeerFrame: Equatable, Sendable {
     /// The kind of frame.
     public enum Kind: UInt8, Sendable {
-        /// The first frame on a link, which identifies the caller.
+        /// The first frame on a link, which identifies the connecting node.
         case hello = 1
-        /// The listener accepts the caller, which completes the greeting.
+        /// Tells the connecting node that it is accepted, which completes the handshake.
         case welcome
-        /// The listener rejects the caller; the payload gives the reason.
+        /// Tells the connecting node that it is rejected; the payload gives the reason.
         case refused
         /// A client's command for the owner of its keys, or a clock probe if the payload is empty.
         case request
@@ -18,29 +18,31 @@ public struct PeerFrame: Equatable, Sendable {
         case reply
         /// The request was not executed: the payload's first byte gives the reason.
         case notExecuted
-        /// The listener's reply to `hello`.
+        /// The accepting node's reply to `hello`, the second step of the handshake.
         case challenge
-        /// The caller's reply to `challenge`.
+        /// The connecting node's reply to `challenge`, the third step of the handshake.
         case proof
         /// A message about copies of hot keys or fill leases.
         case coherence
-        /// A hand-off message.
+        /// A message that is part of moving keys to a new owner.
         case handOff
-        /// A request that contains only reads whose client has no pending write to the same keys.
+        /// A request with only reads, which the owner may answer ahead of waiting writes.
+        ///
+        /// It is used only if the reading client has no pending write to the same keys.
         case unorderedRead
     }
 
     /// The size of a header in bytes.
     @inlinable
     public static var headerBytes: Int { 32 }
-    /// The protocol version in which all greetings are written (``PeerVersions/oldest``).
+    /// The protocol version that handshake frames always use (``PeerVersions/oldest``).
     public static let greetingVersion: UInt16 = 4
     /// The maximum payload size, enough for a batch of the largest values.
     public static let payloadLimit = 1 << 31
 
     /// The kind of frame.
     public var kind: Kind
-    /// In a greeting, the oldest protocol version that the sender supports.
+    /// The oldest protocol version that the sender supports; meaningful only in the handshake.
     public var version = greetingVersion
     /// The size of the payload in bytes.
     public var payloadCount: Int
@@ -50,8 +52,8 @@ public struct PeerFrame: Equatable, Sendable {
     public var epoch: UInt64
     /// The time after which a request must not be executed, on the receiver's clock.
     ///
-    /// In a reply or a `welcome`, this is instead the sender's clock at or before the time of
-    /// writing.
+    /// In a reply or a `welcome`, the field instead holds a reading of the sender's clock, taken no
+    /// later than when the frame was written.
     public var deadline: Instant
 
     /// Appends the header to `writer`.

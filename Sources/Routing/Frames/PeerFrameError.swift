@@ -1,7 +1,7 @@
 // Violations of the peer protocol.
 //
-// A peer is trusted with the cluster's data, but it may run another release or be faulty. Its input
-// is validated before use, and no assertion in this module depends on that input.
+// A peer is trusted with the cluster's data, but it may run another release or be faulty.
+// Everything it sends is therefore validated, and cannot trigger an assertion in this module.
 
 /// An invalid frame or a refusal received from another node.
 ///

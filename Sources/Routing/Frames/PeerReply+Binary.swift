@@ -9,7 +9,7 @@ public struct AwaitedResponse {
     /// The key, if the response includes it.
     let key: [UInt8]
 
-    /// Saves the needed parts of a request.
+    /// Saves the header and, if the response must repeat it, the key of a binary request.
     public init(_ head: BinaryHead, key: UnsafeRawBufferPointer) {
         self.head = head
         self.key = head.repeatsKey ? Array(key) : []
@@ -17,8 +17,9 @@ public struct AwaitedResponse {
 }
 
 extension PeerReply {
-    /// Appends the binary equivalent of this reply to a command built by
-    /// ``Command/appendText(key:value:to:)``.
+    /// Converts this text reply to a binary protocol response and appends it to `output`.
+    ///
+    /// The reply must be to a command that ``Command/appendText(key:value:to:)`` built.
     public func append(as response: AwaitedResponse, to output: inout [UInt8]) {
         var start = ByteWriter(capacity: 512)
         let value = append(as: response, to: &start)
@@ -70,7 +71,7 @@ extension PeerReply {
             }
             return none
         }
-        // An empty value with a fill lease is a stub, which is a miss to a binary client.
+        // An empty value with a fill lease flag is only a placeholder, so report a miss.
         guard found.value.count > 0 || found.isStale || fill == .none else {
             head.appendMiss(key: response.key.span.bytes, to: &output)
             return none
@@ -118,7 +119,7 @@ extension PeerReply {
 }
 
 extension BinaryOpcode {
-    /// True if the command's response describes an item.
+    /// True if this opcode is a get, get-and-touch or touch, whose response has the item's flags.
     fileprivate var isRead: Bool {
         switch self {
         case .get, .getWithKey, .getAndTouch, .getAndTouchWithKey, .touch: true

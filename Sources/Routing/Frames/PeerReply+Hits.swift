@@ -13,9 +13,11 @@ extension PeerReply {
         /// The length of the line ending after a value.
         private static let lineEndBytes = 2
 
-        /// The space before the next key; the last key is followed by ``HitMerge/padding`` spaces.
+        /// Points to the space before the next requested key.
+        ///
+        /// The key list ends with ``HitMerge/padding`` spaces.
         private var key: UnsafeRawPointer
-        /// The next hit.
+        /// Points to the next unread hit in the reply.
         private var hit: UnsafeRawPointer
         private var end: UnsafeRawPointer
 
@@ -40,8 +42,8 @@ extension PeerReply {
             while true {
                 let asked = UInt64(
                     littleEndian: begin.loadUnaligned(fromByteOffset: offset, as: UInt64.self))
-                // Find the first space. The lowest match is exact, because borrows only propagate
-                // upward.
+                // Find the first space in these eight bytes. This bit trick can flag false matches,
+                // but only after the first real one.
                 let blank = asked ^ Self.spaces
                 let found = (blank &- Self.ones) & ~blank & Self.highBits
                 if isSame {

@@ -1,5 +1,5 @@
-// Parses replies from other nodes. This is the only place that derives outcomes from reply text:
-// local shards and threads return structured results.
+// Parses replies from other nodes. No other code needs to parse reply text, because local shards
+// and threads return structured results.
 public import DataPlane
 public import MemcacheProtocol
 
@@ -21,10 +21,10 @@ public struct PeerReply {
         return UnsafeRawBufferPointer(rebasing: bytes.prefix(isList ? bytes.count - count : 0))
     }
 
-    /// Splits the reply to `count` joined retrievals into one reply each.
+    /// Splits the reply to a batch of `count` retrievals into one reply per retrieval.
     ///
-    /// The last part gets all remaining bytes. If there are too few replies or one is malformed,
-    /// the parts after it are empty.
+    /// The last part gets all remaining bytes. If the text is too short or malformed, the parts
+    /// after that point are empty.
     public func parts(_ count: Int) -> [UnsafeRawBufferPointer] {
         var rest = bytes[...]
         return (1...count).map { number in
@@ -50,14 +50,13 @@ public struct PeerReply {
         return lineCount + size + 2
     }
 
-    /// The fill lease state in the reply to a meta get, whose first line ends with the `W` or `Z`
-    /// flag.
+    /// The fill lease outcome of a meta get, parsed from the reply's `W` (won) or `Z` (lost) flag.
     public var fill: CommandResult.Fill {
         guard bytes.count >= 6, let end = bytes.firstIndex(of: UInt8(ascii: "\n")), end >= 4,
             bytes[end - 3] == UInt8(ascii: " ")
         else { return .none }
         var flag = bytes[end - 2]
-        // `X` follows the lease flag if the stub was marked stale before it was filled.
+        // Skip a trailing `X` (stale) flag, which can follow the `W` or `Z` flag.
         if flag == UInt8(ascii: "X"), end >= 6, bytes[end - 5] == UInt8(ascii: " ") {
             flag = bytes[end - 4]
         }

@@ -7,11 +7,13 @@
 /// link gives the caller's range of versions, and the reply gives the chosen version. Senders check
 /// the version before using a feature; receivers need not, because messages are self-describing.
 public enum PeerVersions {
-    /// The oldest version that this release supports, in which all greetings are written.
+    /// The oldest supported protocol version.
+    ///
+    /// Handshake frames always use it.
     public static let oldest = PeerFrame.greetingVersion
-    /// Adds the short form of hand-off elements.
+    /// Adds a more compact encoding for the items sent in a hand-off.
     public static let shortHandOffs: UInt16 = 5
-    /// This version is never negotiated, because it could mix up the replies to reads in one frame.
+    /// A version that is never negotiated, because it could mix up the replies to batched reads.
     private static let flawed: UInt16 = 6
     /// Adds unordered read requests, which never wait at the owner and can contain several reads.
     public static let unorderedReads: UInt16 = 7
@@ -20,7 +22,7 @@ public enum PeerVersions {
     public static let longKeys: UInt16 = 8
     /// Adds prefix flushes through the consensus log, and protocol versions in gossip.
     public static let prefixFlushes: UInt16 = 9
-    /// Allows a process to inherit the items of the node's previous process.
+    /// Lets a restarted node keep the items that it had before the restart.
     public static let heritage: UInt16 = 10
     /// The newest version that this release supports.
     public static let latest = heritage
@@ -37,7 +39,7 @@ public enum PeerVersions {
         return common >= max(oldest, hello.version) ? common : nil
     }
 
-    /// Returns the newest version that a `hello` offers, or the version that its reply has chosen.
+    /// Returns the newest version offered in a `hello`, or the version chosen in the reply to one.
     public static func newestVersion(in greeting: PeerFrame) -> UInt16 {
         // A node that supports only one version leaves `identifier` at 0.
         max(greeting.version, UInt16(clamping: greeting.identifier))

@@ -9,10 +9,10 @@ internal import Primitives
 /// appended their output. If the request is refused, the output is discarded and the request is
 /// returned to its sender, which may retry it elsewhere.
 public struct ServedRequest: Sendable {
-    /// The maximum size of the reply to joined reads.
+    /// The maximum size of the reply to a batch of reads.
     ///
-    /// Reads are joined only if recent replies were short, but their total must still stay well
-    /// below the frame size limit.
+    /// Senders batch reads only while replies are small, but a batch can still hit large values.
+    /// This limit keeps its reply well below the maximum frame size.
     private static let joinedReplyBytes = 64 << 20
 
     /// The sender's request number.
@@ -21,18 +21,19 @@ public struct ServedRequest: Sendable {
     let deadline: Instant
     /// True if the request contains only reads that never wait.
     let isUnordered: Bool
-    /// True if the deadline has passed since the event loop iteration began, so nothing more may be
-    /// executed.
+    /// True if the deadline passed during this event loop iteration, so the request must not run.
     public let isOverdue: Bool
     /// The reason for refusing the request, if any.
     var refusal: ServeGate.Refusal?
     /// True if the request waits for an invalidation and is answered afterwards.
     var isDeferred = false
-    /// True if the reply is delayed to throttle a client that outpaces a hand-off.
+    /// True if the reply must be delayed, because the client writes faster than a hand-off can
+    /// copy.
     var isSlowed = false
     /// The offset of the reply frame in the buffer's bytes.
     ///
-    /// `composed` is the same offset with earlier spliced values included.
+    /// `composed` is the same position, but also counts earlier values that the buffer only
+    /// references.
     let start: Int
     private let composed: Int
 
@@ -89,7 +90,7 @@ public struct ServedRequest: Sendable {
         to count: Int, _ text: UnsafeRawBufferPointer, isUnordered: Bool
     ) -> ServeGate.Refusal? {
         guard count > joinedReplyBytes else { return nil }
-        // `moved` makes the sender retry each joined read separately.
+        // Refuse an oversized batch as `moved`, so that the sender retries each read separately.
         if isUnordered && text.dropLast().contains(UInt8(ascii: "\n")) { return .moved }
         return count > ReplyOrder.replyLimit ? .withheld : nil
     }
@@ -113,8 +114,7 @@ extension PeerFrame {
     public enum Purpose: Sendable {
         /// A client's command.
         case request
-        /// A command whose value is too large for this node: its command line is answered and the
-        /// value is discarded.
+        /// A command whose value is too large for this node, so the value is discarded unparsed.
         case largeRequest
         /// A coherence or hand-off message.
         case message

@@ -3,17 +3,19 @@ internal import Primitives
 
 /// One event loop's state for an outgoing hand-off.
 struct HandOffDeparture: Sendable {
-    /// The stall timeouts of a hand-off, for an unreachable target and for a connected but silent
-    /// one.
+    /// The time without progress after which a hand-off is cancelled.
+    ///
+    /// The first value applies if the target is unreachable, the second if it is connected but
+    /// silent.
     private static let (lostNanoseconds, silentNanoseconds): (Int64, Int64) = (
         5_000_000_000, 30_000_000_000
     )
-    /// The longest time for which the target may report that it is still purging its old items.
+    /// The longest time to wait for a target that reports it is still purging its old items.
     private static let forgettingNanoseconds: Int64 = 300_000_000_000
-    /// After this many reconnects in a row, sending no longer counts as progress.
+    /// The number of consecutive reconnects after which sent data no longer counts as progress.
     ///
-    /// By then the hand-off's own data is probably breaking the link, and it would be resent
-    /// forever.
+    /// The hand-off can then time out. Its own data is probably what breaks the link, so it would
+    /// otherwise be resent forever.
     private static let attemptLimit = 32
     /// The interval between reports to the control plane.
     private static let reportNanoseconds: Int64 = 1_000_000_000
@@ -28,13 +30,13 @@ struct HandOffDeparture: Sendable {
     var isFinishing = false
     /// True if keys were changing faster than they were sent.
     var isFallingBehind = false
-    /// The number of times the link had been opened when the streams were last started.
+    /// The link's open count when sending last started, used to detect a reconnect.
     private var opening = 0
     /// The number of reconnects in quick succession, each of which resends the data in flight.
     private var attempts = 0
     private var openedAt: Instant
     private let beganAt: Instant
-    /// The last time that data was sent or nothing was left to send.
+    /// The last time that the hand-off made progress, by sending data or having none left to send.
     private var movedAt: Instant
 
     init(id: UInt64, target: NodeID, at now: Instant) {
@@ -60,7 +62,7 @@ struct HandOffDeparture: Sendable {
         if attempts <= Self.attemptLimit { movedAt = now }
     }
 
-    /// Records that the target responded but is not ready yet.
+    /// Extends the stall timeout, because the target responded that it is not ready yet.
     mutating func noteWaiting(at now: Instant) {
         if now.nanoseconds - beganAt.nanoseconds < Self.forgettingNanoseconds { movedAt = now }
     }

@@ -6,8 +6,10 @@ public enum HandOffMoment: String, Sendable {
     case sourceSends = "source-sends", sourceGoesOn = "source-goes-on"
     /// All of the source's event loops have little left to send.
     case sourceCaughtUp = "source-caught-up"
-    /// The new owner is in the routing table of one of the source's event loops (`sourceSwitches`),
-    /// or of all of them, so that the source has stopped serving the arcs (`sourceStops`).
+    /// The routing table that makes the target the owner has reached the source.
+    ///
+    /// At `sourceSwitches`, one event loop has the table. At `sourceStops`, all loops have it, so
+    /// the source no longer serves the arcs.
     case sourceSwitches = "source-switches", sourceStops = "source-stops"
     /// The source has sent the last changes.
     case sourceEnds = "source-ends"

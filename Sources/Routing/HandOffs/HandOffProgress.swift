@@ -7,20 +7,20 @@ internal import Primitives
 public struct HandOffProgress: Sendable {
     /// The interval at which a report to the control plane is repeated.
     private static let reportNanoseconds: Int64 = 200_000_000
-    /// The target gives up on the last changes if the source is silent this long after ownership
-    /// moves.
+    /// The time after which a new owner stops waiting for a silent source's final changes.
     private static let silenceNanoseconds: Int64 = 500_000_000
-    /// The longest time that the target waits for the last changes, even from a responsive source.
+    /// The longest time that a new owner waits for the final changes, even if the source responds.
     ///
-    /// No node serves the arcs during the wait. The timeout is longer than any lease under which
-    /// the source could still serve them.
+    /// A limit is needed because no node serves the arcs during the wait. It is long enough for any
+    /// serve lease that the source held for the arcs to expire.
     private static let lastChangesTimeoutNanoseconds: Int64 = 3_000_000_000
 
     /// An incoming hand-off.
     private struct Arrival {
         enum State {
             case underWay
-            /// Everything has arrived, but the shards have not been notified yet.
+            /// All data has arrived, but this node's shards have not been told that the hand-off is
+            /// done.
             case complete
             case delivered, undelivered
         }
@@ -52,8 +52,9 @@ public struct HandOffProgress: Sendable {
 
     // MARK: The target
 
-    /// Registers the incoming hand-off from a routing table; `returning` lists the arcs that this
-    /// node owned before.
+    /// Registers the incoming hand-off listed in a routing table.
+    ///
+    /// `returning` lists those of the hand-off's arcs that this node has owned before.
     mutating func expect(
         _ handOff: HandOff, _ returning: [ReturningArcs], on kind: RingSettings.Kind,
         at now: Instant
@@ -73,7 +74,7 @@ public struct HandOffProgress: Sendable {
         return nil
     }
 
-    /// Returns the next step for one of the source's shards that is about to send.
+    /// Decides how to answer a source shard that asks to start sending its items.
     mutating func open(_ header: HandOffHeader) -> WarmReturn.Step {
         guard arrival?.id == header.id else { return .wait }
         return arrival?.warmReturn.open(header) ?? .wait
@@ -101,8 +102,9 @@ public struct HandOffProgress: Sendable {
         if arrival?.id == id, arrival?.state == .complete { arrival?.state = .delivered }
     }
 
-    /// Stops waiting for a source that has left or timed out, and returns true if this call gave
-    /// up.
+    /// Abandons the incoming hand-off if its source has left the cluster or timed out.
+    ///
+    /// Returns true only from the call that abandons it.
     mutating func giveUpIfLost(isSourceMember: Bool, at now: Instant) -> Bool {
         guard let waiting = arrival, waiting.state == .underWay, let switched = waiting.switched
         else { return false }
@@ -127,9 +129,9 @@ public struct HandOffProgress: Sendable {
 
     // MARK: The source
 
-    /// Records whether an event loop's shards have caught up with a hand-off.
+    /// Records whether one event loop has sent nearly all of its data for a hand-off.
     ///
-    /// Returns true if all event loops have caught up and a report is due.
+    /// Returns true if every event loop has, and a report to the control plane is due.
     mutating func recordReadiness(
         _ id: UInt64, loop: Int, isReady: Bool, of loops: Int, at now: Instant
     ) -> Bool {

@@ -22,7 +22,8 @@ extension LoopHandOffs {
         at now: Instant, effects: inout [Effect]
     ) -> HandOffHeader? {
         guard let header = HandOffHeader(payload) else { return nil }
-        // The source may be unknown, because this loop's table can be older than the sender's.
+        // Accept a hand-off with an unknown source, because this loop's routing table may be
+        // behind.
         let source = sources.first { $0.id == header.id }?.node
         guard source == nil || source == node,
             let kind = answer(
@@ -52,7 +53,8 @@ extension LoopHandOffs {
             return .applied
         case .final:
             guard apply(header, bytes, written: moment, shards, at: now) else { return nil }
-            // Ignore a late final message from a broken link: a newer attempt is in progress.
+            // Ignore a final message that was sent before a reconnect, because the transfer
+            // restarted.
             guard shards.allSatisfy({ $0.isCurrentAttempt(header) }) else { return .applied }
             var isComplete = false
             progress.use { isComplete = $0.complete(header) }
@@ -108,7 +110,7 @@ extension LoopHandOffs {
         }
     }
 
-    /// Checks whether the source of a hand-off is lost, and repeats reports to the control plane.
+    /// Abandons the incoming hand-off if its source is gone, and reports the outcome when due.
     ///
     /// One event loop does this for the whole node.
     mutating func watch(

@@ -14,7 +14,7 @@ internal import DataPlane
 public import Placement
 internal import Primitives
 
-/// One event loop's share of its node's hand-offs.
+/// The part of a node's hand-off work that one event loop performs.
 public struct LoopHandOffs {
     /// An action for the caller, which must carry out effects in order.
     public enum Effect: Equatable, Sendable {
@@ -36,13 +36,13 @@ public struct LoopHandOffs {
         let clock: Instant
     }
 
-    /// The CPU time spent on hand-offs in one slice.
+    /// The time budget for one slice of hand-off work between serving clients.
     private static let sliceNanoseconds: Int64 = 150_000
     /// After each slice, the event loop pauses hand-offs for this many times the slice's duration.
     private static let restFactor: Int64 = 5
-    /// The number of messages sent per slice, unless the hand-off is falling behind or finishing.
+    /// The number of messages sent per time slice, unless the hand-off is behind or finishing.
     ///
-    /// The target applies a slice's messages in one go, while its clients wait.
+    /// It is small because the target's clients must wait while it applies these messages.
     private static let messagesPerSlice = 1
     /// The maximum number of unsent bytes on the link, since client requests queue behind them.
     private static let backlogBytes = 128 << 10
@@ -59,7 +59,9 @@ public struct LoopHandOffs {
     var incoming: OwnHandOffs.Incoming?
     /// The source of each hand-off in the event loop's routing table.
     var sources: [(id: UInt64, node: NodeID)] = []
-    /// The epoch in which the shards began recording changed keys, in case a lost node returns.
+    /// The epoch since which the shards have been recording changed keys, or nil if they are not.
+    ///
+    /// If a failed node returns, the record tells it which of its old items are stale.
     private var changesNotedSince: UInt64?
     /// True while the event loop's shards may have items to purge.
     var isPurging = false
@@ -84,8 +86,7 @@ public struct LoopHandOffs {
 
     /// The longest time the event loop may block.
     var waitMilliseconds: Int64 {
-        // After ownership moves, no node serves the arcs until the last changes are sent, so do not
-        // wait.
+        // Do not block, because no node serves the arcs until their final changes are sent.
         if isBusy && departures.contains(where: \.isFinishing) { return 0 }
         return isBusy ? 1 : Self.idleMilliseconds
     }
@@ -105,7 +106,7 @@ public struct LoopHandOffs {
         _ progress: borrowing some SharedHandOffProgress, at now: Instant,
         effects: inout [Effect]
     ) {
-        // Update all shards, because this loop may write to any of them under its new table.
+        // Start recording changed keys in every shard, because this loop can write to any shard.
         if own.inheritedSince != changesNotedSince {
             shards.forEach { $0.changes.begin(since: own.inheritedSince) }
         }
@@ -163,10 +164,10 @@ public struct LoopHandOffs {
         }
     }
 
-    /// Starts the final phase of the outgoing hand-offs whose ownership has switched.
+    /// Starts sending the final changes of each hand-off whose target is now the owner.
     ///
-    /// This is called once no event loop uses an older table and no copies are served, so the arcs
-    /// can no longer change on this node.
+    /// Call this only after all event loops have the new routing table and no copies are served.
+    /// From then on, the arcs cannot change on this node.
     mutating func finish(in shards: borrowing some ShardSet, effects: inout [Effect]) {
         for place in departures.indices
         where departures[place].isSwitched && !departures[place].isFinishing {
@@ -218,7 +219,7 @@ public struct LoopHandOffs {
         return true
     }
 
-    /// Ends the slice and schedules the next one after a proportional pause.
+    /// Ends a time slice and schedules the next, after a pause proportional to the time used.
     mutating func endSlice(_ clock: () -> Instant) {
         sliceCount += 1
         let end = clock()
@@ -231,7 +232,7 @@ public struct LoopHandOffs {
         in shards: borrowing some ShardSet, at now: Instant, _ clock: () -> Instant
     ) {
         guard isPurging else { return }
-        // Leave half of the slice for outgoing hand-offs, however much there is to purge.
+        // If hand-offs are being sent, limit purging to half of the slice so that they progress.
         let share = Self.sliceNanoseconds / (departures.isEmpty ? 1 : 2)
         let end = sliceStart.advanced(by: .nanoseconds(share))
         var (isDone, isWaiting) = (true, false)
@@ -290,8 +291,9 @@ public struct LoopHandOffs {
         review(place, isReachable: false, isReady: false, progress, at: now, &effects)
     }
 
-    /// Builds messages until the slice ends or nothing is left to send, and returns true if the
-    /// shards have caught up.
+    /// Builds hand-off messages until the time slice ends or nothing is left to send.
+    ///
+    /// Returns true if this event loop's shards have little or nothing left to send.
     private mutating func compose(
         _ place: Int, _ frame: PeerFrame, _ version: UInt16, _ output: inout ByteWriter,
         _ sent: Int, _ shards: borrowing some ShardSet, at now: Instant, _ clock: () -> Instant,
@@ -341,11 +343,9 @@ public struct LoopHandOffs {
         return isReady
     }
 
-    /// Reports a stalled hand-off as failed, and one that all event loops have caught up with as
-    /// ready.
+    /// Tells the control plane if a hand-off has stalled, or if all event loops have caught up.
     ///
-    /// A stalled hand-off must be cancelled because it keeps its nodes from taking part in any
-    /// other.
+    /// A stalled hand-off must be cancelled, because it blocks other hand-offs involving its nodes.
     private mutating func review(
         _ place: Int, isReachable: Bool, isReady: Bool,
         _ progress: borrowing some SharedHandOffProgress, at now: Instant,

@@ -25,19 +25,18 @@ public struct OwnHandOffs: Sendable {
     private(set) var outgoing: [Outgoing] = []
     /// The incoming hand-off; a node receives at most one at a time.
     private(set) var incoming: Incoming?
-    /// The epoch in which this node took over the arcs of a node that may return, or nil if it has
-    /// no such arcs.
+    /// The epoch in which this node took over arcs from a node that may yet return, or nil if none.
     let inheritedSince: UInt64?
-    /// The sources of all hand-offs.
+    /// The ID and sending node of every hand-off in the routing table.
     let sources: [(id: UInt64, node: NodeID)]
     /// The routing table, which determines the lowest valid version of each key.
     let table: RoutingTable
 
-    /// Finds this node's hand-offs in `table`, keeping only those of the process with `bootID`.
+    /// Collects the hand-offs in `table` that involve this node's current process, `bootID`.
     ///
-    /// After a restart the table still lists the previous process, whose unsent items were lost
-    /// with it. The new process has nothing to send, and must not tell a target that the hand-off
-    /// is complete.
+    /// After a restart, the table may still list hand-offs of the previous process. They are
+    /// ignored because their unsent items are lost, so the new process must not report them as
+    /// complete.
     public init(_ table: RoutingTable, bootID: UInt64) {
         self.table = table
         let topology = table.topology

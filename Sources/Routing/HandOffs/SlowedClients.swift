@@ -16,20 +16,21 @@ struct SlowedClients {
     /// The delayed replies to forwarded requests, with the times at which they are sent.
     private var answers: [(queue: ConnectionNumber, frame: [UInt8], end: Instant)] = []
 
-    /// True if any client or reply is being held.
+    /// True if any client is paused or any reply is being delayed.
     var isActive: Bool { !paused.isEmpty || !answers.isEmpty }
 
     /// Pauses a local client.
     mutating func pause(_ connection: ConnectionNumber, _ forwarder: inout Forwarder) {
-        // Always pause again: a reply from another node may have resumed the connection.
+        // Pause even if already listed, because a reply may have resumed the connection since.
         forwarder.effects.append(.pause(connection))
         guard paused.last?.connection != connection else { return }
         paused.append((connection, forwarder.now.advanced(by: .nanoseconds(Self.pauseNanoseconds))))
     }
 
-    /// Delays the reply to another node's request.
+    /// Delays the reply to another node's request, to throttle the client that sent it.
     ///
-    /// A client may have many requests in flight, so the replies are spaced out.
+    /// Delayed replies are released one at a time, because a client may have many requests in
+    /// flight.
     mutating func delay(_ frame: [UInt8], to queue: ConnectionNumber, at now: Instant) {
         let last = answers.last?.end.nanoseconds ?? 0
         let wait = last + Self.answerNanoseconds - now.nanoseconds

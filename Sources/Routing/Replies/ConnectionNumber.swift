@@ -15,10 +15,10 @@ public struct ConnectionNumber: Hashable, Comparable, Sendable {
     }
 }
 
-/// The reply queues of all connections that have needed one.
+/// The reply queues of an event loop's connections, allocated on demand.
 ///
-/// This is public only for its `deinit`: Swift 6.3 crashes if a public setter must call a
-/// non-public one.
+/// This type is public only to work around a Swift 6.3 crash, which occurs when a public setter
+/// must call a non-public `deinit`.
 public struct ConnectionTable: ~Copyable {
     /// Each queue is allocated separately, so that adding one does not move the others.
     private var places: [UnsafeMutablePointer<ReplyQueue>] = []

@@ -10,7 +10,7 @@ struct GatheredOrder: ~Copyable {
     struct Run {
         /// The index of the request to the keys' owner, or ``ownHits`` for this node.
         var part: Int
-        /// The number of keys or, for this node, the size of its hits in bytes.
+        /// The number of keys in a remote run, or the size in bytes of the hits in a local run.
         var count: Int
     }
 
@@ -35,20 +35,20 @@ struct GatheredOrder: ~Copyable {
     /// True if there are several runs, so the replies must be merged.
     var isMixed: Bool { count > 1 }
 
-    /// Starts a new order at the first key that another node owns.
+    /// Resets the order at a command's first remote key; `composed` is the reply's size so far.
     mutating func begin(at composed: Int) {
         (count, partCount, keyCount) = (0, 0, 0)
         start = composed
         end = composed
     }
 
-    /// Allocates the index for a new part.
+    /// Returns the index for a new request to another owner.
     mutating func addPart() -> Int {
         partCount &+= 1
         return partCount &- 1
     }
 
-    /// Records the next key of a part, after any local hits that precede it.
+    /// Records that request `part` answers the next key, after first recording any new local hits.
     mutating func add(_ part: Int, at composed: Int) {
         if composed != end { addOwnHits(upTo: composed) }
         keyCount &+= 1
@@ -80,11 +80,14 @@ final class HitMerge {
     private struct Part {
         /// The offset of the part's keys in ``keys``.
         var keys = 0
-        /// The range of the part's reply in ``kept``; empty if it failed or is the last to arrive.
+        /// The range of this owner's reply in ``kept``.
+        ///
+        /// It is empty if the request failed, or if this reply arrived last and so was not
+        /// buffered.
         var hits = 0..<0
     }
 
-    /// The number of parts not yet answered.
+    /// The number of owners that have not replied yet.
     @exclusivity(unchecked) private var missing = 0
     private let runs: [GatheredOrder.Run]
     @exclusivity(unchecked) private var parts: [Part]
@@ -105,7 +108,7 @@ final class HitMerge {
         parts = Array(repeating: Part(), count: order.partCount)
     }
 
-    /// Records the keys requested in one part.
+    /// Records the keys that were requested from one owner.
     func ask(_ part: Int, _ asked: UnsafeRawBufferPointer) {
         parts[part].keys = keys.count
         keys.append(contentsOf: asked)

@@ -20,8 +20,8 @@ public struct ReplyProgress: Equatable, Sendable {
 
 /// The reply queues of an event loop's connections, one ``ReplyQueue`` each.
 ///
-/// A command that is answered by another node, or later, reserves a slot in its connection's queue.
-/// All later replies wait until that slot is filled.
+/// A command that cannot be answered immediately reserves a slot in its connection's queue. All
+/// later replies wait until that slot is filled.
 public struct ReplyOrder: ~Copyable {
     /// The maximum size of a client's buffered replies, above which the client is disconnected.
     @inlinable
@@ -39,7 +39,7 @@ public struct ReplyOrder: ~Copyable {
     var connections = ConnectionTable()
     /// The connections whose queues have changed since the last flush.
     private(set) var dirty: [ConnectionNumber] = []
-    /// Open connections on which a command that expects no reply has failed.
+    /// The connections on which a `noreply` or quiet command has failed.
     ///
     /// The caller must close them before it executes another command.
     public private(set) var cut: [ConnectionNumber] = []
@@ -65,7 +65,7 @@ public struct ReplyOrder: ~Copyable {
         if !cut.isEmpty { cut.removeAll { $0 == connection } }
     }
 
-    /// Discards all replies that follow a failed command that expects no reply.
+    /// Marks a connection to be closed, and discards its replies after a failed quiet command.
     mutating func cut(_ queue: UnsafeMutablePointer<ReplyQueue>, behind slot: Int) {
         if !queue.pointee.isCut { cut.append(queue.pointee.number) }
         queue.pointee.cut(behind: slot)
@@ -99,7 +99,7 @@ public struct ReplyOrder: ~Copyable {
             append(reply.bytes.unsafeBytes, to: connection)
             return reply.removeAll()
         }
-        // Copy the pinned values, because only a reply that is sent immediately may hold pins.
+        // Copy the values out of their shards, because a queued reply must not pin shard memory.
         reply.flat.withUnsafeBytes { append($0, to: connection) }
         host.drop(&reply)
     }
@@ -131,8 +131,7 @@ public struct ReplyOrder: ~Copyable {
         connections.find(connection).map { $0.pointee.byteCount } ?? 0
     }
 
-    /// Marks a connection so that the event loop checks its queue before the end of the event loop
-    /// iteration.
+    /// Makes the event loop check a connection's reply queue before the current iteration ends.
     public mutating func review(_ connection: ConnectionNumber) {
         if let queue = connections.find(connection) { markDirty(queue) }
     }
@@ -190,7 +189,7 @@ public struct ReplyOrder: ~Copyable {
         connections.find(connection)?.pointee.isFull ?? false
     }
 
-    /// Pauses every connection with awaited replies until all of them have arrived.
+    /// Pauses each connection that is waiting for replies, until those replies have arrived.
     mutating func pauseAllWaiting(effects: inout [RouterEffect]) {
         for queue in connections.queues where queue.pointee.waitingCount > 0 {
             queue.pointee.pauseUntilAnswered()
@@ -211,10 +210,10 @@ public struct ReplyOrder: ~Copyable {
         return queue.pointee.keys.mayWait(for: hash) || queue.pointee.keys.isOrdered(hash)
     }
 
-    /// Returns true if a read of a key may go to a holder, which requires that the connection has
-    /// nothing else pending.
+    /// Returns true if a read may be sent to a holder of a copy instead of the key's owner.
     ///
-    /// Pending commands go to the owner, so only the owner can keep the read in order with them.
+    /// This is allowed only if the connection has nothing else pending, because a holder cannot
+    /// keep the read in order with commands sent to the owner.
     func mayAskHolder(_ hash: KeyHash, of connection: ConnectionNumber) -> Bool {
         guard let queue = connections.find(connection) else { return true }
         return queue.pointee.isEmpty && !queue.pointee.keys.isOrdered(hash)
@@ -251,8 +250,9 @@ public struct ReplyOrder: ~Copyable {
 
     // MARK: Binary clients
 
-    /// Marks the next reply slot as the response to a binary request; nil undoes this if no request
-    /// was sent.
+    /// Arranges for the connection's next reply to be converted to a binary protocol response.
+    ///
+    /// Pass nil to cancel this if the request was not sent after all.
     public mutating func awaitResponse(
         _ response: AwaitedResponse?, of connection: ConnectionNumber
     ) {

@@ -24,10 +24,11 @@ struct ReplyQueue: ~Copyable {
         var keyCount = 1
     }
 
-    /// Says whether the connection's commands are being read, and if not, why.
+    /// The state of reading from the connection: running, or paused for one of several reasons.
     private enum Reads: Equatable {
         case going
-        /// Paused until half of the awaited replies have arrived.
+        /// Paused because too many reads are in flight, until that number is down to half the
+        /// limit.
         case pausedForRoom
         /// Paused until all replies have arrived, so that later commands cannot overtake them.
         case pausedUntilAnswered
@@ -55,9 +56,11 @@ struct ReplyQueue: ~Copyable {
     let isPeer: Bool
     /// True if the event loop will check this queue before the end of the event loop iteration.
     var isDirty = false
-    /// The busy links that this connection is waiting for, of which there can be several.
+    /// The numbers of the backlogged links that this connection is waiting for.
     var blockedBy: [Int] = []
-    /// The deadline for getting a peer's newer routing table, which stays set after it has passed.
+    /// The time at which to stop waiting for the peer's newer routing table.
+    ///
+    /// It stays set after it has passed, so that the peer's later requests do not wait again.
     private(set) var tableDeadline: Instant?
     /// The commands waiting on this node for their keys' copies to be invalidated.
     var deferred: [DeferredCommand] = []
@@ -65,7 +68,7 @@ struct ReplyQueue: ~Copyable {
     private var reads = Reads.going
     /// The keys with pending commands.
     var keys = WaitingKeys()
-    /// The last reply that may be sent; later replies are discarded.
+    /// The number of the last reply that may be sent; later replies are discarded.
     private var lastNumber = Int.max
 
     /// The replies that are ready to send, starting at offset ``handed``.
@@ -74,22 +77,22 @@ struct ReplyQueue: ~Copyable {
     private var handed = 0
     private var slots: [Slot] = []
     private var head = 0
-    /// The number of keys that pending slots cover, not counting each slot's first key.
+    /// The total number of keys in pending slots, minus one per slot.
     private var furtherKeys = 0
     /// The reply number of `slots[head]`.
     private var headNumber = 0
     private var keptBytes = 0
     /// The number of replies that may be pending before further reads must wait.
     ///
-    /// Owners send replies as fast as they can, however slowly the client reads, and a thousand 1
-    /// MiB replies would exceed one client's memory limit. Sizes are unknown until replies arrive,
-    /// so the window starts small, shrinks with large replies and grows with small ones.
+    /// This bounds memory use, because owners reply at full speed even if the client reads slowly.
+    /// Reply sizes are not known in advance, so the window starts small. It then shrinks after
+    /// large replies and grows after small ones.
     private var window = Self.firstWindow
     /// The data needed to convert pending text replies to binary responses, keyed by reply number.
     ///
     /// It is nil unless the client uses the binary protocol.
     private var responses: [Int: AwaitedResponse]?
-    /// The buffered bytes last reported to the event loop.
+    /// The value of `byteCount` that was last reported to the event loop.
     private(set) var notedBytes = 0
 
     init(_ client: UInt, _ number: ConnectionNumber, isPeer: Bool = false) {
@@ -108,7 +111,7 @@ struct ReplyQueue: ~Copyable {
     var isEmpty: Bool { isDrained && !hasReady }
     var byteCount: Int { keptBytes + readyBytes.count - handed }
     var isFull: Bool { waitingCount >= Self.slotLimit || byteCount >= Self.byteLimit }
-    /// The number of further reads that may be sent.
+    /// The number of additional reads that the connection may forward before it must wait.
     var room: Int { window - waitingCount }
 
     /// Returns the change in buffered bytes since the last call.
@@ -160,7 +163,7 @@ struct ReplyQueue: ~Copyable {
         slots[position(of: number)].reply = isReserved ? .reserved : .awaited
     }
 
-    /// Fills a slot with its reply, or `count` consecutive slots with the reply to joined reads.
+    /// Stores a reply in slot `number`, or in `count` consecutive slots for a batch of reads.
     mutating func complete(_ number: Int, with bytes: UnsafeRawBufferPointer, count: Int = 1) {
         if responses != nil { return completeResponses(number, PeerReply(bytes), count) }
         complete(number, count: count) { $0.append(contentsOf: bytes) }
@@ -181,7 +184,8 @@ struct ReplyQueue: ~Copyable {
         }
     }
 
-    /// Adds the hits of one part of a merged reply, and fills the slot if it is the last part.
+    /// Adds one owner's hits to a multi-key reply, and completes the reply if that owner is the
+    /// last.
     mutating func complete(_ number: Int, part: Int, with hits: UnsafeRawBufferPointer) {
         guard case .merged(let merge) = slots[position(of: number)].reply else {
             preconditionFailure("reply \(number) is not merged")
@@ -239,12 +243,12 @@ struct ReplyQueue: ~Copyable {
         headNumber += 1
     }
 
-    /// Discards all replies after slot `number`, whose command failed but expects no reply.
+    /// Discards all replies after slot `number`, which belongs to a failed quiet command.
     ///
     /// The client would take any later reply as a sign that the command had succeeded.
     mutating func cut(behind number: Int) { lastNumber = min(lastNumber, number) }
 
-    /// Returns true if this reply follows a failed command that expects no reply.
+    /// Returns true if this reply will be discarded because an earlier quiet command failed.
     func isBehindCut(_ number: Int) -> Bool { number > lastNumber }
 
     /// Moves the next batch of ready replies to `output`.
@@ -264,8 +268,9 @@ struct ReplyQueue: ~Copyable {
     /// True if the client uses the binary protocol and has had a pending request.
     var awaitsResponses: Bool { responses != nil }
 
-    /// Marks the next slot as the response to a binary request; nil undoes this if no request was
-    /// sent.
+    /// Arranges for the next slot's reply to be converted to a binary protocol response.
+    ///
+    /// Pass nil to cancel this if the request was not sent after all.
     mutating func awaitNext(_ response: AwaitedResponse?) {
         let next = nextNumber
         responses = responses ?? [:]
@@ -276,8 +281,9 @@ struct ReplyQueue: ~Copyable {
 // MARK: Back-pressure
 
 extension ReplyQueue {
-    /// Returns true if the client's next command must wait; `isRead` describes the command just
-    /// sent.
+    /// Returns true if the client's next command must wait.
+    ///
+    /// `isRead` is true if the command just forwarded was a read.
     mutating func isFull(afterRead isRead: Bool) -> Bool {
         if isRead && room <= 0 && reads == .going { reads = .pausedForRoom }
         return reads != .going || isFull
@@ -325,7 +331,7 @@ extension ReplyQueue {
         return true
     }
 
-    /// Clears the wait deadline, because the peer is using a routing table that this node has.
+    /// Resets the timeout for waiting for a routing table, because this node now has the peer's.
     mutating func noteCommonTable() { tableDeadline = nil }
 
     /// The deadline of the wait for a routing table, or nil if the link is not paused for one.

@@ -9,18 +9,16 @@ internal import Primitives
 struct WaitingKeys {
     /// A bit for each key with a pending command; all bits are cleared when nothing is pending.
     private var waiting = InlineArray<4, UInt64>(repeating: 0)
-    /// A bit for each key with a pending command that may have to wait at its owner.
+    /// A bit for each key that has a pending write, or a read that is queued behind a write.
     ///
     /// Later reads must not overtake such a command. Most connections have none.
     private var ordered = InlineArray<4, UInt64>(repeating: 0)
     private var hasOrdered = false
     /// True while the keys of a multi-key command are being gathered.
     ///
-    /// They are not sent until the end of the line, so they must not be cleared even if nothing
-    /// else is pending.
+    /// The set must not be cleared during that time, because those keys have yet to be sent.
     private(set) var isInLine = false
-    /// True if the gathered reads may run in any order, because no write was pending when their
-    /// command line began.
+    /// True if no write was pending when the current multi-key read began, so it needs no ordering.
     private(set) var isLineUnordered = false
     /// The key of the oldest pending command, if it was sent on an idle connection.
     ///
@@ -52,8 +50,7 @@ struct WaitingKeys {
     /// Records that the command being sent for this key is the only pending command.
     mutating func begin(_ hash: KeyHash) { first = (hash, false) }
 
-    /// Returns true if ``begin(_:)`` recorded this key and another command on it was sent
-    /// afterwards.
+    /// Returns true if the oldest pending command is on this key and a later command also uses it.
     func isFollowed(_ hash: KeyHash) -> Bool { first.isFollowed && first.hash == hash }
 
     /// Starts gathering the keys of a multi-key command.
