@@ -92,7 +92,7 @@ extension UnsafeMutableRawPointer {
     /// Converts an integer address from a caller to a pointer, trapping if it is null.
     static func at(_ address: UInt) -> UnsafeMutableRawPointer {
         guard let memory = UnsafeMutableRawPointer(bitPattern: address) else {
-            preconditionFailure("the address is null")
+            preconditionFailure("the shared-memory address is null")
         }
         return memory
     }

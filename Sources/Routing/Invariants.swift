@@ -191,10 +191,10 @@ private struct Claims {
     private func objection(to request: PendingRequest, _ keys: WaitingKeys) -> String? {
         guard !request.isPart && request.readCount == 1 else { return nil }
         if !keys.mayWait(for: request.hash) {
-            return "the key of reply \(request.slot) can be overtaken by a copy"
+            return "the key of reply \(request.slot) is not marked as pending"
         }
         if request.failure.isOfChange && request.attempts == 0 && !keys.isOrdered(request.hash) {
-            return "a read can overtake the change of reply \(request.slot)"
+            return "a read can overtake the write in reply slot \(request.slot)"
         }
         return nil
     }
@@ -231,7 +231,7 @@ extension DeferredCommands {
         }
         guard noted == waiting else {
             throw BrokenInvariant(
-                description: "\(noted) commands are waited for, \(waiting) will be answered")
+                description: "\(noted) commands are deferred, but \(waiting) will be answered")
         }
     }
 }

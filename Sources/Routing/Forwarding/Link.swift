@@ -134,7 +134,7 @@ enum LinkState: ~Copyable {
         switch consume self {
         case .opening(let requests): (first, waiting) = (OpenLink.firstNumber, requests.items)
         case .closed(let next): first = next
-        case .open: preconditionFailure("the link is open, and its requests would be forgotten")
+        case .open: preconditionFailure("cannot open a link that is already open")
         }
         self = .open(Box(OpenLink(version: version, clockDistance, first: first)))
         return waiting

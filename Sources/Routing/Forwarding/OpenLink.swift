@@ -270,8 +270,8 @@ struct OpenLink: ~Copyable {
     var brokenInvariant: String? {
         var count = 0
         forEach { _ in count += 1 }
-        if count != inFlight { return "\(count) requests are in flight, \(inFlight) are counted" }
-        if oldest < next && requests[place(of: oldest)] == nil { return "the oldest was answered" }
+        if count != inFlight { return "\(count) requests in flight, but \(inFlight) counted" }
+        if oldest < next && requests[place(of: oldest)] == nil { return "the oldest slot is empty" }
         if zip(stragglers, stragglers.dropFirst()).contains(where: { $0.number >= $1.number }) {
             return "stragglers are out of order"
         }

@@ -38,7 +38,7 @@ public struct ConnectionTable: ~Copyable {
 
     /// Allocates a queue for a connection.
     mutating func open(_ client: UInt, isPeer: Bool) -> ConnectionNumber {
-        precondition(client != 0, "0 stands for no client")
+        precondition(client != 0, "the client identifier must not be 0")
         if let place = free.popLast() {
             let queue = places[Int(place)]
             let number = ConnectionNumber(

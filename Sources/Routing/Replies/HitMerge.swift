@@ -67,7 +67,7 @@ struct GatheredOrder: ~Copyable {
     }
 
     private mutating func append(_ run: Run) {
-        precondition(count < Self.limit, "more runs than a batch has keys")
+        precondition(count < Self.limit, "the batch has too many runs of adjacent keys")
         (space + count).initialize(to: run)
         count &+= 1
     }

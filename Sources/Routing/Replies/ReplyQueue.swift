@@ -198,7 +198,7 @@ struct ReplyQueue: ~Copyable {
 
     private func position(of number: Int) -> Int {
         precondition(
-            number >= headNumber && number < nextNumber, "reply \(number) is not waited for")
+            number >= headNumber && number < nextNumber, "reply \(number) is not pending")
         return head + number - headNumber
     }
 
@@ -378,14 +378,14 @@ extension ReplyQueue {
             case .merged(let merge): bytes += merge.keptBytes
             case .ready(let reply): bytes += reply.count
             case .reserved, .awaited: break
-            case .sent: return "a reply behind one that is waited for was sent"
+            case .sent: return "a reply was sent before an earlier, pending reply"
             }
         }
-        if head < slots.count, case .ready = slots[head].reply { return "a ready reply waits" }
-        if bytes != keptBytes { return "\(bytes) bytes are kept, \(keptBytes) are counted" }
-        if further != furtherKeys { return "\(further) further keys, \(furtherKeys) are counted" }
-        if isPaused && !willResume { return "its commands are not read, and never will be" }
-        if handed > readyBytes.count { return "\(handed) of \(readyBytes.count) bytes are gone" }
+        if head < slots.count, case .ready = slots[head].reply { return "the first reply is stuck" }
+        if bytes != keptBytes { return "\(bytes) bytes buffered, but \(keptBytes) counted" }
+        if further != furtherKeys { return "\(further) extra keys, but \(furtherKeys) counted" }
+        if isPaused && !willResume { return "the connection is paused and will never resume" }
+        if handed > readyBytes.count { return "sent \(handed) bytes of only \(readyBytes.count)" }
         return nil
     }
 }
