@@ -1,6 +1,8 @@
 // Describes an arc by its start and its end.
 
-/// The part of the key space between two adjacent marks, which is the unit of ownership.
+/// A contiguous part of the key space that has one owner.
+///
+/// An arc lies between two adjacent marks (``ArcMark``).
 public enum Arc: Hashable, Sendable {
     /// The ring positions after `after`, clockwise up to and including `through`; the whole ring if
     /// the two are equal.
@@ -9,7 +11,7 @@ public enum Arc: Hashable, Sendable {
     /// bound.
     case keys(from: [UInt8], to: [UInt8]?)
 
-    /// The mark that identifies the arc.
+    /// The position or key that identifies the arc: its last ring position, or its first key.
     public var mark: ArcMark {
         switch self {
         case .positions(_, let last): .position(last)
@@ -17,7 +19,7 @@ public enum Arc: Hashable, Sendable {
         }
     }
 
-    /// The marks at both ends of the arc.
+    /// The ring positions or keys at the two ends of the arc.
     var marks: [ArcMark] {
         switch self {
         case .positions(let before, let last): [.position(before), .position(last)]

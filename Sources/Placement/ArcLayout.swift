@@ -2,11 +2,13 @@
 import Algorithms
 import Primitives
 
-/// All arcs of a topology, sorted by mark, with each owner given as an index into the members.
+/// The sorted list of a topology's arcs, with their owners and replicas.
+///
+/// Owners and replicas are indices into the topology's members.
 struct ArcLayout: Equatable, Sendable {
     /// The hash ring built from the members.
     let ring: HashRing
-    /// The mark of each arc.
+    /// The position or key that identifies each arc.
     private(set) var marks: [ArcMark]
     /// The owner of each arc.
     private(set) var owners: [Int]
@@ -50,7 +52,7 @@ struct ArcLayout: Equatable, Sendable {
     /// Returns the arc with this index.
     func arc(_ index: Int) -> Arc { Self.arc(index, of: marks) }
 
-    /// Returns the arc with this index in a table with these marks.
+    /// Returns the arc at `index`, given the sorted marks of all arcs.
     static func arc(_ index: Int, of marks: [ArcMark]) -> Arc {
         switch marks[index] {
         case .position(let last):
@@ -64,7 +66,8 @@ struct ArcLayout: Equatable, Sendable {
         }
     }
 
-    /// Returns the sorted marks that the members and splits produce without overrides.
+    /// Returns the sorted arc boundaries before any override is applied: the ring points, or the
+    /// keys at which ranges start.
     static func baseMarks(_ ring: HashRing, _ settings: RingSettings) -> [ArcMark] {
         switch settings.kind {
         case .xxh3, .ketama: ring.points.map { .position($0.position) }
@@ -152,8 +155,9 @@ extension ArcLayout {
 
     private static let (unknown, none) = (-2, -1)
 
-    /// Fills in unknown values from the next arc on a ring, or from the previous arc under range
-    /// placement.
+    /// Fills in each unknown value from a neighboring arc.
+    ///
+    /// The neighbor is the next arc on a hash ring, and the previous arc under range placement.
     private func inherit(_ values: inout [Int]) {
         let isRange = settings.kind == .range
         // The first arc visited may be part of a longer arc that wraps around.

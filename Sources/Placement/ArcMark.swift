@@ -8,9 +8,9 @@ import Algorithms
 /// starts at its mark and includes it. Either way the mark is inside the arc, so two tables with
 /// different marks can be compared by looking up each mark in both.
 public enum ArcMark: Hashable, Sendable {
-    /// The last position of the arc, under `xxh3` and `ketama`.
+    /// The arc's last ring position, used with `xxh3` and `ketama` placement.
     case position(UInt64)
-    /// The first key of the arc, under `range`; empty for the start of the key space.
+    /// The arc's first key, used with `range` placement; empty for the first arc.
     case boundary([UInt8])
 }
 
@@ -64,8 +64,9 @@ extension Array where Element: Marked {
         }
     }
 
-    /// Returns ``index(covering:)`` for each of the sorted `marks`, in a single pass over both
-    /// arrays.
+    /// Returns, for each of the sorted `marks`, the index of the element whose arc contains it.
+    ///
+    /// This takes a single pass over both arrays.
     func indices(covering marks: [ArcMark]) -> [Int] {
         var next = 0
         return marks.map { mark in

@@ -11,10 +11,11 @@ public struct ArcRecord: Hashable, Sendable, Marked {
     /// On a ring, the record covers the positions after the previous mark up to this one. Under
     /// `range`, it covers the keys from this mark to the next.
     public var mark: ArcMark
-    /// The epoch in which the current owner got the arc; all versions issued in the arc since then
-    /// have at least this epoch.
+    /// The epoch in which the arc got its current owner.
+    ///
+    /// Every item version issued in the arc since then has this epoch or a later one.
     public var epoch: UInt64
-    /// The lowest version that may be served.
+    /// The lowest item version that may be served in the arc.
     ///
     /// An item with a lower version is a miss, because it was stored under an earlier owner or
     /// before a flush.

@@ -32,7 +32,7 @@ public struct ArcSet: Equatable, Sendable {
         for arc in arcs {
             switch arc {
             case .positions(let before, let last):
-                // An arc that wraps around the end of the ring is stored as two stretches.
+                // Store an arc that wraps around the end of the ring as two position ranges.
                 if before < last {
                     stretches.append(Stretch(first: before + 1, last: last))
                 } else {
@@ -46,7 +46,7 @@ public struct ArcSet: Equatable, Sendable {
         self.runs = runs.sorted { $0.first.lexicographicallyPrecedes($1.first) }
     }
 
-    /// True if the hash alone decides whether a key is in the set.
+    /// True if a key's hash is enough to tell whether the key is in the set.
     public var isByHash: Bool { kind == .xxh3 }
 
     /// Returns true if a key is in the set.
@@ -66,7 +66,7 @@ public struct ArcSet: Equatable, Sendable {
         }
     }
 
-    /// Returns true if the last run that begins at or before the key also contains it.
+    /// Returns true if one of the set's key ranges contains `key`.
     private func contains(_ key: UnsafeRawBufferPointer) -> Bool {
         let next = runs.partitioningIndex { key.lexicographicallyPrecedes($0.first) }
         guard next > 0 else { return false }
@@ -93,7 +93,7 @@ public struct ArcSet: Equatable, Sendable {
         end.map { run.first.lexicographicallyPrecedes($0) } ?? true
     }
 
-    /// Returns true if a position is in the set, which is never the case under `range`.
+    /// Returns true if the set contains the ring position; always false under range placement.
     public func contains(position: UInt64) -> Bool {
         let place = stretches.partitioningIndex { $0.last >= position }
         return stretches[place...].first.map { $0.first <= position } ?? false

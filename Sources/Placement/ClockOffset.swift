@@ -15,11 +15,13 @@ public import Primitives
 
 /// A lower bound on how far a peer's clock is ahead of this node's clock.
 public struct ClockOffset: Equatable, Sendable {
-    /// The assumed drift between two clocks, in thousandths: 1 % each, as for serve leases.
-    public static let driftPerMille: Int64 = 20
-    /// The maximum age of the last reading before the peer is asked for a new one.
+    /// The assumed maximum drift between two clocks, in thousandths.
     ///
-    /// By then the clocks may have drifted by 0.1 s, which is a tenth of the request timeout.
+    /// Each clock may be off by 1 %. Serve leases make the same assumption.
+    public static let driftPerMille: Int64 = 20
+    /// The interval after which the peer is asked for a new reading of its clock.
+    ///
+    /// In that time the clocks may drift apart by 0.1 s, which is a tenth of the request timeout.
     public static let refreshIntervalNanoseconds: Int64 = 5_000_000_000
 
     /// The peer's clock minus this node's clock at the last comparison.
@@ -29,7 +31,7 @@ public struct ClockOffset: Equatable, Sendable {
 
     /// Creates an estimate from a `reading` of the peer's clock that arrived at `now`.
     public init(_ reading: Instant, at now: Instant) {
-        // The reading comes from another node, so an overflow must not crash this node.
+        // Use wrapping arithmetic, so that a bad reading from another node cannot crash this one.
         nanoseconds = reading.nanoseconds &- now.nanoseconds
         comparedAt = now
     }

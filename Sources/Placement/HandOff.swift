@@ -12,19 +12,19 @@ public struct HandOff: Hashable, Sendable {
     public enum Phase: UInt8, CaseIterable, Sendable {
         /// The source owns the arcs and streams their items and all changes to the target.
         case copying = 1
-        /// The target owns the arcs and is waiting for the final changes.
+        /// The target owns the arcs and is waiting for the source to send its last writes.
         case switched
     }
 
-    /// The hand-off's ID, which is the epoch of the table that started it.
+    /// The hand-off's ID, which is the epoch of the routing table in which it started.
     ///
-    /// IDs are unique because each table starts at most one hand-off.
+    /// IDs are unique because at most one hand-off starts per epoch.
     public var id: UInt64
-    /// The arcs, in order.
+    /// The arcs being moved, in order.
     public var arcs: [Arc]
     /// The member that has the items.
     public var source: NodeID
-    /// The boot ID of the source, because the items are lost if the source restarts.
+    /// The boot ID of the source, recorded because a restart of the source loses the items.
     public var sourceBootID: UInt64
     /// The member that gets the arcs.
     public var target: NodeID
@@ -33,7 +33,7 @@ public struct HandOff: Hashable, Sendable {
     /// The current phase.
     public var phase: Phase
 
-    /// Creates a hand-off that begins with the table of epoch `id`.
+    /// Creates a hand-off that starts in epoch `id`.
     public init(id: UInt64, arcs: [Arc], from source: Member, to target: Member) {
         self.id = id
         self.arcs = arcs
@@ -44,7 +44,7 @@ public struct HandOff: Hashable, Sendable {
         phase = .copying
     }
 
-    /// Creates a hand-off from the fields stored in a table.
+    /// Creates a hand-off from the fields stored in a routing table.
     init(
         id: UInt64, arcs: [Arc], source: NodeID, sourceBootID: UInt64, target: NodeID,
         targetBootID: UInt64, phase: Phase

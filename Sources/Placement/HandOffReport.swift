@@ -2,8 +2,8 @@
 
 /// The progress of a hand-off, as its source or target sees it.
 ///
-/// Reports go to the leader, which uses them to produce the next table. Each side repeats its
-/// report every 200 ms until its table changes.
+/// The leader uses these reports to build the next routing table. Each side repeats its report
+/// every 200 ms until it gets a new table.
 public struct HandOffReport: Equatable, Sendable {
     /// The hand-off's ID.
     public var id: UInt64
@@ -16,8 +16,8 @@ public struct HandOffReport: Equatable, Sendable {
         case caughtUp = 1
         /// Sent by the target when it has received everything and the source has stopped serving.
         case delivered
-        /// Sent by the target when it has given up on the final changes and will no longer accept
-        /// them.
+        /// Sent by the target when it has stopped waiting for the source's last writes and will
+        /// reject them if they arrive.
         case undelivered
         /// Sent by either side when the hand-off cannot continue; the source keeps its arcs.
         case failed

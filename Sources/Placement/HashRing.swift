@@ -22,8 +22,9 @@ public struct HashRing: Equatable, Sendable {
         public var member: Int
     }
 
-    /// The maximum number of points, which take 4 MB; this is about 1.5 times what 1,024 nodes of
-    /// weight 1 need.
+    /// The maximum number of points on the ring.
+    ///
+    /// This many take 4 MB, and are about 1.5 times what 1,024 nodes of weight 1 need.
     public static let pointLimit = 1 << 18
     /// The maximum number of members, including those of weight 0.
     public static let memberLimit = 1_024

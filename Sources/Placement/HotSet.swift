@@ -21,10 +21,13 @@ public struct HotSet: Equatable, Sendable {
         }
     }
 
-    /// The maximum number of hot keys; at a heat of 0.05 each, a node has at most 20.
+    /// The maximum number of hot keys in the cluster.
+    ///
+    /// A node has at most 20, because a key needs 5 % of a node's load to become hot.
     public static let limit = 1 << 14
-    /// The number of slots per key; the table stays at most half full, so a search for an absent
-    /// key quickly reaches an empty slot.
+    /// The minimum number of hash table slots per key.
+    ///
+    /// It keeps the table at most half full, so that a search for an absent key ends quickly.
     private static let slotsPerKey = 2
 
     /// The keys in the given order, without duplicates.

@@ -16,8 +16,8 @@
 public struct KetamaRing: Sendable {
     /// A server as it appears in a client's configuration.
     public struct Server: Equatable, Sendable {
-        /// The name or address exactly as clients are configured with it, because that text is
-        /// hashed.
+        /// The server's name or address, spelled exactly as in the clients' configuration, because
+        /// clients hash this text.
         public var host: String
 
         /// The port, 1 through 65535.

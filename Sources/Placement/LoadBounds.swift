@@ -4,17 +4,21 @@
 ///
 /// A node's fair share is the total load times the node's fraction of the total weight.
 public struct LoadBounds: Hashable, Sendable {
-    /// The highest allowed load, rounded up.
+    /// The highest allowed load, as a percentage of the fair share; the resulting load is rounded
+    /// up.
     public let capPercent: Int
-    /// The lowest allowed load, rounded down.
+    /// The lowest allowed load, as a percentage of the fair share; the resulting load is rounded
+    /// down.
     public let floorPercent: Int
 
-    /// The bounds for changing load, from consistent hashing with bounded loads (Mirrokni, Thorup
-    /// and Zadimoghaddam, SODA 2018) with c = 1.25.
+    /// The bounds for a load that fluctuates: no node may exceed its fair share by more than 25 %.
     ///
-    /// Few arcs move, and no node exceeds its fair share by more than 25 %.
+    /// Few arcs have to move to meet them. This is consistent hashing with bounded loads (Mirrokni,
+    /// Thorup and Zadimoghaddam, SODA 2018) with c = 1.25.
     public static let bounded = LoadBounds(capPercent: 125, floorPercent: 0)
-    /// The bounds for shares of the ring, which do not fluctuate: within 5 % of the fair share.
+    /// The bounds for balancing the nodes' portions of the ring: within 5 % of the fair share.
+    ///
+    /// They can be tight because these portions do not fluctuate.
     public static let even = LoadBounds(capPercent: 105, floorPercent: 95)
 
     /// Creates bounds.

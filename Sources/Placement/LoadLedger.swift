@@ -1,10 +1,10 @@
 // Tracks each member's load against its bounds while a plan is being balanced.
 
-/// The members' loads and their bounds.
+/// Each member's current load, with its minimum (floor), fair share and maximum (cap).
 struct LoadLedger {
     private let weights: [UInt64]
     private var loads: [UInt64]
-    /// The floor, the fair share and the cap of each member.
+    /// Three load levels for each member: its minimum (floor), fair share and maximum (cap).
     private let bounds: [[UInt64]]
     /// The number of members in each band: below the floor, between the floor and the fair share,
     /// and between the fair share and the cap.
@@ -26,13 +26,13 @@ struct LoadLedger {
         for member in members.indices { count(member, 1) }
     }
 
-    /// The members above their caps, largest excess first.
+    /// The members whose load is above their maximum, largest excess first.
     var aboveCap: [Int] {
         loads.indices.filter { excess($0) > 0 }
             .sorted { (excess($0), $1) > (excess($1), $0) }
     }
 
-    /// The members below their floors, largest deficit first.
+    /// The members whose load is below their minimum, largest deficit first.
     var belowFloor: [Int] {
         loads.indices.filter { deficit($0) > 0 }
             .sorted { (deficit($0), $1) > (deficit($1), $0) }
@@ -44,20 +44,25 @@ struct LoadLedger {
             .sorted { (surplus($0), $1) > (surplus($1), $0) }
     }
 
-    /// True if any member is below its cap.
+    /// True if any member can accept more load.
     var hasRoom: Bool { counts.contains { $0 > 0 } }
 
     func excess(_ member: Int) -> UInt64 { Self.above(loads[member], bounds[member][2]) }
     func surplus(_ member: Int) -> UInt64 { Self.above(loads[member], bounds[member][1]) }
     func deficit(_ member: Int) -> UInt64 { Self.above(bounds[member][0], loads[member]) }
 
-    /// Returns true if no other member needs load more urgently.
+    /// Returns true if `member` is among the first in line to receive more load.
+    ///
+    /// Members below their floor come first, then those below their fair share, then those below
+    /// their cap.
     func isFirst(_ member: Int) -> Bool {
         rank(member).map { rank in counts.firstIndex { $0 > 0 } == rank } ?? false
     }
 
-    /// Returns how much load `member` can accept before it reaches its next bound, or 0 if it is at
-    /// or above its cap.
+    /// Returns the load that `member` can accept before it reaches its floor, fair share or cap,
+    /// whichever comes next.
+    ///
+    /// The result is 0 if the member has reached its cap.
     func room(_ member: Int) -> UInt64 {
         rank(member).map { bounds[member][$0] - loads[member] } ?? 0
     }
@@ -105,8 +110,8 @@ struct LoadLedger {
             * UInt128(weights[one])
     }
 
-    /// Returns the index of the lowest bound that the member's load is below, or nil if the member
-    /// is at or above its cap.
+    /// Returns 0 if the member's load is below its floor, 1 if below its fair share, 2 if below its
+    /// cap, and otherwise nil.
     private func rank(_ member: Int) -> Int? {
         bounds[member].firstIndex { loads[member] < $0 }
     }

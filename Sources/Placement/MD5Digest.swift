@@ -7,7 +7,7 @@
 /// Word `i` is bytes `4i ..< 4i + 4` of the digest in little-endian order. Ketama uses the same
 /// words as ring positions.
 struct MD5Digest: Equatable {
-    /// The state defined in section 3.3, which holds the digest once all blocks are processed.
+    /// The MD5 state (RFC 1321, section 3.3), which is the digest once all blocks are processed.
     var words: (a: UInt32, b: UInt32, c: UInt32, d: UInt32)
 
     /// Computes the digest of `message` without allocating, in about 120 ns per 64-byte block.
@@ -27,7 +27,7 @@ struct MD5Digest: Equatable {
 }
 
 extension MD5Digest {
-    /// Sixteen words of 4 bytes: the input of one step.
+    /// One 64-byte block of input, as sixteen 4-byte words.
     private typealias Block = InlineArray<16, UInt32>
 
     private static let blockBytes = 64

@@ -39,7 +39,9 @@ public struct Member: Hashable, Sendable {
     public var id: NodeID
     /// The member's unique name, which is hashed to place its virtual nodes.
     public var name: String
-    /// The boot ID of the node's process; a restart loses the items unless `heirOf` says otherwise.
+    /// The boot ID of the node's process.
+    ///
+    /// A restart loses the node's items, unless the new process inherits them (see `heirOf`).
     public var bootID: UInt64
     /// The boot ID of the previous process whose items this process inherited, or 0 if there is
     /// none.
@@ -56,8 +58,9 @@ public struct Member: Hashable, Sendable {
     public var http: NodeAddress?
     /// True for a near node, which serves only programs on its own machine.
     public var isNear = false
-    /// The newest protocol version that the process supports, or 0 if an older release did not
-    /// report one.
+    /// The newest protocol version that the member supports.
+    ///
+    /// It is 0 for older releases, which do not report a version.
     public var protocolVersion: UInt16 = 0
 
     /// Creates a member, deriving its ID from its name unless `id` is given.
@@ -82,11 +85,11 @@ public struct Member: Hashable, Sendable {
 }
 
 extension Member {
-    /// Returns true if the two members are equal in all the fields that every release knows.
+    /// Returns true if the two members are equal, ignoring ``isNear``, ``heirOf`` and
+    /// ``protocolVersion``.
     ///
-    /// Older releases do not know ``isNear``, ``heirOf`` and ``protocolVersion``. The same log must
-    /// produce the same epochs on every node, so a change in only these fields must not create a
-    /// new table.
+    /// Older releases do not know those fields. A change in them alone must not create a new
+    /// routing table, because old and new nodes must derive the same epochs from the Raft log.
     public func isSame(as other: Member) -> Bool {
         var other = other
         (other.isNear, other.heirOf, other.protocolVersion) = (isNear, heirOf, protocolVersion)
@@ -95,7 +98,7 @@ extension Member {
 
     /// The maximum length of a name, a zone or a host.
     public static let textLimit = 255
-    /// The highest weight; with 160 virtual nodes per unit it makes 16,000 points.
+    /// The maximum weight, which gives a member 16,000 ring points at the default of 160 per unit.
     public static let weightLimit = 100
 
     /// Returns true if `text` can appear unquoted in lists, logs and `config get cluster`.

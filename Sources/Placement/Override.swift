@@ -3,9 +3,9 @@ public import Primitives
 
 /// Assigns an arc to a different owner than the ring does, replicates the arc, or splits it.
 ///
-/// An override's mark ends an arc whether or not the ring has a point there, so an override can
-/// both move and split arcs. It is tied to a position and not to a ring point: if a member joins
-/// with a point inside the arc, that member gets the part before its point, and the override keeps
+/// An override's mark is always an arc boundary, even if the ring has no point there, so an
+/// override can split an arc. The mark is a fixed position. If a new member's ring point falls
+/// inside the arc, that member gets the part before the point, and the override still applies to
 /// the rest.
 public struct Override: Hashable, Sendable, Marked {
     /// The mark of the arc that the override applies to.

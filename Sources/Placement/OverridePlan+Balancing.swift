@@ -13,12 +13,12 @@
 import Algorithms
 
 extension OverridePlan {
-    /// Brings every member within its bounds by moving as little load as possible.
+    /// Moves as little load as possible to bring every member's load within `bounds`.
     ///
     /// The amount moved is the total excess above the caps or the total deficit below the floors,
-    /// whichever is larger. Load is assumed to be spread evenly within an arc. Ranges are not cut,
-    /// so a range whose load exceeds the cap stays where it is. Under `ketama` nothing moves,
-    /// because clients compute the owners themselves.
+    /// whichever is larger. Load is assumed to be spread evenly within an arc. Key ranges are not
+    /// split, so a range whose load exceeds the cap stays where it is. Under `ketama` nothing
+    /// moves, because clients compute the owners themselves.
     public mutating func balance(_ bounds: LoadBounds) {
         guard topology.ring.kind != .ketama else { return }
         var accounts = LoadLedger(members: topology.members, loads: loads, bounds)
@@ -30,10 +30,10 @@ extension OverridePlan {
         for receiver in accounts.belowFloor { fill(receiver, &accounts, &held) }
     }
 
-    /// Returns the indices of each member's pieces.
+    /// Returns, for each member, the indices of the pieces of the key space assigned to it.
     ///
-    /// Pieces whose data the member does not have yet come first, since reassigning them costs
-    /// nothing extra. Within each group, pieces are sorted by decreasing load.
+    /// Pieces whose data the member does not have yet come first, because reassigning them costs
+    /// nothing extra. The pieces in each of the two groups are sorted by decreasing load.
     private func piecesByOwner() -> [[Int]] {
         var held = [[Int]](repeating: [], count: topology.members.count)
         for (index, piece) in pieces.enumerated() { held[piece.owner].append(index) }
@@ -46,8 +46,8 @@ extension OverridePlan {
         }
     }
 
-    /// Raises `receiver` to its floor by taking load from the members farthest above their fair
-    /// share.
+    /// Raises `receiver` to its minimum load by taking load from the members that are farthest
+    /// above their fair share.
     private mutating func fill(
         _ receiver: Int, _ accounts: inout LoadLedger, _ held: inout [[Int]]
     ) {
@@ -84,8 +84,9 @@ extension OverridePlan {
         if let larger { giveAll(larger, to: receiver, &rest, &accounts, &held) }
     }
 
-    /// Moves up to `rest` of a piece's load away from its owner, spreading it clockwise over
-    /// several members if necessary.
+    /// Moves up to `rest` units of load from the piece at `index` to `receiver`.
+    ///
+    /// If `receiver` is nil, the load goes to the next members clockwise that have spare capacity.
     private mutating func giveAll(
         _ index: Int, to receiver: Int?, _ rest: inout UInt64, _ accounts: inout LoadLedger,
         _ held: inout [[Int]]
@@ -99,8 +100,10 @@ extension OverridePlan {
         }
     }
 
-    /// Moves a piece, or its first part, to `receiver`, limited by `rest` and by the receiver's
-    /// spare capacity.
+    /// Moves the piece at `index`, or its first part, to `receiver`.
+    ///
+    /// At most `rest` units of load move. Unless `isChosen` is true, the receiver's spare capacity
+    /// limits the amount too.
     private mutating func give(
         _ index: Int, to receiver: Int, _ rest: inout UInt64, _ isChosen: Bool,
         _ accounts: inout LoadLedger, _ held: inout [[Int]]
@@ -123,8 +126,8 @@ extension OverridePlan {
         rest -= amount
     }
 
-    /// Returns the nearest member clockwise from a piece, among the members that most need more
-    /// load.
+    /// Returns the first member clockwise from the piece at `index` that is first in line to
+    /// receive more load.
     private func nextWithRoom(from index: Int, _ accounts: LoadLedger) -> Int? {
         guard accounts.hasRoom else { return nil }
         let position = ArcLayout.position(of: pieces[index].mark, topology.ring)
@@ -147,11 +150,11 @@ extension OverridePlan {
         where pieces[index].load > 0 {
             held[pieces[index].owner].append(index)
         }
-        // Every step unloads the most loaded member; the iteration limit only ensures termination.
+        // Each iteration reduces the highest load. The loop bound only guarantees termination.
         for _ in pieces.indices {
             guard let (fullest, emptiest) = accounts.extremes else { return }
-            // A larger range leaves the giver with less load and the receiver with more. The best
-            // range is next to the point where the two loads cross.
+            // Binary search for the smallest range whose move would leave the receiver at least as
+            // loaded as the giver. The best range is that one or the next smaller one.
             let own = held[fullest]
             let after = own.partitioningIndex {
                 accounts.isReversed(fullest, emptiest, pieces[$0].load)
@@ -184,8 +187,9 @@ extension OverridePlan.Piece {
     /// True if the piece's planned owner is not the member that has its data.
     fileprivate var isMoving: Bool { origin != owner }
 
-    /// Splits off and returns the first part of the piece, carrying `amount` of its load, or
-    /// returns nil if the piece is too short.
+    /// Splits the piece and returns its first part, which takes `amount` of the load.
+    ///
+    /// Returns nil if the piece is too short to split.
     fileprivate mutating func cut(_ amount: UInt64) -> OverridePlan.Piece? {
         let whole = length
         // Round up, so that the remainder does not keep too much load.

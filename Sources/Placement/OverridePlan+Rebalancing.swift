@@ -7,7 +7,7 @@ extension OverridePlan {
         for index in pieces.indices { pieces[index].owner = pieces[index].home }
     }
 
-    /// Returns true if every member is within its bounds.
+    /// Returns true if every member's planned load is within `bounds`.
     public func isWithin(_ bounds: LoadBounds) -> Bool {
         let accounts = LoadLedger(members: topology.members, loads: loads, bounds)
         return accounts.aboveCap.isEmpty && accounts.belowFloor.isEmpty

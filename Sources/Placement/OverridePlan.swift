@@ -15,7 +15,7 @@ public import Primitives
 public struct OverridePlan: Sendable {
     /// An arc that goes from one member to another.
     public struct Move: Equatable, Sendable {
-        /// The arc.
+        /// The arc that moves.
         public var arc: Arc
         /// The current owner.
         public var from: NodeID
@@ -28,7 +28,7 @@ public struct OverridePlan: Sendable {
     /// A part of the key space with a single owner.
     struct Piece {
         var mark: ArcMark
-        /// On a ring, the position just before the start of the piece.
+        /// The ring position just before the start of the piece; unused under range placement.
         var start: UInt64
         var load: UInt64
         /// The member that has the piece's data, or nil if that node is no longer a member.
@@ -36,7 +36,7 @@ public struct OverridePlan: Sendable {
         var owner: Int
         /// The member that would own the piece without overrides.
         let home: Int
-        /// True if the piece's mark exists even without an override.
+        /// True if the piece's mark is a ring point or range boundary, which needs no override.
         var isBase: Bool
     }
 
@@ -79,7 +79,7 @@ public struct OverridePlan: Sendable {
         share(loads, of: before)
     }
 
-    /// True if pieces can be cut anywhere; ranges can be cut only at known keys.
+    /// True if an arc can be split at any position, which is the case only with `xxh3` placement.
     var isDivisible: Bool { topology.ring.kind == .xxh3 }
 
     /// The load of every member, in the order of the new topology's members.
@@ -102,7 +102,7 @@ public struct OverridePlan: Sendable {
         }
     }
 
-    /// The total load of the ring when no loads are given.
+    /// The total load of all arcs when each arc's load defaults to its length.
     public static let wholeRing: UInt64 = 1 << 48
 
     /// The smallest set of overrides that implements the plan.
@@ -113,7 +113,8 @@ public struct OverridePlan: Sendable {
         return sorted.indices.compactMap { index in
             let piece = sorted[index]
             let present = topology.overrides.index(of: piece.mark).map { topology.overrides[$0] }
-            // Without an override, this piece would merge with `other` or inherit its owner.
+            // Without an override, this piece would be absorbed by its neighbor or go to its ring
+            // owner.
             let other = neighbour(of: index, in: sorted)
             let inherited = piece.isBase ? piece.home : other.owner
             let owner = piece.owner == inherited ? nil : topology.members[piece.owner].id
@@ -137,7 +138,7 @@ extension OverridePlan {
         return index.map { topology.overrides[$0].replicas != present.replicas } ?? false
     }
 
-    /// Returns one piece for each arc of the two layouts combined, assigned to its current owner.
+    /// Cuts the key space at `marks` and assigns each piece to its current owner.
     ///
     /// If that owner can no longer own keys, the piece goes to the next member on the ring.
     private static func pieces(
@@ -160,8 +161,10 @@ extension OverridePlan {
         }
     }
 
-    /// Divides the load of each original arc among its pieces: by length on a ring, and evenly
-    /// under `range`, where lengths have no meaning.
+    /// Divides the load of each original arc among its pieces.
+    ///
+    /// On a hash ring, the load is divided by length. Key ranges have no length, so their load is
+    /// divided evenly.
     private mutating func share(_ loads: [UInt64]?, of before: ArcLayout) {
         guard topology.ring.kind == .range else { return shareByLength(loads, of: before) }
         let arcs = pieces.map { before.index(covering: $0.mark) }
@@ -187,7 +190,8 @@ extension OverridePlan {
         }
     }
 
-    /// Shifts lengths to units of 2^16 positions, so that the whole ring is 2^48.
+    /// The right shift that converts an arc's length to its default load, so that the whole ring
+    /// has a load of 2^48.
     private static let lengthShift: UInt128 = 16
 }
 

@@ -15,7 +15,7 @@ public enum PlacementError: Error, Equatable, Sendable {
     case portOutOfRange(server: String, port: Int)
     /// A host name that is empty or too long.
     case hostLengthOutOfRange(count: Int, limit: Int)
-    /// A name, zone or host that is not graphic ASCII, or empty, or too long.
+    /// A name, zone or host is empty, too long, or contains a character that is not allowed.
     case invalidName(String)
     /// Two members have the same name, or names with the same hash.
     case duplicateMember(name: String)
@@ -27,23 +27,23 @@ public enum PlacementError: Error, Equatable, Sendable {
     case splitsWithoutRanges
     /// Range placement has too many boundaries.
     case tooManySplits(count: Int, limit: Int)
-    /// A boundary that is empty or longer than a key can be.
+    /// A range boundary is empty or longer than the maximum key length.
     case splitLengthOutOfRange(count: Int, limit: Int)
-    /// A boundary that does not sort after the previous boundary.
+    /// A range boundary does not sort after the previous one.
     case splitsOutOfOrder(ArcMark)
-    /// An epoch is 0, or too large to fit in a version.
+    /// An epoch is 0, or too large to be encoded in an item version.
     case epochOutOfRange(epoch: UInt64, limit: UInt64)
     /// A topology has too many overrides.
     case tooManyOverrides(count: Int, limit: Int)
     /// An arc has too many replicas.
     case tooManyReplicas(ArcMark, limit: Int)
-    /// A topology has too many records.
+    /// A topology has too many arc records.
     case tooManyRecords(count: Int, limit: Int)
-    /// The records do not cover all keys.
+    /// The arc records do not cover the whole key space.
     case incompleteRecords
-    /// A record's epoch, or the epoch of its minimum version, is later than the topology's epoch.
+    /// An arc record refers to an epoch outside the range from 1 to the topology's epoch.
     case recordOutOfRange(ArcMark, epoch: UInt64)
-    /// Two overrides or two records have the same mark.
+    /// Two overrides, or two arc records, refer to the same arc.
     case duplicateMark(ArcMark)
     /// A mark is of the wrong kind: a position under range placement, or a boundary on a hash ring.
     case foreignMark(ArcMark)

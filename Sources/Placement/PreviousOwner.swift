@@ -9,10 +9,10 @@ public struct PreviousOwner: Hashable, Sendable {
     public struct Holding: Hashable, Sendable {
         /// The arc.
         public var arc: Arc
-        /// The lowest version that could be served in the arc.
+        /// The lowest item version that was valid in the arc when the member was removed.
         public var minVersion: Version
 
-        /// Creates a holding.
+        /// Creates an entry for an arc that the member owned.
         public init(_ arc: Arc, minVersion: Version) {
             self.arc = arc
             self.minVersion = minVersion
@@ -21,10 +21,12 @@ public struct PreviousOwner: Hashable, Sendable {
 
     /// The maximum number of previous owners to remember; the oldest are dropped first.
     public static let limit = 4
-    /// The maximum number of arcs per previous owner; a member with more is not remembered.
+    /// The maximum number of arcs per previous owner.
+    ///
+    /// A removed member that owned more arcs is not remembered.
     public static let holdingLimit = 4_096
 
-    /// The epoch of the first table that no longer lists the member.
+    /// The epoch in which the member was removed.
     public var epoch: UInt64
     /// The member's ID.
     public var id: NodeID
@@ -38,8 +40,7 @@ public struct PreviousOwner: Hashable, Sendable {
         (self.epoch, self.id, self.bootID, self.holdings) = (epoch, id, bootID, holdings)
     }
 
-    /// The lowest valid item version in this member's arcs, which started empty on their new
-    /// owners.
+    /// The minimum item version that this member's arcs were given when they moved to new owners.
     fileprivate var bound: Version { Version(epoch: epoch, counter: 0) }
 
     /// Returns true if the arc of `record` has had no change of owner and no flush since this
@@ -49,14 +50,15 @@ public struct PreviousOwner: Hashable, Sendable {
     }
 }
 
-/// Arcs that go back to a process that owned them before and may still have their items.
+/// Arcs that are moving back to their previous owner, which may still have their items.
 public struct ReturningArcs: Equatable, Sendable {
     /// The arcs, in order.
     public var arcs: [Arc]
-    /// The lowest version that could be served when the process was removed.
+    /// The lowest item version that was valid in the arcs when their previous owner was removed.
     public var minVersion: Version
-    /// The new version for the items that the process keeps; it is higher than all their old
-    /// versions.
+    /// The version given to the items that the returning owner keeps.
+    ///
+    /// It is higher than any of their old versions.
     public var bound: Version
 
     /// Creates a set of returning arcs.
@@ -109,8 +111,7 @@ extension Topology {
         return holdings
     }
 
-    /// Returns true if `owner` is a restart of `former` that inherited its items, so that their
-    /// arcs keep their contents.
+    /// Returns true if `owner` is the same node as `former`, restarted with its items intact.
     func isInherited(from former: Member, by owner: Member) -> Bool {
         former.id == owner.id && owner.heirOf != 0 && owner.heirOf == former.bootID
     }
@@ -126,8 +127,8 @@ extension Topology {
         }
     }
 
-    /// Returns the epoch in which a member took over arcs from a removed owner, or nil if it has no
-    /// such arcs.
+    /// Returns the epoch in which member `id` took over arcs from a removed owner, or nil if it has
+    /// no such arcs.
     ///
     /// From that epoch on, the member must record which keys change, in case the removed owner
     /// comes back.
@@ -141,9 +142,9 @@ extension Topology {
         }?.epoch
     }
 
-    /// Returns the arcs of a hand-off that the target owned before the source took them over.
+    /// Returns the arcs that a hand-off gives back to their previous owner.
     ///
-    /// The result is empty once the hand-off has switched.
+    /// The result is empty once the target has become the owner.
     public func returningArcs(of handOff: HandOff) -> [ReturningArcs] {
         guard handOff.phase == .copying,
             let target = memberIndex(of: handOff.target).map({ members[$0] }),

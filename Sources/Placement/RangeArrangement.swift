@@ -9,9 +9,9 @@
 // that, nothing moves until a range grows too large.
 package import Primitives
 
-/// An owner's report on one of its ranges.
+/// An owner's report of the number of items in one of its key ranges, and of where to split it.
 public struct RangeCount: Equatable, Sendable {
-    /// The mark of the range.
+    /// The first key of the range.
     public var mark: ArcMark
     /// The estimated number of items in the range.
     public var items: UInt64
@@ -22,10 +22,10 @@ public struct RangeCount: Equatable, Sendable {
     public static let cutLimit = 63
     /// The number of items above which a range is split.
     public static let itemLimit: UInt64 = 10_000
-    /// The number of items above which a range is split while the cluster is young (see
+    /// The number of items above which a range is split while the cluster has few ranges (see
     /// `youngRanges`).
     public static let youngItemLimit: UInt64 = 256
-    /// A cluster counts as young while it has fewer than this many ranges per owner.
+    /// The number of ranges per owner below which `youngItemLimit` applies.
     public static let youngRanges = 4
 
     /// Creates a report.
@@ -71,9 +71,11 @@ public struct RangeCount: Equatable, Sendable {
     }
 }
 
-/// A proposed change to the key ranges, valid for the table of one epoch.
+/// A proposal to split and reassign key ranges, valid for one epoch.
 public struct RangeArrangement: Equatable, Sendable {
-    /// The epoch of the table that the change was computed from; it applies to no other table.
+    /// The epoch of the routing table that the change was computed from.
+    ///
+    /// The change cannot be applied in any other epoch.
     public var epoch: UInt64
     /// The keys at which ranges are split.
     public var cuts: [[UInt8]]
@@ -83,10 +85,11 @@ public struct RangeArrangement: Equatable, Sendable {
     /// The maximum number of ranges that a cluster creates automatically; only an operator can
     /// split further.
     public static let rangeLimit = 4_096
-    /// The maximum number of cuts in one change.
+    /// The maximum number of new range boundaries in one change.
     static let cutLimit = 1_024
-    /// The bounds for members' loads: 75 % to 125 % of the fair share, as far as moving whole
-    /// ranges allows.
+    /// The allowed load of a member: 75 % to 125 % of its fair share.
+    ///
+    /// A member may stay outside these bounds, because only whole ranges can move.
     public static let bounds = LoadBounds(capPercent: 125, floorPercent: 75)
 
     /// Creates a change.
@@ -98,10 +101,10 @@ public struct RangeArrangement: Equatable, Sendable {
 }
 
 extension Topology {
-    /// Returns the load of each arc for use in a balancing plan, or nil if the reports are based on
-    /// different boundaries.
+    /// Converts the owners' item counts to a load for each key range.
     ///
-    /// Each range counts one extra item, so that the ranges of an empty cluster are spread out too.
+    /// Returns nil if the counts do not match this topology's ranges. Each load is the item count
+    /// plus one, so that the ranges of an empty cluster are spread out too.
     public func loads(of counts: [RangeCount]) -> [UInt64]? {
         guard ring.kind == .range, counts.count == layout.marks.count else { return nil }
         var loads = [UInt64](repeating: 0, count: counts.count)
@@ -159,7 +162,7 @@ extension Topology {
         return try changing(overrides: change.overrides, splits: merged(change.cuts))
     }
 
-    /// Returns the boundaries together with `cuts`, in order.
+    /// Returns the existing range boundaries merged with the new ones in `cuts`, sorted.
     private func merged(_ cuts: [[UInt8]]) -> [[UInt8]] {
         (ring.splits + cuts).sorted { $0.lexicographicallyPrecedes($1) }
     }

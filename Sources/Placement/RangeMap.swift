@@ -60,7 +60,9 @@ public struct RangeMap: Equatable, Sendable {
         }
     }
 
-    /// Returns the index of the range of `key`, which is the number of boundaries at or before it.
+    /// Returns the index of the range that contains `key`.
+    ///
+    /// This equals the number of boundaries that sort at or before the key.
     public func index(ofKey key: RawSpan) -> Int {
         switch Self.compare(key, prefix, through: prefix.count) {
         case .before: return 0
@@ -77,7 +79,9 @@ extension RangeMap {
         case before, equal, after
     }
 
-    /// Returns true if a boundary is at or before `key`; both must begin with the prefix.
+    /// Returns true if the boundary at `index` sorts at or before `key`.
+    ///
+    /// The key must begin with the boundaries' common prefix.
     private func isSplit(_ index: Int, notAfter key: RawSpan, _ digest: UInt64) -> Bool {
         if digests[index] != digest { return digests[index] < digest }
         return Self.compare(key, splits[index], through: .max) != .before

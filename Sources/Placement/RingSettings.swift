@@ -1,6 +1,7 @@
 // The settings that control key placement.
 
-/// The settings that decide where keys are placed, and whether they are served without a quorum.
+/// The settings that decide where keys are placed, and whether stale reads are allowed when the
+/// cluster has no quorum.
 ///
 /// They are fixed when the cluster is created and are the same on all its nodes.
 public struct RingSettings: Hashable, Sendable {
@@ -8,7 +9,7 @@ public struct RingSettings: Hashable, Sendable {
     public enum Kind: UInt8, CaseIterable, Sendable {
         /// The XXH3 hash of the key, 64 bits, seed 0: the default.
         case xxh3 = 1
-        /// The first 4 bytes of the key's MD5, on the ring that standard memcached clients compute.
+        /// The first 4 bytes of the key's MD5, which places keys as standard memcached clients do.
         case ketama
         /// The key itself, compared lexicographically with the range boundaries.
         case range
@@ -24,7 +25,7 @@ public struct RingSettings: Hashable, Sendable {
 
     /// The method for computing key positions.
     public var kind: Kind
-    /// The number of points per unit of weight; ketama has its own rule.
+    /// The number of ring points per unit of weight; ignored with ketama placement.
     public var virtualNodes: Int
     /// The sorted boundaries between key ranges; used only under `range`.
     public var splits: [[UInt8]]

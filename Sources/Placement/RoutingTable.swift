@@ -9,13 +9,13 @@ public import Primitives
 public struct RoutingTable: Sendable {
     /// The result of a lookup.
     public struct Route: Equatable, Sendable {
-        /// The index of the arc, which is used to attribute load.
+        /// The index of the arc, used to count load per arc.
         public var arc: UInt32
         /// The arc's owner, as an index into the topology's members.
         public var owner: UInt32
     }
 
-    /// The end of an arc, with its route.
+    /// An arc's last ring position, with the arc's index and owner.
     @usableFromInline
     struct Slot: Equatable, Sendable {
         @usableFromInline var end: UInt64
@@ -28,13 +28,14 @@ public struct RoutingTable: Sendable {
         @usableFromInline var minVersion: Version
         @usableFromInline var epoch: UInt32
         @usableFromInline var replicaCount: UInt16
-        /// True if this node got the arc in a hand-off and is waiting for the final changes.
+        /// True if this node got the arc in a hand-off and is waiting for the previous owner's last
+        /// writes.
         @usableFromInline var isAwaited: Bool
     }
 
     /// The topology that the table was made from.
     public let topology: Topology
-    /// The topology's epoch: tables with equal epochs are equal.
+    /// The topology's epoch, which identifies the table.
     public let epoch: UInt64
     /// This node's index among the members, or nil if it is not a member.
     public let ownIndex: Int?
@@ -54,8 +55,8 @@ public struct RoutingTable: Sendable {
     /// and the end positions are unused.
     @usableFromInline let slots: [Slot]
     @usableFromInline let index: PointIndex
-    /// The ID of the switched hand-off whose final changes this node is waiting for, or 0 if there
-    /// is none.
+    /// The ID of the hand-off for which this node awaits the previous owner's last writes, or 0 if
+    /// there is none.
     @usableFromInline let awaitedHandOff: UInt64
     let ranges: RangeMap
     @usableFromInline let records: [Record]
@@ -110,7 +111,9 @@ public struct RoutingTable: Sendable {
         return otherRoute(key)
     }
 
-    /// Returns the arc and the owner of a ring position; must not be called under `range`.
+    /// Returns the arc and the owner of a ring position.
+    ///
+    /// Do not call this under range placement.
     @inlinable
     public func route(at position: UInt64) -> Route {
         assert(kind != .range, "ranges have no positions")
@@ -119,7 +122,7 @@ public struct RoutingTable: Sendable {
         return slots[place].route
     }
 
-    /// Returns the position of a key on the ring; nil under `range`.
+    /// Returns the position of a key on the ring, or nil under range placement.
     public func position(of key: RawSpan, _ hash: KeyHash) -> UInt64? {
         switch kind {
         case .xxh3: hash.value
@@ -132,12 +135,14 @@ public struct RoutingTable: Sendable {
     @inlinable
     public func isOwn(_ route: Route) -> Bool { Int(route.owner) == ownIndex }
 
-    /// Returns the lowest version that may be served in the arc; items below it are misses.
+    /// Returns the lowest item version that may be served in the arc; older items count as misses.
     @inlinable
     public func minVersion(_ route: Route) -> Version { records[Int(route.arc)].minVersion }
 
-    /// The lowest version that is valid in any arc, including the arcs of removed owners that may
-    /// come back.
+    /// The lowest item version that is valid in any arc.
+    ///
+    /// This includes the arcs of removed members, because those members may come back with their
+    /// items.
     public var lowestVersion: Version {
         let former = topology.previousOwners.flatMap(\.holdings).map(\.minVersion)
         return (records.map(\.minVersion) + former).min() ?? Version(value: 0)
@@ -151,7 +156,8 @@ public struct RoutingTable: Sendable {
     @inlinable
     public func replicaCount(_ route: Route) -> Int { Int(records[Int(route.arc)].replicaCount) }
 
-    /// Returns the holder of the arc's replica `number`, as an index into the topology's members.
+    /// Returns the member that holds replica `number` of the arc, as an index into the topology's
+    /// members.
     @inlinable
     public func replica(_ number: Int, _ route: Route) -> Int {
         replicaLists[Int(route.arc)][number]
@@ -165,8 +171,9 @@ public struct RoutingTable: Sendable {
         index < arcCount && owner(ofArc: index) == ownIndex
     }
 
-    /// Returns the arc's share of the ring; under `range`, which has no positions, every arc has an
-    /// equal share.
+    /// Returns the fraction of the ring that the arc covers.
+    ///
+    /// Under range placement, all arcs count as equally large.
     public func share(ofArc index: Int) -> Double {
         kind == .range
             ? 1 / Double(arcCount) : arc(index).share
@@ -185,7 +192,7 @@ public struct RoutingTable: Sendable {
         return shares
     }
 
-    /// The newest epoch at which this node became an arc's owner; 0 if it owns none.
+    /// The most recent epoch in which this node acquired one of its arcs, or 0 if it owns none.
     var newestOwnEpoch: UInt64 {
         var newest: UInt32 = 0
         for (slot, record) in zip(slots, records) where Int(slot.route.owner) == ownIndex {
@@ -218,7 +225,7 @@ public struct RoutingTable: Sendable {
 }
 
 extension RoutingTable {
-    /// Returns the route of a key under `ketama` (which computes an MD5) or `range`.
+    /// Returns the arc and the owner of a key under `ketama` or `range` placement.
     @usableFromInline
     func otherRoute(_ key: RawSpan) -> Route {
         if kind == .ketama { return route(at: UInt64(KetamaRing.position(of: key)) &<< 32) }
@@ -239,7 +246,7 @@ extension RoutingTable {
 }
 
 extension ArcLayout {
-    /// The marks that are positions.
+    /// The last ring position of each arc; empty under range placement.
     fileprivate var positions: [UInt64] {
         marks.compactMap { mark in
             guard case .position(let position) = mark else { return nil }
@@ -247,7 +254,7 @@ extension ArcLayout {
         }
     }
 
-    /// The marks that are range boundaries, excluding the empty one at the start of the key space.
+    /// The first key of each range except the first; empty on a hash ring.
     fileprivate var boundaries: [[UInt8]] {
         marks.compactMap { mark in
             guard case .boundary(let key) = mark, !key.isEmpty else { return nil }

@@ -5,27 +5,30 @@
 // executed at that moment, because all of them had been received and no reply had been sent.
 public import Primitives
 
-/// An event loop's routing table, with the serve lease as of the start of the current iteration.
+/// Decides whether an event loop serves, forwards or refuses a key.
+///
+/// It holds the loop's routing table, and the serve lease as of the start of the current iteration.
 public struct ServeGate: Sendable {
     /// The action to take on a request for a key.
     public enum Verdict: Equatable, Sendable {
-        /// This node owns the key and may serve it; items below `notBefore` are misses.
+        /// This node owns the key and may serve it. Items with a version below `notBefore` are
+        /// misses.
         case serve(notBefore: Version)
         /// This node owns the key, but has no valid serve lease.
         case withhold
-        /// Like ``withhold``, but the cluster is configured to serve stale values, so plain reads
-        /// are answered.
+        /// This node owns the key and has no valid serve lease, but may answer plain reads because
+        /// the cluster is configured to allow stale values.
         case stale(notBefore: Version)
-        /// This node owns the key, but the previous owner may still be serving it, or its final
-        /// changes have not arrived.
+        /// This node owns the key but cannot serve it yet, because the previous owner may still be
+        /// serving it or has not delivered its last writes.
         case unsettled
-        /// The member with this index in the topology owns the key.
+        /// Another member owns the key; the value is its index in the topology.
         case forward(Int)
     }
 
     /// The reason why a request forwarded by another node is refused.
     public enum Refusal: UInt8, Sendable {
-        /// The sender has a newer table, which this node must install first.
+        /// The sender has a newer routing table, which this node must install first.
         case behind = 1
         /// The deadline has passed, so the sender has stopped waiting for the reply.
         case expired
@@ -39,7 +42,7 @@ public struct ServeGate: Sendable {
 
     /// The routing table.
     public let table: RoutingTable
-    /// The newest epoch at which this node became an arc's owner.
+    /// The most recent epoch in which this node acquired one of its arcs.
     @usableFromInline let newestOwnEpoch: UInt64
     @usableFromInline var isHeld = false
     @usableFromInline var settled: UInt64 = 0
@@ -48,7 +51,9 @@ public struct ServeGate: Sendable {
 
     @usableFromInline let servesStale: Bool
 
-    /// Creates a gate for `table`, which serves nothing until ``begin(_:at:)`` is called.
+    /// Creates a gate for `table`.
+    ///
+    /// The gate allows no key to be served until ``begin(_:at:)`` is called.
     public init(_ table: RoutingTable) {
         self.table = table
         newestOwnEpoch = table.newestOwnEpoch
@@ -82,7 +87,8 @@ public struct ServeGate: Sendable {
         }
         let record = gate.pointee.table.records[Int(route.arc)]
         guard !gate.pointee.servesAll else { return .serve(notBefore: record.minVersion) }
-        // Receiving an arc's final changes proves that its previous owner has stopped serving.
+        // The previous owner sends its last writes only after it has stopped serving the arc, so
+        // the arc is safe to serve once they have arrived.
         let isFree =
             record.isAwaited
             ? gate.pointee.table.awaitedHandOff <= gate.pointee.delivered
@@ -99,8 +105,9 @@ public struct ServeGate: Sendable {
         }
     }
 
-    /// Returns the arc and the owner of a key, taking the gate by pointer for the same reason as
-    /// ``verdict(_:_:_:)``.
+    /// Returns the arc and the owner of a key.
+    ///
+    /// The gate is passed by pointer to avoid copying it and retaining its table.
     @inlinable
     public static func route(
         _ gate: UnsafePointer<ServeGate>, _ key: RawSpan, _ hash: KeyHash
@@ -111,11 +118,11 @@ public struct ServeGate: Sendable {
         return gate.pointee.table.slots[place].route
     }
 
-    /// Returns why a forwarded request must be refused, or nil if it may proceed.
+    /// Returns the reason to refuse a forwarded request, or nil if it may proceed.
     ///
-    /// The request was sent under the table of `epoch` and must be executed by `deadline`. A sender
-    /// with an older table is not refused, because this node's own table decides whether the
-    /// request reached the right node.
+    /// `epoch` is the epoch of the sender's routing table, and `deadline` is the latest time to
+    /// execute the request. An older epoch is no reason to refuse, because this node checks the
+    /// key's owner in its own table.
     public func refusal(epoch: UInt64, deadline: Instant, at now: Instant) -> Refusal? {
         if epoch > table.epoch { return .behind }
         return deadline < now ? .expired : nil

@@ -5,17 +5,18 @@ public import Primitives
 /// A node's permission to serve its arcs, which the leader grants for a short time.
 ///
 /// The node may serve an arc while `now < end`, provided that it got the arc in epoch ``settled``
-/// or earlier. If it got the arc later, the previous owner may still be serving stale values.
+/// or earlier. For a newer arc, the previous owner may still be serving.
 public struct ServeLease: Equatable, Sendable {
     /// The time when the lease expires, on this node's clock.
     public var end: Instant
-    /// The newest epoch whose ownership changes are complete; arcs acquired up to this epoch may be
-    /// served.
+    /// The newest epoch whose ownership changes are complete.
+    ///
+    /// The node may serve the arcs that it acquired in this epoch or earlier.
     public var settled: UInt64
     /// The ID of the newest completed hand-off to this node.
     ///
-    /// The node has received the final changes of that hand-off's arcs, which proves that the
-    /// previous owner has stopped serving them. Hand-offs with higher IDs are incomplete.
+    /// The previous owner has sent its last writes for that hand-off, which proves that it has
+    /// stopped serving the arcs. Hand-offs with higher IDs are incomplete.
     public var delivered: UInt64
 
     /// Creates a lease; the default arguments give an expired lease.

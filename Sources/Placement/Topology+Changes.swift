@@ -19,9 +19,9 @@ extension Topology {
 
     /// Returns the topology after a change, using `handOffs` in place of the current hand-offs.
     ///
-    /// Hand-offs that the change makes impossible are dropped. If a dropped hand-off had already
-    /// switched, its target may lack the final changes, so its arcs start empty, even if the target
-    /// keeps them or inherits them after a restart.
+    /// Hand-offs that the change makes impossible are dropped. If the target of a dropped hand-off
+    /// already owns the arcs, it may lack the source's last writes. Those arcs therefore start
+    /// empty, even if their owner stays the same.
     func changing(
         members: [Member]? = nil, overrides: [Override]? = nil, splits: [[UInt8]]? = nil,
         arrived: [Arc] = [], handOffs: [HandOff]
@@ -34,8 +34,8 @@ extension Topology {
         let (before, after) = (layout, unfinished.layout)
         let kept = handOffs.filter { unfinished.allows($0, after) }
         let broken = handOffs.filter { $0.phase == .switched && !kept.contains($0) }.flatMap(\.arcs)
-        // Cut at the ends of these arcs, so that each resulting arc is fully inside or outside
-        // them.
+        // Add boundaries at the ends of the `arrived` and `broken` arcs, so that no resulting arc
+        // overlaps them only in part.
         let ends = (arrived + broken).flatMap(\.marks).sorted()
         let marks = ArcLayout.union(before.marks, after.marks, ends)
         let (past, owners) = (records.indices(covering: marks), owners(of: marks, in: unfinished))
@@ -75,10 +75,9 @@ extension Topology {
             handOffs: handOffs)
     }
 
-    /// Returns the same topology with the next epoch, which a node needs when its version counter
-    /// is running out.
+    /// Returns the same topology with the next epoch.
     ///
-    /// - Throws: ``PlacementError/epochOutOfRange(epoch:limit:)`` if epochs are exhausted.
+    /// A node needs a new epoch when its item version counter is about to overflow.
     public func renewed() throws(PlacementError) -> Topology {
         try renewed(handOffs: handOffs)
     }
@@ -95,8 +94,9 @@ extension Topology {
         return try changing(overrides: overrides + [Override(mark, owner: owner)])
     }
 
-    /// Returns the topology in which the arc with this mark has these replicas; nil if it already
-    /// has them or no longer exists.
+    /// Returns the topology with new replicas for the arc at `mark`.
+    ///
+    /// Returns nil if the arc already has these replicas or no longer exists.
     ///
     /// - Throws: ``PlacementError`` if a limit is exceeded.
     public func replicating(
@@ -161,8 +161,8 @@ extension Topology {
         )
     }
 
-    /// Returns this topology with the given records and hand-offs, merging adjacent records that
-    /// agree.
+    /// Returns this topology with the given arc records and hand-offs, merging equal adjacent
+    /// records.
     func recording(
         _ records: [ArcRecord], handOffs: [HandOff]
     ) throws(PlacementError) -> Topology {
@@ -176,11 +176,10 @@ extension Topology {
 }
 
 extension ArcRecord {
-    /// Merges adjacent records that agree.
+    /// Merges adjacent records that have the same epoch and minimum version.
     ///
-    /// If more than `limit` records remain, adjacent pairs are merged too, keeping the higher
-    /// minimum version. A minimum version that is too high is safe, because it only turns hits into
-    /// misses.
+    /// If more than `limit` records remain, unequal neighbors are merged too, keeping the higher
+    /// minimum version. That is safe, because it only turns hits into misses.
     static func compact(_ records: [ArcRecord], limit: Int) -> [ArcRecord] {
         var result = merged(records) { $0.agrees(with: $1) }
         while result.count > limit {
@@ -203,7 +202,8 @@ extension ArcRecord {
                 result.append(record)
                 continue
             }
-            // The merged record takes the last mark on a ring, and the first mark under `range`.
+            // The merged record must cover both arcs, so it takes the later mark on a hash ring and
+            // the earlier mark under range placement.
             var joined = record
             if case .boundary = record.mark { joined.mark = last.mark }
             joined.epoch = max(last.epoch, record.epoch)

@@ -2,14 +2,14 @@
 // the number is higher than that of its current list.
 public import Primitives
 
-/// The IP address of a member that is advertised by a host name.
+/// The IP address that a member reports for its advertised host name.
 public struct ReportedAddress: Hashable, Sendable {
-    /// The maximum length of an address, reached by an IPv6 address with an embedded IPv4 address.
+    /// The maximum length of an address as text, which is that of IPv6 with embedded IPv4.
     public static let limitBytes = 45
 
     /// The member's ID.
     public let member: NodeID
-    /// The boot ID of the process that reported the address, which may change after a restart.
+    /// The boot ID of the reporting process, kept because a restart may change the address.
     public let bootID: UInt64
     /// The numeric address; empty if the member has reported none.
     public let address: String
@@ -46,7 +46,7 @@ extension NodeAddress {
 public struct ClientNode: Hashable, Sendable {
     /// The address that the node advertises.
     public var advertised: NodeAddress
-    /// The numeric address of the host, or the host itself if none is known.
+    /// The node's IP address, or its host name if the IP address is unknown.
     public var address: String
 
     /// Creates a node.
@@ -125,7 +125,7 @@ extension Topology {
 
     /// The start time of the most recently started member, converted to a node list version.
     ///
-    /// A member's boot ID is its start time.
+    /// The time comes from the member's boot ID, which is its start time.
     private var latestStart: UInt64 {
         Self.listNumber(atUnixMilliseconds: members.map(\.bootID).max() ?? 0)
     }

@@ -18,7 +18,7 @@ extension Topology {
             giver != taker, members[taker].weight > 0, !arcs.isEmpty,
             !handOffs.contains(where: { $0.target == target })
         else { return nil }
-        // Only arcs with the same owner can overlap.
+        // Check only the hand-offs of arcs that the source owns, because no others can overlap.
         let busy = handOffs.filter { $0.owner == source }.flatMap(\.arcs)
         guard !arcs.contains(where: { arc in busy.contains { $0.overlaps(arc) } }) else {
             return nil
@@ -29,8 +29,9 @@ extension Topology {
         return try renewed(handOffs: handOffs + [next])
     }
 
-    /// Returns the topology in which the target of a hand-off owns the arcs and their items, or nil
-    /// if the hand-off has already switched or finished.
+    /// Returns the topology in which the target of a hand-off owns the arcs and their items.
+    ///
+    /// Returns nil if ownership has already moved or the hand-off no longer exists.
     ///
     /// - Throws: ``PlacementError`` if a limit is exceeded or epochs are exhausted.
     public func switchingHandOff(_ id: UInt64) throws(PlacementError) -> Topology? {
@@ -45,26 +46,26 @@ extension Topology {
         return try changing(overrides: plan.overrides, arrived: arcs, handOffs: switched)
     }
 
-    /// Returns the topology with a completed hand-off removed, or nil if the hand-off is already
-    /// gone or has not switched yet.
+    /// Returns the topology with a completed hand-off removed, or nil if the hand-off does not
+    /// exist or is still copying.
     ///
     /// - Throws: ``PlacementError/epochOutOfRange(epoch:limit:)`` if epochs are exhausted.
     public func endingHandOff(_ id: UInt64) throws(PlacementError) -> Topology? {
         try dropping(id, in: .switched)
     }
 
-    /// Returns the topology with a hand-off aborted, or nil if the hand-off is gone or has already
-    /// switched.
+    /// Returns the topology with a hand-off aborted, or nil if the hand-off does not exist or its
+    /// target already owns the arcs.
     ///
     /// - Throws: ``PlacementError/epochOutOfRange(epoch:limit:)`` if epochs are exhausted.
     public func abortingHandOff(_ id: UInt64) throws(PlacementError) -> Topology? {
         try dropping(id, in: .copying)
     }
 
-    /// Returns the topology in which the arcs of a switched hand-off start empty on the target, or
-    /// nil if there is no such hand-off.
+    /// Ends a hand-off whose target will never receive the source's last writes.
     ///
-    /// This is used when the target will never receive the final changes.
+    /// In the returned topology, the target owns the arcs but their items are invalid. Returns nil
+    /// unless hand-off `id` is in the `switched` phase.
     ///
     /// - Throws: ``PlacementError`` if a limit is exceeded or epochs are exhausted.
     public func startingEmpty(_ id: UInt64) throws(PlacementError) -> Topology? {
@@ -101,8 +102,9 @@ extension Topology {
             records: records, handOffs: handOffs, after: self)
     }
 
-    /// Returns true if a hand-off is still possible: the nodes it depends on have not restarted,
-    /// and its current owner still owns all its arcs.
+    /// Returns true if a hand-off can continue in this topology.
+    ///
+    /// Its target and the arcs' owner must not have restarted, and no arc may have moved elsewhere.
     func allows(_ handOff: HandOff, _ layout: ArcLayout) -> Bool {
         let source = members.firstIndex { $0.isSource(of: handOff) }
         let target = members.firstIndex { $0.isTarget(of: handOff) }
@@ -163,8 +165,9 @@ extension Member {
 }
 
 extension OverridePlan {
-    /// Assigns all pieces within `arcs` to `member`; the plan must already be cut at the ends of
-    /// those arcs.
+    /// Assigns all pieces within `arcs` to `member`.
+    ///
+    /// No piece may straddle the end of one of those arcs.
     mutating func give(_ arcs: [Arc], to member: NodeID) {
         guard let owner = topology.memberIndex(of: member) else { return }
         let given = ArcSet(arcs, on: topology.ring.kind)

@@ -64,8 +64,8 @@ extension RingSettings: ProtobufMessage {
     package static var blank: Self { Self(.xxh3, virtualNodes: 0) }
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
-        // An unknown kind is an error: it comes from a later release and places keys differently,
-        // so this node cannot use the table.
+        // An unknown placement kind is an error, because this node could not tell which member owns
+        // a key. Such a kind comes from a later release.
         try fields.code(1, &kind)
         try fields.int(2, &virtualNodes, limit: Self.virtualNodeLimit)
         try fields.bytes(

@@ -10,8 +10,9 @@ public import Primitives
 public struct Topology: Equatable, Sendable {
     /// The maximum number of overrides: enough to split every arc of 100 nodes four times over.
     public static let overrideLimit = 1 << 16
-    /// The maximum number of records (``ArcRecord``); beyond this, adjacent records are merged,
-    /// which can only cause extra misses.
+    /// The maximum number of arc records.
+    ///
+    /// Beyond this limit, adjacent records are merged, which is safe but may cause extra misses.
     public static let recordLimit = 1 << 17
 
     /// The sequence number of this topology within the cluster.
@@ -22,13 +23,13 @@ public struct Topology: Equatable, Sendable {
     public let members: [Member]
     /// The exceptions to the ring's ownership, sorted by mark.
     public let overrides: [Override]
-    /// The history of all arcs, sorted by mark; never empty.
+    /// The ownership epoch and minimum item version of the arcs, sorted by mark; never empty.
     public let records: [ArcRecord]
     /// The hand-offs in progress, sorted by ID.
     public let handOffs: [HandOff]
     /// The members that were removed and may come back with their items, oldest first.
     public internal(set) var previousOwners: [PreviousOwner]
-    /// The IP addresses of members that advertise host names; either empty or one entry per member.
+    /// The IP addresses that members reported for their host names; empty, or one entry per member.
     public internal(set) var reportedAddresses: [ReportedAddress]
     /// The version number of the client node list; see ``clientListNumber(ofCluster:)``.
     public internal(set) var clientListNumber: UInt64
@@ -136,7 +137,8 @@ extension Topology {
         }
         guard ring.kind != .range || first.mark == ring.firstMark else { throw .incompleteRecords }
         for record in records {
-            // An arc whose minimum version is from a future epoch could never hold an item.
+            // Reject a minimum version from a future epoch, because it would make every item a
+            // miss.
             guard (1...epoch).contains(record.epoch),
                 record.minVersion.value >> Version.counterBits <= epoch
             else { throw .recordOutOfRange(record.mark, epoch: record.epoch) }
@@ -164,8 +166,8 @@ extension Topology {
 }
 
 extension RingSettings {
-    /// A mark that is valid in every ring of this kind: the last position, or the start of the key
-    /// space.
+    /// The mark of an arc that covers the whole key space: the last ring position, or the empty key
+    /// under range placement.
     var firstMark: ArcMark {
         kind == .range ? .boundary([]) : .position(.max)
     }

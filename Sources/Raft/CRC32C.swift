@@ -1,6 +1,7 @@
-// The checksum of everything on disk.
+// The checksum that protects all Raft data on disk.
 
-/// CRC-32C, Castagnoli's polynomial: finds every error burst of up to 32 bits (RFC 3720, B.4).
+/// The CRC-32C (Castagnoli) checksum, which detects every error burst of up to 32 bits (RFC 3720,
+/// B.4).
 public enum CRC32C {
     /// The polynomial 0x1EDC6F41, bits reversed.
     private static let polynomial: UInt32 = 0x82F6_3B78

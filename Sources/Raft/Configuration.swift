@@ -5,16 +5,16 @@
 public import Primitives
 
 extension RaftInstance {
-    /// The members of the cluster: voters, whose majority decides, and learners, which only follow.
+    /// The members of the Raft cluster: voters, and learners that receive the log but do not vote.
     public struct Configuration: Equatable, Sendable {
-        /// The members that elect and commit, in ascending order.
+        /// The members that vote in elections and count toward commits, in ascending order.
         public private(set) var voters: [NodeID]
         /// The members that get the log and have no vote (section 4.2.1), in ascending order.
         public private(set) var learners: [NodeID]
 
         /// Creates a configuration.
         ///
-        /// A member named twice counts once, and one named as both is a voter.
+        /// Duplicates are removed. A member that appears in both lists becomes a voter.
         public init(voters: [NodeID] = [], learners: [NodeID] = []) {
             self.voters = Self.ascending(voters)
             let own = self.voters
@@ -72,15 +72,17 @@ extension RaftInstance {
     public enum MembershipChange: Equatable, Sendable {
         /// Adds a learner.
         case addLearner(NodeID)
-        /// Makes a caught-up learner a voter. It must have a disk, or a commit could depend on an
-        /// entry that it acknowledged and then lost.
+        /// Makes a caught-up learner a voter.
+        ///
+        /// The learner must have a disk. Otherwise a restart could lose entries that a commit
+        /// depends on.
         case promote(NodeID)
         /// Makes a voter a learner.
         case demote(NodeID)
         /// Removes a member.
         case remove(NodeID)
 
-        /// The member that changes.
+        /// The member that is added, promoted, demoted or removed.
         public var node: NodeID {
             switch self {
             case .addLearner(let node), .promote(let node), .demote(let node), .remove(let node):

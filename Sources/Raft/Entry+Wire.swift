@@ -1,4 +1,4 @@
-// Entries and members in Protobuf's wire format: the same in messages and on disk.
+// Protobuf encoding of log entries and configurations, used both in messages and on disk.
 
 package import Primitives
 

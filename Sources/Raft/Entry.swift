@@ -3,29 +3,31 @@
 import Primitives
 
 extension RaftInstance {
-    /// A period with at most one leader, numbered from 1; 0 is before the first (section 5.1).
+    /// A Raft term, numbered from 1; 0 means no term yet (section 5.1).
     public typealias Term = UInt64
 
-    /// A position in the log, numbered from 1; 0 is before the first.
+    /// An index into the log, numbered from 1; 0 means no entry.
     public typealias LogIndex = UInt64
 
-    /// One entry of the log: what to apply, and where and in which term it was appended.
+    /// A Raft log entry: its term, index and payload.
     public struct Entry: Equatable, Sendable {
         /// The content of an entry.
         public enum Payload: Equatable, Sendable {
-            /// A no-op: a new leader's first entry, which commits those of earlier terms (5.4.2).
+            /// The no-op that a new leader appends in order to commit the entries of earlier terms
+            /// (section 5.4.2).
             case noOperation
             /// A state machine command, opaque to this module.
             case command([UInt8])
-            /// The members from this entry on (dissertation section 4.1).
+            /// A new cluster configuration, in effect from this entry on (dissertation section
+            /// 4.1).
             case configuration(Configuration)
         }
 
-        /// The term in which a leader appended it.
+        /// The term in which a leader appended the entry.
         public var term: Term
         /// The entry's log index.
         public var index: LogIndex
-        /// Its content.
+        /// The entry's content.
         public var payload: Payload
 
         /// Creates an entry.

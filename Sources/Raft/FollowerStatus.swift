@@ -3,18 +3,18 @@
 public import Primitives
 
 extension RaftInstance {
-    /// A leader's knowledge of another member.
+    /// The leader's view of one follower's replication progress.
     public struct FollowerStatus: Equatable, Sendable {
-        /// The member.
+        /// The follower's ID.
         public var id: NodeID
         /// True if the member votes.
         public var isVoter: Bool
         /// The last index up to which the member's log is known to match the leader's.
         public var match: LogIndex
-        /// True if the member has lost acknowledged entries, as after a disk replacement or
-        /// restore.
+        /// True if the member has lost entries that it acknowledged, for example because its disk
+        /// was replaced or restored from a backup.
         ///
-        /// Such a voter has to be replaced; a learner is sent everything again.
+        /// A voter in this state has to be replaced. A learner is sent the log again.
         public var hasForgotten: Bool
         /// The time of the member's last message.
         public var lastContact: Instant

@@ -3,45 +3,45 @@
 import Primitives
 
 extension RaftInstance {
-    /// A leader's state.
-    ///
-    /// It begins with the term's election and ends with the leadership.
+    /// The state that a server keeps from winning an election until it steps down.
     struct Leadership: Sendable {
         /// The other members, in ascending order.
         var peers: [Progress]
-        /// The entry with which the term began.
+        /// The index of the first entry of this leader's term.
         ///
-        /// Until it is committed, the leader neither answers reads nor changes members.
+        /// The leader neither answers reads nor changes the membership until that entry is
+        /// committed.
         let firstIndex: LogIndex
         /// Bytes of entries not committed yet.
         var uncommittedBytes = 0
 
         /// The number of the latest heartbeat round.
         var round: UInt64 = 0
-        /// The start times of the newest rounds; the last one is that of ``round``.
+        /// The start times of the most recent heartbeat rounds, oldest first.
         var roundStarts: [Instant] = []
-        /// The number of heartbeat rounds remembered, enough for a lease if they are at least 4 ms
-        /// apart.
+        /// The number of heartbeat rounds whose start times are kept for computing the lease.
         ///
-        /// Forgetting a round only shortens the lease.
+        /// This covers a full lease if rounds are at least 4 ms apart. Forgetting a round is safe,
+        /// because it only shortens the lease.
         static let roundLimit = 64
         var heartbeatDue: Instant
 
-        /// Reads that wait for a heartbeat round that started after they arrived.
+        /// The reads waiting for a heartbeat round to confirm that this server is still the leader.
         var reads: [PendingRead] = []
 
         /// The leadership transfer in progress.
         var transfer: Transfer?
-        /// True once a member was told to start an election.
+        /// True once this leader has asked another member to start an election.
         ///
-        /// That message may arrive late, so the leader has no lease for the rest of the term.
+        /// That election may start at any later time, so the leader cannot rely on its lease for
+        /// the rest of the term.
         var isLeaseVoid = false
 
         func position(of peer: NodeID) -> Int? {
             peers.firstIndex { $0.id == peer }
         }
 
-        /// The time at which round `wanted` began; nil if that is forgotten.
+        /// Returns the start time of heartbeat round `wanted`, or nil if it is not recorded.
         func start(of wanted: UInt64) -> Instant? {
             let oldest = round + 1 - UInt64(roundStarts.count)
             guard wanted >= oldest, wanted <= round else { return nil }
@@ -65,14 +65,15 @@ extension RaftInstance {
         }
 
         let asker: Asker
-        /// True if the read starts no round of its own and waits for the next one.
+        /// True if the read waits for the next regular heartbeat instead of triggering one.
         let isPatient: Bool
-        /// The first round started after the read arrived, which is the earliest that confirms it.
+        /// The earliest heartbeat round that can confirm the read, which is the first to start
+        /// after the read arrived.
         let round: UInt64
-        /// The index that must be applied before the answer.
+        /// The log index that must be applied before the read is answered.
         ///
-        /// Nil until this term's first entry is committed: before that the leader does not know the
-        /// commit index (section 8).
+        /// It is nil until this term's first entry is committed, because only then does the leader
+        /// know the commit index (section 8).
         var index: LogIndex?
     }
 
@@ -83,7 +84,7 @@ extension RaftInstance {
         let deadline: Instant
     }
 
-    /// A leader's knowledge of one other member.
+    /// The leader's replication state for one follower.
     struct Progress: Sendable {
         /// The mode of replication to the member.
         enum Mode: Equatable, Sendable {
@@ -98,12 +99,12 @@ extension RaftInstance {
         let id: NodeID
         /// The last index up to which the member's log is known to match (`matchIndex`).
         var match: LogIndex = 0
-        /// The number of consecutive replies in which the member lacked entries it had
+        /// The number of consecutive replies showing that the follower lacks entries it had
         /// acknowledged.
         ///
-        /// A reordered message can look the same, so only ``lapseLimit`` in a row are conclusive.
-        /// At most one counts per heartbeat interval, because a stalled server answers many
-        /// messages at once.
+        /// A reordered reply can look the same, so the entries count as lost only after
+        /// ``lapseLimit`` such replies. At most one reply counts per heartbeat interval, because a
+        /// stalled server answers many messages at once.
         private(set) var lapses = 0
         private var nextLapse: Instant
         static let lapseLimit = 8
@@ -156,7 +157,7 @@ extension RaftInstance {
         }
     }
 
-    /// A snapshot on its way to a follower, a chunk at a time.
+    /// The state of a snapshot that is being sent to a follower in chunks.
     struct SnapshotTransfer: Equatable, Sendable {
         let snapshot: Snapshot
         /// The start of the chunk in flight.

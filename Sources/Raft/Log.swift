@@ -1,21 +1,23 @@
-// The in-memory log: the newest snapshot, all entries after it, and a few of those that it covers.
+// The in-memory log: the newest snapshot, all entries after it, and a few entries before it.
 
 import Primitives
 
 extension RaftInstance {
-    /// A server's log.
+    /// A server's in-memory Raft log.
     ///
-    /// It does not know what is committed; its caller does.
+    /// The caller keeps track of the commit index.
     struct Log: Sendable {
         /// The newest snapshot.
         private(set) var snapshot: Snapshot
-        /// The entry before the first of ``entries``.
+        /// The index just before the first entry in ``entries``.
         private(set) var baseIndex: LogIndex
         private var baseTerm: Term
         private var entries: [Entry]
-        /// Configurations by the index at which they take effect, starting with that of the base.
+        /// The configurations in the log, each with the index at which it takes effect.
+        ///
+        /// The first is the one in effect at ``baseIndex``.
         private var configurations: [(index: LogIndex, members: Configuration)]
-        /// The total ``Entry/weight`` of the entries after the snapshot.
+        /// The approximate size in bytes of the entries after the snapshot.
         private(set) var bytesSinceSnapshot: Int
 
         init(_ state: PersistedState) throws(RaftError) {
@@ -59,8 +61,9 @@ extension RaftInstance {
             index == baseIndex ? baseTerm : entry(at: index)?.term
         }
 
-        /// Returns the first entries of `range`, limited to `count` entries and `bytes` bytes, but
-        /// at least one.
+        /// Returns the first entries of `range`, up to `count` entries and `bytes` bytes.
+        ///
+        /// At least one entry is returned, even if it exceeds `bytes`.
         func slice(_ range: ClosedRange<LogIndex>, count: Int, bytes: Int) -> [Entry] {
             assert(range.lowerBound > baseIndex && range.upperBound <= lastIndex, "\(range)")
             let start = Int(range.lowerBound - baseIndex - 1)
@@ -79,15 +82,15 @@ extension RaftInstance {
             slice(range, count: .max >> 1, bytes: .max >> 1)
         }
 
-        /// ``Entry/weight`` of the entries after `index`.
+        /// Returns the approximate size in bytes of the entries after `index`.
         func weight(after index: LogIndex) -> Int {
             entries.suffix(Int(lastIndex - index)).reduce(0) { $0 + $1.weight }
         }
 
-        /// The highest index up to `limit` whose term is at most `term`.
+        /// Returns the highest index up to `limit` whose term is at most `term`.
         ///
-        /// A follower whose log has an entry of `term` at `limit` may agree with this log up to
-        /// there.
+        /// If a follower has an entry of `term` at `limit`, its log cannot match this one beyond
+        /// the returned index.
         func lastIndex(ofTermAtMost term: Term, upTo limit: LogIndex) -> LogIndex {
             var index = min(limit, lastIndex)
             while index > baseIndex, let own = self.term(at: index), own > term { index -= 1 }
@@ -123,8 +126,8 @@ extension RaftInstance {
             configurations.removeAll { $0.index >= index }
         }
 
-        /// Replaces this log's prefix with a snapshot, but keeps the last few entries that it
-        /// covers.
+        /// Replaces the start of the log with a snapshot, keeping the last few compacted entries
+        /// for followers that lag.
         mutating func compact(to snapshot: Snapshot, keepingCount: Int, keepingBytes: Int) {
             precondition(
                 snapshot.index > self.snapshot.index && term(at: snapshot.index) == snapshot.term,

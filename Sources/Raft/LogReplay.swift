@@ -5,16 +5,17 @@ public import Primitives
 extension RaftInstance {
     /// One record of a log segment.
     public enum LogRecord: Equatable, Sendable {
-        /// The start of a segment, where the log so far ends at `previousIndex`. If `resets` is
-        /// true, all earlier segments are obsolete.
+        /// The header of a segment. `previousIndex` is the log's last index before this segment. If
+        /// `resets` is true, all earlier segments are obsolete.
         case start(previousIndex: LogIndex, resets: Bool)
-        /// Entries written together, which overwrite the log from the first entry's index on.
+        /// Entries that were written together. They replace any existing entries at or after the
+        /// first one's index.
         case batch([Entry])
     }
 
     /// Reads segments in order and collects the entries that were not overwritten.
     public struct LogReplay: Sendable {
-        /// The log so far, without gaps.
+        /// The consecutive entries read so far.
         public private(set) var entries: [Entry] = []
         /// The index of the log's last entry; for an empty log, the index before its start.
         public private(set) var lastIndex: LogIndex?
@@ -102,7 +103,7 @@ extension RaftInstance {
 }
 
 extension RaftInstance.LogRecord {
-    /// The record as bytes, framed.
+    /// The record as it is written to disk, with its length and checksums.
     public var framed: [UInt8] {
         var writer = ProtobufWriter(capacity: 64)
         switch self {

@@ -11,9 +11,9 @@ extension RaftInstance.Message {
         return writer.bytes
     }
 
-    /// Reads a message that another server sent.
+    /// Decodes a message that another server sent.
     ///
-    /// - Throws: ``ProtobufError`` when the bytes are no message or break a limit.
+    /// - Throws: ``ProtobufError`` if the bytes are not a valid message or exceed a limit.
     public init(protobuf bytes: [UInt8]) throws(ProtobufError) {
         var reader = ProtobufReader(bytes)
         var term: UInt64 = 0

@@ -5,15 +5,15 @@ import Primitives
 extension RaftInstance {
     /// A message between two servers: the sender's term and a body.
     ///
-    /// A ``Body/preVoteRequest(_:)`` and a reply that grants it carry the candidate's prospective
-    /// term.
+    /// Pre-vote requests, and replies that grant them, instead carry the term in which the
+    /// candidate would run.
     public struct Message: Equatable, Sendable {
         /// The sender's term.
         public var term: Term
         /// The content.
         public var body: Body
 
-        /// Creates a message of a server in `term`.
+        /// Creates a message from a server whose term is `term`.
         public init(term: Term, body: Body) {
             self.term = term
             self.body = body
@@ -35,13 +35,14 @@ extension RaftInstance {
             case appendResponse(AppendResponse)
             /// Says that the leader is alive, and how much of the receiver's log is committed.
             case heartbeat(commitIndex: LogIndex, round: UInt64)
-            /// Answers heartbeat `round` with the last index at which the sender's log is known to
-            /// match the leader's. After a restart, that is unknown until an append establishes it.
+            /// Answers heartbeat `round`. `agreedIndex` is the last index at which the follower
+            /// knows that its log matches the leader's. After a restart, the follower needs an
+            /// append to learn that index.
             case heartbeatResponse(round: UInt64, agreedIndex: LogIndex)
             /// InstallSnapshot (Figure 13).
             case snapshotChunk(SnapshotChunk)
-            /// Answers ``snapshotChunk(_:)``: the chunk, and how many bytes of the snapshot have
-            /// arrived.
+            /// Acknowledges the snapshot chunk at `chunkOffset`. `received` is the number of
+            /// snapshot bytes received so far.
             case snapshotResponse(index: LogIndex, chunkOffset: Int, received: Int)
             /// Asks the receiver to start an election immediately (dissertation 3.10).
             case timeoutNow
@@ -51,8 +52,8 @@ extension RaftInstance {
             case proposalResponse(RequestID, ProposalOutcome)
             /// Forwards a read to the leader (dissertation 6.4).
             case readRequest(RequestID)
-            /// Answers ``readRequest(_:)`` with the index that must be applied before the read; nil
-            /// if the leader does not know it.
+            /// Answers ``readRequest(_:)``. `index` must be applied before the read is served; nil
+            /// means that the read was refused.
             case readResponse(RequestID, index: LogIndex?)
         }
     }
@@ -63,8 +64,9 @@ extension RaftInstance {
         public var lastIndex: LogIndex
         /// The term of the candidate's last entry.
         public var lastTerm: Term
-        /// True if the leader requested this election, so voters may vote although the leader is
-        /// alive.
+        /// True if this election is part of a leadership transfer.
+        ///
+        /// Voters may then grant their vote even though the current leader is alive.
         public var isTransfer: Bool
 
         /// Creates the request of a candidate whose log ends with this entry.
@@ -77,9 +79,9 @@ extension RaftInstance {
 
     /// Entries for a follower's log.
     public struct Append: Equatable, Sendable {
-        /// The entry before the first of ``entries``.
+        /// The index just before the first entry in ``entries``.
         public var previousIndex: LogIndex
-        /// That entry's term.
+        /// The term of the entry at ``previousIndex``.
         public var previousTerm: Term
         /// Consecutive entries; empty if the leader only checks whether the logs agree.
         public var entries: [Entry]
@@ -101,24 +103,25 @@ extension RaftInstance {
     public enum AppendResponse: Equatable, Sendable {
         /// The follower's log matches the leader's through this index, and is on disk.
         case accepted(match: LogIndex)
-        /// The follower's log has no entry at `previous` with the term that the leader named.
+        /// The follower's log has no entry at index `previous` with the expected term.
         ///
-        /// If its log has an entry of `conflictTerm` there, `conflictIndex` is the first entry of
-        /// that term. If its log is too short, the term is 0 and the index is the first that it
-        /// lacks (section 5.3, end). `lastIndex` is the end of its log.
+        /// If it has a different entry there, `conflictTerm` is that entry's term and
+        /// `conflictIndex` is the first index of that term. If the log is too short, `conflictTerm`
+        /// is 0 and `conflictIndex` is the first missing index (end of section 5.3). `lastIndex` is
+        /// the follower's last index.
         case rejected(
             previous: LogIndex, conflictTerm: Term, conflictIndex: LogIndex, lastIndex: LogIndex)
     }
 
     /// A piece of a snapshot.
     public struct SnapshotChunk: Equatable, Sendable {
-        /// The last entry that the snapshot contains.
+        /// The index of the last entry that the snapshot covers.
         public var index: LogIndex
-        /// That entry's term.
+        /// The term of the last entry that the snapshot covers.
         public var term: Term
-        /// The configuration as of that entry.
+        /// The cluster configuration at the snapshot's index.
         public var configuration: Configuration
-        /// Bytes of the whole snapshot.
+        /// The size of the whole snapshot in bytes.
         public var totalBytes: Int
         /// The offset of ``data`` in the snapshot.
         public var offset: Int
@@ -142,9 +145,9 @@ extension RaftInstance {
     /// A request ID that is unique across restarts, so that a late reply never matches another
     /// request.
     public struct RequestID: Equatable, Sendable {
-        /// A random number, drawn when the server started.
+        /// A random number that the server chose at startup.
         public var session: UInt64
-        /// The number of the request in that session.
+        /// The request's sequence number within ``session``.
         public var sequence: UInt64
 
         /// Creates the ID of request `sequence` in `session`.
@@ -164,12 +167,12 @@ extension RaftInstance {
 
     /// The outcome of a proposal.
     public enum ProposalOutcome: Equatable, Sendable {
-        /// The leader has appended it. It takes effect when that entry is applied, and never if an
-        /// entry of another term is applied at its index.
+        /// The leader has appended the proposal to its log. The proposal takes effect when that
+        /// entry is applied. It is lost if an entry of another term is applied at `index`.
         case appended(term: Term, index: LogIndex)
-        /// It will not take effect.
+        /// The proposal was rejected and will not take effect.
         case rejected(Rejection)
-        /// No answer came: it may take effect or not.
+        /// The leader did not answer, so the proposal may or may not take effect.
         case unknown
     }
 
@@ -177,9 +180,9 @@ extension RaftInstance {
     public enum Rejection: UInt8, Error, Equatable, CaseIterable {
         /// No leader is known; try again after an election.
         case noLeader = 1
-        /// The server is not the leader, or is no longer.
+        /// The server is not the leader.
         case notLeader = 2
-        /// A limit on waiting requests is reached; try again later.
+        /// Too many requests are pending; try again later.
         case busy = 3
         /// The leader is transferring its leadership; retry with the next leader.
         case transferring = 4
@@ -187,14 +190,14 @@ extension RaftInstance {
         case tooLarge = 5
         /// Another change of members is not committed yet.
         case changePending = 6
-        /// The leader has not committed an entry of its own term yet, so an earlier leader's change
-        /// may still take effect (Ongaro, raft-dev 2015).
+        /// The leader cannot change the membership until it has committed an entry of its own term,
+        /// because an earlier leader's change may still take effect (Ongaro, raft-dev 2015).
         case changeTooEarly = 7
         /// The membership change would have no effect, or would leave no voter.
         case changeInvalid = 8
         /// The learner to promote is too far behind.
         case learnerBehind = 9
-        /// No answer came in time; only for reads.
+        /// The read timed out. Proposals never fail with this reason.
         case timedOut = 10
     }
 }

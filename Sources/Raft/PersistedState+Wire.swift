@@ -1,4 +1,4 @@
-// The files of the vote and the snapshot; see proto/raft.proto.
+// Protobuf encoding of the files that store the vote and the snapshot; see proto/raft.proto.
 
 package import Primitives
 
@@ -22,17 +22,17 @@ extension RaftInstance.Snapshot: ProtobufMessage, FramedState {
     }
 }
 
-/// A state that is the whole content of a file.
+/// A value that is stored in a file of its own, as a single checksummed record.
 package protocol FramedState: ProtobufMessage {}
 
 extension FramedState {
-    /// The whole content of the state's file.
+    /// The bytes to write to the value's file.
     package var framed: [UInt8] { RecordFrame.encode(protobuf) }
 
-    /// Reads the content of the state's file.
+    /// Decodes the value from the bytes of its file.
     ///
-    /// - Throws: ``RaftError`` if the file is damaged. It is replaced atomically, so no crash can
-    ///   explain that.
+    /// - Throws: ``RaftError`` if the file is damaged. A crash cannot cause that, because the file
+    ///   is replaced atomically.
     package init(framed bytes: [UInt8]) throws(RaftError) {
         let record = try RecordFrame.onlyRecord(of: bytes)
         do throws(ProtobufError) {

@@ -18,20 +18,20 @@ extension RaftInstance {
         }
     }
 
-    /// The state machine's state as of an entry, which replaces the log up to that entry (section
-    /// 7).
+    /// A copy of the state machine at one log index, which replaces the log up to that index
+    /// (section 7).
     public struct Snapshot: Equatable, Sendable {
-        /// The last entry that the snapshot contains.
+        /// The index of the last entry that the snapshot covers.
         public var index: LogIndex
-        /// That entry's term.
+        /// The term of the last entry that the snapshot covers.
         public var term: Term
-        /// The configuration as of that entry.
+        /// The cluster configuration at the snapshot's index.
         public var configuration: Configuration
         /// The state machine's state, opaque to this module.
         public var data: [UInt8]
 
-        /// Creates a snapshot after entry `index` of `term`; without arguments, one before the
-        /// first entry.
+        /// Creates a snapshot that covers the log through `index`; the default is an empty snapshot
+        /// at index 0.
         public init(
             index: LogIndex = 0, term: Term = 0, configuration: Configuration = Configuration(),
             data: [UInt8] = []
@@ -49,13 +49,13 @@ extension RaftInstance {
         public var hardState: HardState
         /// The newest snapshot.
         public var snapshot: Snapshot
-        /// The log, without gaps; entries that ``snapshot`` contains may still be among them.
+        /// The consecutive log entries, which may include some that ``snapshot`` already covers.
         public var entries: [Entry]
 
-        /// Creates a state.
+        /// Creates a persisted state.
         ///
-        /// Without arguments it is that of a new server, which joins by being added as a learner
-        /// and knows nothing until a leader writes to it.
+        /// The defaults describe a new server with an empty log. Such a server joins as a learner
+        /// and gets its state from the leader.
         public init(
             hardState: HardState = HardState(), snapshot: Snapshot = Snapshot(),
             entries: [Entry] = []
@@ -65,12 +65,12 @@ extension RaftInstance {
             self.entries = entries
         }
 
-        /// Returns the state in which a new cluster begins.
+        /// Returns the initial state of a new cluster.
         ///
-        /// It is the same on all founders and must be on their disks before they run.
+        /// Every founding server must write this same state to disk before it starts.
         ///
-        /// The members are in a snapshot at index 1: a server that joins later with an empty log is
-        /// sent that snapshot, and so learns the first members and state, which no entry contains.
+        /// The initial members and data are stored in a snapshot at index 1, because no log entry
+        /// contains them. A server that joins later learns them from that snapshot.
         public static func founding(voters: [NodeID], data: [UInt8] = []) -> PersistedState {
             PersistedState(
                 hardState: HardState(term: 1),
@@ -78,11 +78,11 @@ extension RaftInstance {
                     index: 1, term: 1, configuration: Configuration(voters: voters), data: data))
         }
 
-        /// The entries that follow ``snapshot``.
+        /// Returns the log entries that follow ``snapshot``.
         ///
-        /// A crash may have come after a leader's snapshot was written and before the log that it
-        /// replaces was removed. So the entries after the snapshot's index count only if the log
-        /// has the snapshot's term at that index.
+        /// After a crash, the disk may hold a leader's snapshot together with the old log that it
+        /// replaces. The later entries are therefore used only if the log's term at the snapshot's
+        /// index matches the snapshot's term.
         ///
         /// - Throws: ``RaftError/gapInLog(expected:found:)`` if an entry is missing.
         func entriesAfterSnapshot() throws(RaftError) -> [Entry] {
@@ -122,7 +122,8 @@ extension RaftInstance {
 
     /// The changes that must be on disk before any message of the same step is sent.
     ///
-    /// They are written in field order. A crash may leave any prefix of them done.
+    /// They are written in the order of the fields below. A crash may interrupt that sequence at
+    /// any point.
     public struct Persistence: Equatable, Sendable {
         /// Term and vote, if they changed.
         ///
@@ -132,12 +133,11 @@ extension RaftInstance {
         ///
         /// Its file is replaced atomically; the entries that it covers can then be deleted.
         public var snapshot: Snapshot?
-        /// True if ``snapshot`` came from the leader and replaces the log: all entries on disk are
-        /// void.
+        /// True if ``snapshot`` came from the leader, so all entries on disk must be discarded.
         public var resetsLog: Bool
-        /// Entries to append.
+        /// The entries to append.
         ///
-        /// They replace the entries on disk from the first one's index on.
+        /// They replace any entries on disk at or after the first one's index.
         public var entries: [Entry]
 
         /// Creates a set of changes; without arguments, an empty one.
@@ -156,9 +156,10 @@ extension RaftInstance {
             hardState == nil && snapshot == nil && entries.isEmpty
         }
 
-        /// Returns the log's last index after these changes, given that it was `former` before.
+        /// Returns the log's last index after these changes; `former` is its last index before
+        /// them.
         ///
-        /// A locally taken snapshot keeps the entries that follow it.
+        /// A snapshot that this server took itself does not remove the entries that follow it.
         public func lastIndex(after former: LogIndex) -> LogIndex {
             entries.last?.index ?? max(resetsLog ? 0 : former, snapshot?.index ?? 0)
         }

@@ -6,9 +6,10 @@ public import Primitives
 public enum RaftError: Error, Equatable, Sendable {
     /// Entries on disk are not consecutive.
     case gapInLog(expected: UInt64, found: UInt64)
-    /// An entry on disk has a term above the server's, or below its predecessor's.
+    /// An entry on disk has a term higher than the server's current term, or lower than the
+    /// previous entry's term.
     case termsOutOfOrder(index: UInt64, term: UInt64)
-    /// The file's content at `offset` was changed after it was safely on disk.
+    /// The record at `offset` was corrupted after it had been written completely.
     case damagedRecord(offset: Int)
     /// A record is intact, but this version cannot read it.
     case unreadableRecord(offset: Int, ProtobufError)
@@ -17,7 +18,7 @@ public enum RaftError: Error, Equatable, Sendable {
 }
 
 extension RaftError: CustomStringConvertible {
-    /// The problem, and its remedy.
+    /// A message that states the problem and how to fix it.
     public var description: String {
         switch self {
         case .gapInLog(let expected, let found):
@@ -36,7 +37,9 @@ extension RaftError: CustomStringConvertible {
                 + " \(allowed.upperBound)"
         }
     }
-    /// The remedy for a lost log or vote, after which the server cannot safely keep its old ID.
+    /// The advice for a server that has lost its log or vote.
+    ///
+    /// Such a server cannot safely rejoin under its old ID.
     public static let remedy =
         "remove this node's data directory and let it join again under a new name"
 }

@@ -21,7 +21,8 @@ extension RaftInstance {
             leadership?.uncommittedBytes -= log.entry(at: index)?.weight ?? 0
         }
         assignReadIndexes(at: now, &effects)
-        // Tells followers at once, so that they apply the entries before the next heartbeat.
+        // Send the new commit index now, so that followers can apply the entries without waiting
+        // for the next heartbeat.
         sendAppends(evenEmpty: true, at: now, &effects)
         leaveIfRemoved(at: now, &effects)
     }

@@ -23,10 +23,10 @@ extension RaftInstance {
 
     /// True if this server may start an election.
     ///
-    /// That includes a voter that an uncommitted change removes. It "might still be needed"
-    /// (dissertation 4.2.2): if only its log has the change, no other server can win its vote.
-    /// A server that has restarted does not know what was committed: it may have become a voter
-    /// since its snapshot.
+    /// A voter may still do so while its removal is uncommitted (dissertation 4.2.2). If only its
+    /// log has that change, it would refuse to vote for any other server, so it may have to be the
+    /// leader. A restarted server does not know the commit index, and may have become a voter since
+    /// its snapshot.
     var mayStand: Bool {
         var isVoter = configuration.voters.contains(id)
         if !isVoter && log.configurationIndex > commitIndex {
@@ -53,11 +53,11 @@ extension RaftInstance {
         }
     }
 
-    /// Advances time while the disk is busy, during which the server cannot start an election.
+    /// Handles a tick while the disk is busy, postponing the election timeout.
     mutating func wait(at now: Instant, _ effects: inout [Effect]) {
         expireForwards(at: now, &effects)
         let earliest = now.advanced(by: .milliseconds(settings.electionMilliseconds.lowerBound))
-        // The only voter need not wait for others.
+        // Do not postpone the timeout of a leader, or of a sole voter, which can elect itself.
         guard role != .leader, configuration.voters != [id] else { return }
         electionDeadline = max(electionDeadline, earliest)
     }
@@ -68,10 +68,10 @@ extension RaftInstance {
         askForPreVotes(except: [id], at: now, &effects)
     }
 
-    /// Asks the voters that have not granted a pre-vote, repeating every heartbeat interval.
+    /// Sends a pre-vote request to each voter that has not granted one yet.
     ///
-    /// A voter may have heard from the leader slightly later than this server, and asking is
-    /// harmless.
+    /// This repeats every heartbeat interval. A voter may have refused only because it heard from
+    /// the leader slightly later than this server did, and asking again is harmless.
     private mutating func askForPreVotes(
         except votes: [NodeID], at now: Instant, _ effects: inout [Effect]
     ) {
@@ -85,7 +85,8 @@ extension RaftInstance {
         }
     }
 
-    /// Tells `candidate` whether this server would vote for it in `newTerm`; changes nothing.
+    /// Tells `candidate` whether this server would vote for it in `newTerm`, without changing any
+    /// state.
     func answerPreVote(
         _ request: VoteRequest, for newTerm: Term, _ candidate: NodeID, at now: Instant,
         _ effects: inout [Effect]

@@ -21,9 +21,9 @@ extension RaftInstance {
         send(.appendResponse(.accepted(match: agreed)), to: leader, &effects)
     }
 
-    /// Returns true if the entries are consecutive and their terms never fall.
+    /// Returns true if the entries are consecutive and their terms never decrease.
     ///
-    /// Bytes from the network are not trusted.
+    /// This is checked because the message comes from the network.
     private func isWellFormed(_ append: Append) -> Bool {
         guard append.previousIndex <= WireLimits.number else { return false }
         var index = append.previousIndex
@@ -70,14 +70,13 @@ extension RaftInstance {
         }
     }
 
-    /// Advances the commit index, but only as far as an append of this term has shown that the logs
-    /// agree.
+    /// Advances the commit index, but not past the last entry known to match the leader's log.
     mutating func receiveHeartbeat(
         _ commit: LogIndex, _ round: UInt64, from leader: NodeID, _ effects: inout [Effect]
     ) {
         commitIndex = max(commitIndex, min(commit, agreedIndex))
-        // The reply promises nothing about this server's disk, so send it without waiting for
-        // writes. A slow disk then cannot cost the leader its majority.
+        // Reply without waiting for disk writes, so that a slow disk cannot make the leader lose
+        // its majority. This is safe because the reply does not acknowledge any entries.
         sendAtOnce(
             .heartbeatResponse(round: round, agreedIndex: agreedIndex), to: leader, &effects)
     }

@@ -45,7 +45,7 @@ extension RaftInstance {
         confirmReads(at: now, &effects)
     }
 
-    /// The newest round that a majority has answered.
+    /// The newest heartbeat round that a majority has answered.
     ///
     /// The leader counts as having answered every round.
     var confirmedRound: UInt64 {
@@ -70,11 +70,11 @@ extension RaftInstance {
         becomeFollower(in: term, leader: nil, at: now, &effects)
     }
 
-    /// The end of the leader's lease; nil if it has none or does not lead.
+    /// The time at which the leader's lease expires, or nil if this server has no lease.
     ///
-    /// The lease starts when the leader sent a heartbeat round that a majority answered. Each of
-    /// those voters then refuses other candidates for the minimum election timeout, measured on its
-    /// own clock (dissertation 6.4.1).
+    /// The lease is measured from the sending of the last heartbeat round that a majority answered.
+    /// Each voter that answered refuses other candidates for the minimum election timeout, measured
+    /// on its own clock (dissertation 6.4.1).
     public var leaseEnd: Instant? {
         guard let leading = leadership, !leading.isLeaseVoid,
             let start = leading.start(of: confirmedRound)

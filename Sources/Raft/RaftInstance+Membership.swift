@@ -4,11 +4,11 @@
 import Primitives
 
 extension RaftInstance {
-    /// Returns the members after `change`, or the reason why the leader must not append it now.
+    /// Returns the configuration after `change`, or the reason to reject the change.
     func validate(_ change: MembershipChange) -> Result<Configuration, Rejection> {
         guard let leading = leadership else { return .failure(.notLeader) }
-        // Otherwise, uncommitted changes from two different terms could produce disjoint
-        // majorities.
+        // Wait until an entry of this term is committed. Otherwise, uncommitted changes from two
+        // different terms could produce disjoint majorities.
         guard commitIndex >= leading.firstIndex else { return .failure(.changeTooEarly) }
         guard log.configurationIndex <= commitIndex else { return .failure(.changePending) }
         guard let members = configuration.applying(change) else {
@@ -23,13 +23,15 @@ extension RaftInstance {
         return .success(members)
     }
 
-    /// Goes from one voter to three in one entry, so that the cluster never depends on two.
+    /// Promotes two learners in a single entry, so that the cluster goes from one voter straight to
+    /// three.
     ///
-    /// This is the one exception to changing one server at a time. The two new voters are a
-    /// majority without the old one, but the old and new configurations still cannot make
-    /// conflicting decisions: 1. Only this server can decide anything under the old configuration.
-    /// 2. It uses the new one from now on, and its disk has the entry before any other server does.
-    /// 3. No later leader removes the entry: a server needs it in its log to be elected.
+    /// With two voters, the loss of either would stop the cluster. This is the only exception to
+    /// changing one server at a time. The two new voters form a majority without the old one, but
+    /// the old and new configurations still cannot make conflicting decisions:
+    /// 1. Only this server can decide anything under the old configuration.
+    /// 2. It uses the new one from now on, and writes the entry before any other server does.
+    /// 3. No later leader removes the entry, because a server needs it to be elected.
     mutating func promoteTwo(
         _ first: NodeID, _ second: NodeID, at now: Instant, _ effects: inout [Effect]
     ) -> ProposalOutcome {
@@ -46,8 +48,8 @@ extension RaftInstance {
 
     /// Starts replication to new members.
     ///
-    /// Members that leave stay among the peers until the change is committed, so that they are sent
-    /// it, too.
+    /// Replication to removed members continues until the change is committed, so that they learn
+    /// of their removal.
     mutating func membersChanged(at now: Instant) {
         guard let leading = leadership else { return }
         for member in configuration.members where member != id {

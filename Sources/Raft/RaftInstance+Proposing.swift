@@ -38,7 +38,7 @@ extension RaftInstance {
         let payload: Entry.Payload
         switch proposal {
         case .command(let bytes):
-            // Commands that can't be committed must not pile up.
+            // Limit the uncommitted bytes, so that the log cannot grow forever without a quorum.
             guard leading.uncommittedBytes + bytes.count + 16 <= settings.uncommittedLimitBytes
             else { return .rejected(.busy) }
             payload = .command(bytes)
@@ -52,8 +52,10 @@ extension RaftInstance {
         return .appended(term: ownTerm, index: appendToLog(payload, at: now, &effects))
     }
 
-    /// Handles forwarded requests and their replies in any term, so that a lagging server can use
-    /// them.
+    /// Handles forwarded requests and their replies.
+    ///
+    /// The message's term is ignored, so that a server with an outdated term can still forward
+    /// requests.
     mutating func receiveRequest(
         _ body: Message.Body, from sender: NodeID, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -89,8 +91,9 @@ extension RaftInstance {
         return request
     }
 
-    /// Returns the ticket that an answer belongs to; nil for duplicates and for answers to an
-    /// earlier process of this server.
+    /// Removes the forwarded request that a reply belongs to, and returns its ticket.
+    ///
+    /// Returns nil if the reply is a duplicate or answers a request from before a restart.
     private mutating func takeForward(_ request: RequestID, _ kind: Forward.Kind) -> UInt64? {
         guard request.session == session,
             let position = forwards.firstIndex(where: {

@@ -38,11 +38,11 @@ extension RaftInstance {
             PendingRead(
                 asker: asker, isPatient: isPatient, round: round + 1,
                 index: knowsCommits ? commitIndex : nil))
-        // One round at a time: reads that arrive during a round share the next one.
+        // Keep at most one heartbeat round in flight. Reads that arrive meanwhile share the next.
         if !isRoundUnderWay, !isPatient { beginRound(at: now, &effects) }
     }
 
-    /// Grants the reads whose round a majority has answered.
+    /// Grants the reads for which a majority has confirmed this server's leadership.
     mutating func confirmReads(at now: Instant, _ effects: inout [Effect]) {
         guard let leading = leadership, !leading.reads.isEmpty else { return }
         let confirmed = confirmedRound
@@ -55,7 +55,7 @@ extension RaftInstance {
         if hasWaiting, confirmed == leading.round { beginRound(at: now, &effects) }
     }
 
-    /// Sets the index of reads that came before this term's first entry was committed.
+    /// Assigns the commit index to reads that arrived before this term's first entry was committed.
     mutating func assignReadIndexes(at now: Instant, _ effects: inout [Effect]) {
         guard let leading = leadership, commitIndex >= leading.firstIndex else { return }
         for position in leading.reads.indices where leading.reads[position].index == nil {

@@ -38,10 +38,11 @@ extension RaftInstance {
         }
     }
 
-    /// Tells a leader or candidate of an older term about the newer one (section 5.1).
+    /// Replies to a leader or candidate of an older term, so that it learns the current term
+    /// (section 5.1).
     ///
-    /// Otherwise a server with a newer term would ignore this leader forever, while the others
-    /// refuse its pre-votes.
+    /// Without the reply, this server could be stuck: it would ignore the leader forever, and the
+    /// other servers would refuse its pre-votes.
     private func answerStale(
         _ body: Message.Body, from sender: NodeID, _ effects: inout [Effect]
     ) {
@@ -82,11 +83,13 @@ extension RaftInstance {
         }
     }
 
-    /// Accepts the sender as this term's leader; returns false if the term has another one.
+    /// Accepts the sender as this term's leader, or returns false if the term has a different
+    /// leader.
     private mutating func follow(_ sender: NodeID, at now: Instant) -> Bool {
         guard role != .leader, leader == nil || leader == sender else { return false }
         role = .follower(leader: sender)
-        // This term has a leader, so discard the votes; a late one must not complete a majority.
+        // Discard any votes received, so that a late vote cannot elect a second leader in this
+        // term.
         ballots = []
         loyalUntil = now.advanced(by: settings.loyalty)
         drawElectionDeadline(at: now)

@@ -67,7 +67,7 @@ extension RaftInstance {
             peer.next...log.lastIndex, count: settings.appendLimitEntries,
             bytes: settings.appendLimitBytes)
         sendAppend(entries, after: peer.next - 1, to: peer.id, &effects)
-        // A probe is repeated from the same index until it is answered.
+        // While probing, do not advance `next`, so that an unanswered append is simply repeated.
         guard case .streaming = peer.mode else { return }
         peer.sent(
             through: peer.next - 1 + LogIndex(entries.count),
@@ -108,7 +108,8 @@ extension RaftInstance {
                 peerAt: position, previous: previous, conflictTerm: conflictTerm,
                 conflictIndex: conflictIndex)
         }
-        // A commit may have ended the leadership or removed the sender.
+        // Look up the sender again, because a commit above may have removed it or made this leader
+        // step down.
         guard let position = leadership?.position(of: sender) else { return }
         sendAppend(toPeerAt: position, at: now, &effects)
         continueTransfer(with: sender, &effects)
@@ -128,8 +129,8 @@ extension RaftInstance {
             peer.mode = .streaming
         case .streaming: peer.next = max(peer.next, peer.match + 1)
         case .installing(let transfer):
-            // The transfer ends once the snapshot is installed, or once the log has all that the
-            // follower lacks.
+            // Stop sending the snapshot once the follower has installed it or can catch up from the
+            // log.
             let isReached = peer.match > 0 && log.term(at: peer.match) != nil
             if isReached || peer.match >= transfer.snapshot.index {
                 peer.beginProbing(from: peer.match + 1)
@@ -147,7 +148,7 @@ extension RaftInstance {
         peerAt position: Int, previous: LogIndex, conflictTerm: Term, conflictIndex: LogIndex
     ) {
         guard var peer = leadership?.peers[position] else { return }
-        // A late rejection: the logs are already known to agree there.
+        // Ignore an outdated rejection, because the logs are known to match at that index.
         guard previous > peer.match else { return }
         switch peer.mode {
         case .installing: return
@@ -156,8 +157,8 @@ extension RaftInstance {
             guard previous == peer.next - 1 else { return }
             var next = min(conflictIndex, previous)
             if conflictTerm > 0 {
-                // If this log also has the follower's conflicting term, the logs may agree up to
-                // its last entry here.
+                // If the leader also has entries of the conflicting term, resume after the last of
+                // them, because the logs may match up to there.
                 let last = log.lastIndex(ofTermAtMost: conflictTerm, upTo: previous - 1)
                 if last >= next, log.term(at: last) == conflictTerm { next = last + 1 }
             }
@@ -166,11 +167,11 @@ extension RaftInstance {
         leadership?.peers[position] = peer
     }
 
-    /// Restarts replication to a learner if it has lost its log, and returns true in that case.
+    /// Restarts replication to a learner that has lost its log, and returns true if it did so.
     ///
-    /// A diskless learner may lose its log, because no commit depends on it. A voter must not, so
-    /// it is only reported (``FollowerStatus/hasForgotten``). The leader must therefore detect the
-    /// loss before promoting the learner.
+    /// A diskless learner is allowed to lose its log, because no commit depends on it. The leader
+    /// must detect the loss before it promotes the learner. A voter that loses its log is only
+    /// reported (``FollowerStatus/hasForgotten``).
     private mutating func forgetfulLearner(
         at position: Int, _ lastIndex: LogIndex, _ now: Instant
     ) -> Bool {
@@ -181,10 +182,10 @@ extension RaftInstance {
         return true
     }
 
-    /// Reacts to a restart of `peer`.
+    /// Handles a restart of `peer`.
     ///
-    /// A learner may have lost the entries that it acknowledged, so it is asked for them again. A
-    /// voter has them on its disk.
+    /// A learner may have lost the entries that it acknowledged, so the leader probes its log
+    /// again. A voter needs no check, because its entries are on disk.
     mutating func noteRestart(of peer: NodeID, at now: Instant) {
         guard configuration.learners.contains(peer),
             let position = leadership?.position(of: peer),

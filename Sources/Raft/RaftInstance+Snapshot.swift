@@ -6,7 +6,7 @@ import Primitives
 extension RaftInstance {
     // MARK: Taking a snapshot
 
-    /// Asks for a snapshot once the log after the last one has grown long.
+    /// Requests a snapshot once enough entries or bytes have been appended since the last one.
     mutating func askForSnapshot(_ effects: inout [Effect]) {
         let since = appliedIndex - log.snapshot.index
         guard since > 0 else { return }
@@ -21,10 +21,10 @@ extension RaftInstance {
         effects.append(.takeSnapshot)
     }
 
-    /// Replaces the log up to `index` by a snapshot of the state machine.
+    /// Replaces the log up to `index` with a snapshot of the state machine.
     ///
-    /// The snapshot can contain only applied entries. An index that is not above the last
-    /// snapshot's is ignored.
+    /// `index` must already be applied. The call is ignored unless `index` is higher than the last
+    /// snapshot's index.
     mutating func compact(through index: LogIndex, _ data: [UInt8]) {
         precondition(index <= appliedIndex, "a snapshot of \(index), applied is \(appliedIndex)")
         guard index > log.snapshot.index, let term = log.term(at: index) else { return }
@@ -73,7 +73,7 @@ extension RaftInstance {
         sendAgain(transfer, toPeerAt: position, at: now, &effects)
     }
 
-    /// Repeats a chunk that was not answered in time, for a follower that answers heartbeats.
+    /// Resends a snapshot chunk that has timed out; called when the follower answers a heartbeat.
     mutating func resendChunk(
         toPeerAt position: Int, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -83,7 +83,9 @@ extension RaftInstance {
         sendAgain(transfer, toPeerAt: position, at: now, &effects)
     }
 
-    /// Resends the current chunk; at offset 0, switches to the newest snapshot.
+    /// Sends the chunk at the transfer's current offset.
+    ///
+    /// If that offset is 0, the transfer switches to the newest snapshot.
     private mutating func sendAgain(
         _ transfer: SnapshotTransfer, toPeerAt position: Int, at now: Instant,
         _ effects: inout [Effect]
@@ -102,7 +104,8 @@ extension RaftInstance {
     mutating func receiveChunk(
         _ chunk: SnapshotChunk, from leader: NodeID, _ effects: inout [Effect]
     ) {
-        // A log that has the snapshot's last entry has all entries before it (Log Matching).
+        // If this log has the snapshot's last entry, it also has all earlier entries (Log
+        // Matching), so the snapshot is not needed.
         if chunk.index > commitIndex, log.term(at: chunk.index) == chunk.term {
             commitIndex = chunk.index
             agreedIndex = max(agreedIndex, chunk.index)

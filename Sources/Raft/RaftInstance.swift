@@ -5,13 +5,13 @@
 
 public import Primitives
 
-/// One Raft server as a pure value (Ongaro & Ousterhout, Figure 2).
+/// One Raft server, implemented as a pure state machine (Ongaro & Ousterhout, Figure 2).
 ///
-/// It reads no clock, disk or socket. The caller feeds it an ``Input`` and the time, a
-/// ``Input/tick`` at least every 10 ms; it appends ``Effect`` values, which the caller carries out
-/// in order. **All effects after a ``Effect/persist(_:)`` wait until that is on disk**, even in
-/// later steps; only ``Effect/sendAtOnce(_:to:)`` may skip the queue. So the caller keeps one queue
-/// of effects, and the instance never waits: it can take further inputs during a disk write.
+/// It uses no clock, disk or socket. The caller passes in each ``Input`` with the current time,
+/// including an ``Input/tick`` at least every 10 ms. The instance appends ``Effect`` values, which
+/// the caller executes in order. **All effects after an ``Effect/persist(_:)`` must wait until that
+/// write is on disk**, even those of later steps. Only ``Effect/sendAtOnce(_:to:)`` may skip the
+/// queue. The instance itself never waits, so it accepts further inputs during a disk write.
 public struct RaftInstance: Sendable {
     /// An event that the caller reports to the instance.
     public enum Input: Equatable, Sendable {
@@ -22,7 +22,7 @@ public struct RaftInstance: Sendable {
         case busy
         /// A message has come from another server.
         case received(Message, from: NodeID)
-        /// Asks to append this to the log; answered by ``Effect/proposalAnswered(ticket:_:)``.
+        /// Proposes a log entry; answered by ``Effect/proposalAnswered(ticket:_:)``.
         case propose(Proposal, ticket: UInt64)
         /// Asks a leader that is the only voter to promote two learners in one entry; answered by
         /// ``Effect/proposalAnswered(ticket:_:)``. Other servers do not forward it.
@@ -30,43 +30,43 @@ public struct RaftInstance: Sendable {
         /// Asks for a linearizable read; answered by ``Effect/readReady(ticket:index:)`` or
         /// ``Effect/readFailed(ticket:_:)``.
         ///
-        /// A patient read does not start a round of heartbeats. It waits for the next regular one,
-        /// at most ``Settings/heartbeatMilliseconds`` away. This holds only at the leader; other
-        /// servers ignore the flag.
+        /// If `isPatient` is true, the read waits for the next regular heartbeat instead of
+        /// triggering one, which adds at most ``Settings/heartbeatMilliseconds``. Only the leader
+        /// uses this flag.
         case read(ticket: UInt64, isPatient: Bool = false)
-        /// Asks the leader to transfer its leadership to this voter, or to the best one; other
-        /// servers ignore it.
+        /// Transfers leadership to the given voter, or to the most up-to-date voter if nil. Servers
+        /// other than the leader ignore this.
         case transferLeadership(to: NodeID?)
         /// Provides a snapshot of the state machine after `index`, so that the log can be
         /// compacted.
         case snapshotTaken(index: LogIndex, data: [UInt8])
-        /// That server has restarted. A diskless learner has then lost the entries that it
-        /// acknowledged, so a leader resends them; other servers ignore this.
+        /// The given server has restarted. If it is a diskless learner, it has lost its log, so the
+        /// leader resends the entries. Servers other than the leader ignore this.
         case restarted(NodeID)
     }
 
     /// An action that the instance asks the caller to carry out.
     public enum Effect: Equatable, Sendable {
-        /// Write this to disk before carrying out later effects. A failure is final: stop the node.
+        /// Write these changes to disk before executing later effects. Stop the node if that fails.
         case persist(Persistence)
         /// Send a message; it may be lost.
         case send(Message, to: NodeID)
-        /// Send a message now, ahead of effects that wait for the disk, because it promises nothing
-        /// about the disk.
+        /// Send a message now, without waiting for pending disk writes, because it does not depend
+        /// on them.
         case sendAtOnce(Message, to: NodeID)
         /// Apply these committed entries, in order; each index is delivered exactly once.
         case apply([Entry])
-        /// Replace the state machine's state; the snapshot contains all entries before its end.
+        /// Replace the state machine's state with this snapshot.
         case restore(Snapshot)
         /// Take a snapshot of the state machine when convenient, and report it by
         /// ``Input/snapshotTaken(index:data:)``.
         case takeSnapshot
-        /// Reports the outcome of a proposal; each ticket is answered once. A network that
-        /// duplicates messages may have a proposal appended twice: commands carry what the state
-        /// machine needs to detect that.
+        /// Reports the outcome of a proposal, once per ticket. If the network duplicates a
+        /// forwarded proposal, it may be appended twice, so the state machine must detect duplicate
+        /// commands.
         case proposalAnswered(ticket: UInt64, ProposalOutcome)
-        /// Answer the read from the state machine as it is now: it has all entries up to `index`,
-        /// and so all that were committed when the read was requested.
+        /// Answer the read from the state machine now. All entries up to `index` are applied,
+        /// including every entry that was committed when the read was requested.
         case readReady(ticket: UInt64, index: LogIndex)
         /// The read cannot be answered.
         case readFailed(ticket: UInt64, Rejection)
@@ -85,12 +85,12 @@ public struct RaftInstance: Sendable {
         /// The leader.
         case leader
 
-        /// The role alone, without its payload.
+        /// A role without its associated values.
         public enum Kind: String, Equatable, Sendable {
             case follower, preCandidate, candidate, leader
         }
 
-        /// The role alone.
+        /// The role without its associated values.
         public var kind: Kind {
             switch self {
             case .follower: .follower
@@ -111,15 +111,15 @@ public struct RaftInstance: Sendable {
         public var leader: NodeID?
     }
 
-    /// This server.
+    /// This server's ID.
     public let id: NodeID
-    /// Times and limits.
+    /// The server's timeouts and limits.
     public let settings: Settings
 
     var random: SeededGenerator
     /// Term and vote (Figure 2, "Persistent state").
     public internal(set) var hardState: HardState
-    /// The servers that have voted for this server in the term of ``hardState``.
+    /// The servers that have voted for this server in the current term.
     ///
     /// With slow disks, votes may arrive after the pre-vote for the next term has begun. They still
     /// count.
@@ -135,17 +135,17 @@ public struct RaftInstance: Sendable {
     public internal(set) var commitIndex: LogIndex
     /// The highest entry handed to the state machine.
     var appliedIndex: LogIndex
-    /// The last index up to which the log is known to agree with that of the current term's leader.
+    /// The last index up to which this log is known to match the current leader's log.
     var agreedIndex: LogIndex
 
     /// The time at which a follower or candidate starts an election.
     var electionDeadline: Instant
     /// The time at which a candidate repeats its request to voters that have not answered.
     var askAgainDeadline: Instant
-    /// The time until which this server refuses other candidates, after hearing from its leader.
+    /// The time until which this server refuses to vote, because it recently heard from the leader.
     ///
-    /// It is also set at startup, because the previous process may have just answered a heartbeat
-    /// on which the leader's lease depends.
+    /// It is also set at startup. The server may have answered a heartbeat just before restarting,
+    /// and the leader's lease relies on that answer.
     var loyalUntil: Instant
     /// A snapshot that is being received.
     var incoming: IncomingSnapshot?
@@ -196,7 +196,7 @@ public struct RaftInstance: Sendable {
             unwritten.snapshot = state.snapshot
             unwritten.resetsLog = true
         }
-        // The only voter need not wait for others.
+        // A sole voter can elect itself immediately.
         if configuration.voters == [id] { electionDeadline = now }
     }
 
@@ -226,7 +226,8 @@ public struct RaftInstance: Sendable {
         finishStep(from: start, before, &effects)
     }
 
-    /// Puts the disk write before all other effects of the step, then hands over committed entries.
+    /// Finishes a step by putting its disk write before its other effects, then applying committed
+    /// entries.
     private mutating func finishStep(
         from start: Int, _ before: Status, _ effects: inout [Effect]
     ) {
@@ -256,7 +257,7 @@ public struct RaftInstance: Sendable {
     }
 }
 
-// State for the caller, for invariants and for operators.
+// State exposed to the caller, to invariant checks and to operators.
 extension RaftInstance {
     /// The current term.
     public var term: Term { hardState.term }
@@ -272,8 +273,7 @@ extension RaftInstance {
 
     /// The next time at which a tick has an effect.
     ///
-    /// A leader checks for its majority only when heartbeats are due, so that deadline is not
-    /// included.
+    /// The leader's quorum check needs no deadline of its own, because it runs with the heartbeats.
     public var nextDeadline: Instant {
         var next = Instant(nanoseconds: .max)
         switch role {
@@ -300,7 +300,7 @@ extension RaftInstance {
     /// The last entry's index.
     public var lastIndex: LogIndex { log.lastIndex }
 
-    /// The first entry still in memory; one above ``lastIndex`` when there is none.
+    /// The index of the first entry still in memory, or ``lastIndex`` + 1 if there is none.
     public var firstIndex: LogIndex { log.baseIndex + 1 }
 
     /// Returns the term of the entry at `index`; nil if it is absent or compacted.

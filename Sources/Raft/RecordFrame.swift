@@ -1,27 +1,27 @@
 // The on-disk record format, which lets a reader distinguish a torn write from later corruption.
 
-/// A record's framing: the length, its checksum, the content's checksum, the content, a closing
-/// byte.
+/// The on-disk format of a record: the length, the length's checksum, the content's checksum, the
+/// content and a closing byte.
 ///
 /// All numbers are 4 bytes, little-endian. Records are only appended, and each is synced before the
 /// next. A crash therefore leaves the last record intact, truncated, or with zeroed sectors that
-/// never reached the disk. It cannot alter a byte or leave a good record after a bad one, so any
-/// other difference is damage.
+/// never reached the disk. A crash cannot alter a byte or leave a good record after a bad one, so
+/// anything else is corruption.
 ///
-/// The closing byte is nonzero, so a record whose last sector was never written can't be mistaken
-/// for one whose content ends in zeros. Content that fills a whole sector with zeros would be just
-/// as ambiguous, but no coordinator entry does that.
+/// The closing byte is nonzero, so that an unwritten last sector cannot be mistaken for content
+/// that ends in zeros. Content with a whole sector of zeros would be ambiguous too, but the
+/// coordinator writes no such entries.
 public enum RecordFrame {
-    /// Bytes before the content.
+    /// The size of a record's header in bytes.
     public static let headBytes = 12
 
-    /// Bytes after the content.
+    /// The size of a record's trailer in bytes.
     public static let footBytes = 1
 
-    /// The closing byte: any value but zero; half of its bits are set.
+    /// The last byte of every record, which must be nonzero to differ from an unwritten sector.
     private static let closingByte: UInt8 = 0xA5
 
-    /// The unit in which a crash leaves blocks unwritten.
+    /// The disk sector size; a crash may leave whole sectors of a write zeroed.
     static let sectorBytes = 512
 
     /// The result of reading at an offset of a file.
@@ -30,13 +30,13 @@ public enum RecordFrame {
         case record(content: Range<Int>)
         /// The end of the file.
         case end
-        /// The file's last write did not finish; nothing from here on was ever acknowledged.
+        /// The last write was interrupted. No data from this offset on was ever acknowledged.
         case torn
-        /// The content was changed after it was written.
+        /// The record was corrupted after it was written.
         case damaged
     }
 
-    /// Returns a record with `content`.
+    /// Returns `content` framed as a record.
     public static func encode(_ content: [UInt8]) -> [UInt8] {
         precondition(content.count <= Int(UInt32.max), "a record of \(content.count) bytes")
         var record: [UInt8] = []
@@ -54,7 +54,7 @@ public enum RecordFrame {
     public static func read(_ bytes: [UInt8], at offset: Int) -> Finding {
         guard offset < bytes.count else { return .end }
         guard let content = content(in: bytes, at: offset) else {
-            // The head is incomplete or damaged.
+            // The record's header is incomplete or damaged.
             guard bytes.count - offset >= headBytes else {
                 return .torn
             }
@@ -70,7 +70,8 @@ public enum RecordFrame {
         return isLast && leftByACrash(bytes, offset..<bytes.count) ? .torn : .damaged
     }
 
-    /// The range of the content, if a record's head is at `offset`.
+    /// Returns the byte range of a record's content, or nil if there is no valid header at
+    /// `offset`.
     private static func content(in bytes: [UInt8], at offset: Int) -> Range<Int>? {
         guard bytes.count - offset >= headBytes else { return nil }
         let length = bytes[offset..<offset + 4]

@@ -6,8 +6,10 @@ import Primitives
 extension RaftInstance {
     /// One server's timeouts and limits, which should be the same throughout a cluster.
     public struct Settings: Equatable, Sendable {
-        /// Milliseconds between heartbeats; six fit in the minimum election timeout, so a few may
-        /// be lost.
+        /// The interval between heartbeats.
+        ///
+        /// By default, six heartbeats fit in the minimum election timeout, so losing a few is
+        /// harmless.
         public var heartbeatMilliseconds = 50
 
         /// The range of election timeouts.
@@ -31,7 +33,7 @@ extension RaftInstance {
 
         /// True if this server may vote and start an election.
         ///
-        /// A server without a disk must not, unless it is the only one.
+        /// This must be false for a server without a disk, unless it is the only server.
         public var mayVote = true
 
         /// The maximum size of a command; longer commands are refused.

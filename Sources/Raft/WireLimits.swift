@@ -4,15 +4,15 @@
 public enum WireLimits {
     /// The highest valid term or index.
     ///
-    /// Reaching it would take 100,000 years at a million per second, so a higher number is an
-    /// error. Incrementing a valid one can't overflow.
+    /// Counting this far would take 100,000 years at a million per second, so a higher number must
+    /// be an error. The limit also ensures that incrementing cannot overflow.
     public static let number: UInt64 = 1 << 62
-    /// Bytes of one command.
+    /// The maximum size of a command in bytes.
     public static let payloadBytes = 16 << 20
-    /// Entries of one append message.
+    /// The maximum number of entries in an append message.
     public static let entries = 4_096
-    /// Members of a configuration.
+    /// The maximum number of voters, and of learners, in a configuration.
     public static let members = 1_024
-    /// Bytes of one chunk of a snapshot.
+    /// The maximum size of a snapshot chunk in bytes.
     public static let chunkBytes = 1 << 20
 }

@@ -6,8 +6,8 @@
 /// If a datagram ping goes unanswered while the same ping over a stream is answered, a datagram was
 /// lost in one direction or the other.
 struct DatagramPath: Equatable, Sendable {
-    /// The number of consecutive pings answered only over a stream after which the operator is
-    /// warned.
+    /// The operator is warned after this many consecutive pings were answered over a stream but not
+    /// by datagram.
     ///
     /// With 10 % packet loss, this happens by chance about once an hour.
     static let lossLimit = 5
@@ -20,11 +20,12 @@ struct DatagramPath: Equatable, Sendable {
 
     /// True if messages to the member should also be sent over a stream.
     var isLossy: Bool { losses > 0 }
-    /// True if the path seems to lose all datagrams.
+    /// True if all datagrams to or from the member seem to be lost.
     var isBlocked: Bool { losses == Self.lossLimit }
 
-    /// Records a new ping, and counts the previous ping as lost if it was answered only over a
-    /// stream.
+    /// Records a new datagram ping.
+    ///
+    /// The previous ping counts as lost if the member answered it only over a stream.
     mutating func pinged(_ sequence: UInt64) {
         if pending != nil, isHeardOverStream { losses = min(losses + 1, Self.lossLimit) }
         pending = sequence

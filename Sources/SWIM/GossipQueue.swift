@@ -4,10 +4,11 @@
 import Algorithms
 import Primitives
 
-/// The members that have a pending update, ordered by fewest transmissions and then newest first.
+/// The queue of members whose latest state has yet to be gossiped.
 ///
-/// The queue holds only IDs, and each update is built when it is sent. A member therefore has at
-/// most one entry, and the member table's limit also bounds the queue.
+/// The least-sent entries come first, and among those the newest. The queue holds only IDs, and
+/// each update is built when it is sent. A member therefore has at most one entry, so the queue is
+/// never larger than the member table.
 struct GossipQueue: Sendable {
     struct Entry: Equatable, Sendable {
         let id: NodeID

@@ -1,7 +1,7 @@
 // A member's estimate of its own health (Lifeguard, section IV-A, "LHA-Probe"). It keeps a slow
 // member from declaring healthy members dead.
 
-/// The counter behind the local health multiplier, where 0 means healthy.
+/// This member's health score, which slows its probes when the member itself may be at fault.
 struct LocalHealth: Equatable, Sendable {
     /// An event that affects this member's health score.
     enum Event: Equatable, Sendable {
@@ -9,7 +9,7 @@ struct LocalHealth: Equatable, Sendable {
         case probeSucceeded
         /// A probe of a member that was not already suspect went unanswered.
         case probeFailed
-        /// A relay sent neither an ack nor a nack, so this member may be at fault.
+        /// A member that was asked to relay a probe did not reply, so this member may be at fault.
         case nackMissed
         /// This member had to refute a suspicion about itself.
         case refuted
@@ -19,7 +19,7 @@ struct LocalHealth: Equatable, Sendable {
 
     /// The health score, from 0 through ``limit`` - 1.
     private(set) var score = 0
-    /// The highest multiplier (S in the paper).
+    /// The maximum health multiplier (S in the Lifeguard paper).
     let limit: Int
 
     /// The factor applied to the probe period and timeout, from 1 through ``limit``.

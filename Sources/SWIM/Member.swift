@@ -22,17 +22,16 @@ extension SWIMInstance {
         /// The amount of data that the member last reported storing, in a unit chosen by the
         /// caller.
         ///
-        /// It is carried in every message but is not gossiped, because gossiping a constantly
-        /// changing number would create traffic in proportion to the cluster's size.
+        /// Every message carries its sender's value. The value is not gossiped, because it changes
+        /// constantly and the traffic would grow with the cluster's size.
         public internal(set) var stored: UInt32 = 0
         /// The time when ``status`` last changed, on the local clock.
         public internal(set) var since: Instant
-        /// The end of the member's trial period after it returned from being dead, or nil if it is
-        /// not on trial.
+        /// The end of the member's trial period, or nil if it is not on trial.
         ///
-        /// The member should be kept out of the ring until then. Each death within
-        /// ``Settings/flapMemoryMinutes`` doubles the period, so that a flapping member changes the
-        /// ring only once.
+        /// A member that comes back after being declared dead should be kept out of the ring until
+        /// then. Each death within ``Settings/flapMemoryMinutes`` doubles the period, so that a
+        /// flapping member changes the ring only once.
         public internal(set) var trialUntil: Instant?
         /// The number of times the member was recently declared dead.
         public internal(set) var deaths = 0
@@ -40,15 +39,16 @@ extension SWIMInstance {
         /// The total size of the strings in ``metadata``, cached so that filling a datagram does
         /// not have to read them.
         private(set) var textBytes: Int
-        /// The incarnation and boot ID that ``metadata`` belongs to; a newer status can arrive
-        /// before the matching metadata.
+        /// The incarnation and boot ID that ``metadata`` belongs to.
+        ///
+        /// They are tracked separately because a newer status can arrive before its metadata.
         var metadataClaim: Claim
-        /// The state of the datagram path to the member.
+        /// Tracks whether datagrams reach the member.
         var datagrams = DatagramPath()
-        /// The evidence against the member; non-nil exactly when its status is suspect.
+        /// The member's accusers and suspicion timeout; nil unless its status is suspect.
         var suspicion: Suspicion?
 
-        /// An incarnation of one process.
+        /// An incarnation number and boot ID, which together order versions of a member's metadata.
         struct Claim: Comparable, Sendable {
             var incarnation: UInt64
             var bootID: UInt64
@@ -72,14 +72,15 @@ extension SWIMInstance {
             metadataClaim = Claim(incarnation: incarnation, bootID: bootID)
         }
 
-        /// The rank that an update about the member must exceed to be accepted.
+        /// The precedence of the member's current state; only an update with a higher one replaces
+        /// it.
         public var precedence: Precedence {
             Precedence(incarnation: incarnation, status: status, bootID: bootID)
         }
 
-        /// The members whose probes of this member failed; empty unless it is suspect.
+        /// The members that accuse this one of not answering probes; empty unless it is suspect.
         ///
-        /// Accusers beyond the number that shortens the timeout are not kept.
+        /// The list stops growing once further accusers would not shorten the suspicion timeout.
         public var accusers: [NodeID] { suspicion?.accusers ?? [] }
 
         /// True if requests should avoid the member, because it is dead or has left, does not
@@ -95,8 +96,10 @@ extension SWIMInstance {
             }
         }
 
-        /// Returns an update about the member, omitting the metadata to save space unless it is
-        /// needed.
+        /// Returns an update that describes the member.
+        ///
+        /// To save space, metadata is included only if `withMetadata` is true or the member is
+        /// alive.
         func update(withMetadata: Bool) -> Update {
             Update(
                 id: id, incarnation: incarnation, bootID: bootID, status: status,

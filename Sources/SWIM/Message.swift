@@ -39,7 +39,7 @@ extension SWIMInstance {
 
     /// The content of a message.
     public enum Body: Equatable, Sendable {
-        /// Asks `target` for an ack; a different node at that address does not answer.
+        /// Asks `target` for an ack. Any other node that receives the ping does not answer.
         case ping(sequence: UInt64, target: NodeID)
         /// A ping that is sent and answered over a stream, in case datagrams are blocked.
         case streamPing(sequence: UInt64, target: NodeID)
@@ -56,10 +56,11 @@ extension SWIMInstance {
         case pushPullRequest
         /// Answers ``pushPullRequest`` with the sender's full member list.
         case pushPullResponse
-        /// Tells the process with `bootID` to stop, because an earlier process with the same
-        /// name is still running.
+        /// Tells the process with `bootID` to stop, because an earlier process with the same name
+        /// is still running.
         ///
-        /// The boot ID ensures that a delayed or duplicated message cannot stop a later process.
+        /// The message names the boot ID so that a delayed copy cannot stop a process started
+        /// later.
         case nameTaken(bootID: UInt64)
     }
 }

@@ -1,11 +1,14 @@
 // The metadata that a member publishes about itself.
 
 extension SWIMInstance {
-    /// The information that a member publishes to the others; it changes only together with the
-    /// member's incarnation.
+    /// The information that a member publishes about itself.
+    ///
+    /// Every change to it increments the member's incarnation.
     public struct Metadata: Hashable, Sendable {
-        /// The maximum total size of all strings, chosen so that one metadata update, one
-        /// accusation and a message header fit in a datagram.
+        /// The maximum total size of the metadata's strings.
+        ///
+        /// It is chosen so that a datagram can hold a header, one update with metadata and one
+        /// update about a suspect.
         public static let limitBytes = 1_000
 
         /// The maximum weight; the number of virtual nodes is multiplied by the weight.
@@ -27,8 +30,9 @@ extension SWIMInstance {
         ///
         /// Older releases neither send nor forward this field.
         public var clientIP = ""
-        /// The newest peer protocol version that the member supports, or 0 for older releases,
-        /// which neither send nor forward this field.
+        /// The newest peer protocol version that the member supports.
+        ///
+        /// It is 0 for older releases, which neither send nor forward this field.
         public var protocolVersion: UInt16 = 0
         /// True for a near node, which serves only programs on its own machine.
         ///
@@ -40,10 +44,10 @@ extension SWIMInstance {
         ///
         /// Older releases neither send nor forward this field.
         public var heirOf: UInt64 = 0
-        /// True if the member never founds a cluster, so other members must not wait for it to do
-        /// so.
+        /// True if the member only joins existing clusters, so others must not wait for it to
+        /// create one.
         ///
-        /// Members of previous releases neither send nor forward it.
+        /// Older releases neither send nor forward this field.
         public var onlyJoins = false
 
         /// Creates a member's metadata.

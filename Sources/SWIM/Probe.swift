@@ -12,13 +12,13 @@ struct Probe: Equatable, Sendable {
     /// The sequence number of the stream ping, if one has been sent.
     var streamSequence: UInt64?
     let began: Instant
-    /// The time to ask relays for an indirect probe; nil once they have been asked.
+    /// The time to ask other members to probe the target; nil once they have been asked.
     var indirectAt: Instant?
     /// The time when the probe fails if it is still unanswered.
     var deadline: Instant
-    /// Relays that were asked.
+    /// The members that were asked to probe the target on this member's behalf.
     var relays: [NodeID] = []
-    /// Relays that have sent neither ack nor nack.
+    /// The members in `relays` that have not replied with an ack or a nack.
     var silentRelays: [NodeID] = []
 
     /// The probe's next deadline.
@@ -30,7 +30,7 @@ struct Relay: Equatable, Sendable {
     /// The sequence number of this member's ping.
     let sequence: UInt64
     let target: NodeID
-    /// The member that asked, and the sequence number that it used.
+    /// The member that requested the probe.
     let requester: NodeID
     let requesterAddress: SWIMInstance.Address
     let requesterSequence: UInt64

@@ -17,8 +17,8 @@ extension SWIMInstance {
 
     /// Sends a message with as many queued updates as fit in a datagram, optionally over a stream.
     ///
-    /// The updates in `first` go first. If this member does not consider the receiver alive, that
-    /// update comes next, so that the receiver can refute it (Lifeguard's buddy system, section
+    /// The updates in `first` are added first. If the receiver is not considered alive, an update
+    /// saying so comes next, so that the receiver can refute it (Lifeguard's buddy system, section
     /// IV-C).
     mutating func send(
         _ body: Body, to receiver: NodeID, at address: Address, first: [Update] = [],
@@ -68,12 +68,13 @@ extension SWIMInstance {
         gossipQueue.settle(sent: sent, dropped: dropped, limit: retransmitLimit)
     }
 
-    /// The maximum number of updates per datagram, which is about the number of accusations that
-    /// fit.
+    /// The maximum number of updates per datagram, which is about how many fit without metadata.
     static var updatesPerDatagram: Int { 40 }
 
-    /// The search stops after this many updates that do not fit, so that filling a datagram never
-    /// scans the updates of a thousand members.
+    /// The number of queued updates that may be skipped as too large before a datagram is
+    /// considered full.
+    ///
+    /// The limit avoids scanning the whole queue in a large cluster.
     static var misfitLimit: Int { 64 }
 
     /// The number of times that each update is sent (DSN 2002, section 4.1: lambda * log n).
@@ -83,9 +84,10 @@ extension SWIMInstance {
 
     /// Returns true if `subject` is a known member and its status may be gossiped.
     ///
-    /// A member that suspects most of the cluster has probably lost its own link, so it sends each
-    /// accusation only to the accused. Gossiping the accusations after the link recovers would make
-    /// every member refute at once, and false death reports would be believed.
+    /// A member that suspects most of the cluster has probably lost its own network link. It then
+    /// tells each suspect directly but does not gossip the suspicion. Otherwise, once the link
+    /// recovered, all members would have to refute at once, and some would wrongly be declared
+    /// dead.
     private func mayGossip(_ subject: NodeID) -> Bool {
         if subject == id { return true }
         guard let index = index(of: subject), !isAccusationWithheld(members[index]) else {
@@ -116,7 +118,7 @@ extension SWIMInstance {
         var targets: [NodeID] = []
         for _ in 0..<min(settings.gossipFanOut, liveCount) {
             guard let target = nextInGossipOrder() else { break }
-            // The order may be reshuffled during this loop and yield a member twice.
+            // Skip duplicates, which occur if the gossip order is reshuffled during this loop.
             if !targets.contains(target) { targets.append(target) }
         }
         for member in targets.compactMap({ member($0) }) {
@@ -124,7 +126,8 @@ extension SWIMInstance {
             send(
                 .gossip, to: member.id, at: member.metadata.peer,
                 isStream: member.datagrams.isLossy, &effects)
-            // Drop the message if it is only about the receiver, since pings carry that update.
+            // Drop the message if its only update is about the receiver, which learns that from
+            // pings.
             switch effects[before] {
             case .send(let message, _), .sendStream(let message, _):
                 if message.updates.contains(where: { $0.id != member.id }) { continue }
@@ -154,8 +157,8 @@ extension SWIMInstance {
         reconnectAt = now.advanced(by: settings.reconnectInterval)
         guard mayProbe else { return }
         contactUnknownSeed(at: now, &effects)
-        // Every live member runs this code, so a random draw keeps the total ping rate per dead
-        // member constant.
+        // Ping only with some probability, so that the rate of pings that a dead member gets does
+        // not grow with the cluster's size.
         let wanted = deadCount * settings.caretakers
         guard deadCount > 0, Int.random(in: 0..<clusterSize, using: &random) < wanted else {
             return
@@ -168,19 +171,18 @@ extension SWIMInstance {
         }
     }
 
-    /// The number of pings to dead members for each push-pull with a dead member.
+    /// On average, one in this many pings to a dead member is accompanied by a full state exchange
+    /// (push-pull).
     ///
     /// Push-pulls are rarer because opening a stream to an unreachable host is more expensive.
     private static var pingsPerStream: Int { 10 }
 
-    /// Contacts a seed whose address matches no live member, with backoff while membership is
-    /// stable.
+    /// Contacts a seed address that does not belong to any known live member.
     ///
-    /// Members that started during a partition know only their own side, so they have no dead
-    /// members to ping. Only their seeds can reunite the two sides. Every live member runs this
-    /// code, so a random draw keeps the total rate constant. The backoff is needed because a seed
-    /// may never match a known address: it may be an alias of a member's address, or be gone for
-    /// good.
+    /// Members that started during a partition know only their own side, so only their seeds can
+    /// reunite the two sides. Each member makes the contact only with some probability, so that the
+    /// total rate does not grow with the cluster's size. Attempts back off while membership is
+    /// stable, because a seed may be an alias of a known member or may be gone for good.
     private mutating func contactUnknownSeed(at now: Instant, _ effects: inout [Effect]) {
         guard now >= strangersAt, !isJoining else { return }
         let strangers = seeds.filter { seed in
@@ -189,7 +191,7 @@ extension SWIMInstance {
         guard !strangers.isEmpty else { return }
         strangersAt = now.advanced(by: strangersWait)
         strangersWait = min(strangersWait * 2, .seconds(settings.strangerSeconds))
-        // The backoff doubles even if this member is not picked, since another member probably is.
+        // Only a few randomly chosen members contact the seed, but all of them back off.
         guard Int.random(in: 0..<clusterSize, using: &random) < settings.caretakers else { return }
         let seed = strangers[Int.random(in: 0..<strangers.count, using: &random)]
         sendPushPull(.pushPullRequest, to: seed, &effects)

@@ -74,8 +74,9 @@ extension SWIMInstance {
         }
     }
 
-    /// Starts the trial period of a member that returned from being dead, or restarts it if the
-    /// member was suspected during its trial.
+    /// Starts the trial period of a member that came back after being declared dead.
+    ///
+    /// The period restarts if the member is suspected during it.
     private mutating func beginTrial(at index: Int, now: Instant) {
         let deaths = members[index].deaths
         guard deaths > 0 else { return }
@@ -159,7 +160,8 @@ extension SWIMInstance {
         effects.append(.memberForgotten(id))
     }
 
-    /// The housekeeping interval, which can be long because its deadlines are measured in minutes.
+    /// The interval between housekeeping runs, which can be long because none of the work is
+    /// urgent.
     static var housekeepingInterval: Duration { .seconds(1) }
 
     /// Removes members that died long ago, and ends expired trial periods.

@@ -24,10 +24,10 @@ extension SWIMInstance {
         }
     }
 
-    /// Adds an unknown member.
+    /// Adds a previously unknown member.
     ///
-    /// The update is ignored if the member is dead or has left, or if it has no metadata and so no
-    /// address.
+    /// The update is ignored if the member is dead or has left. It is also ignored if it has no
+    /// metadata, because the member's address is then unknown.
     private mutating func meet(_ update: Update, at now: Instant, _ effects: inout [Effect]) {
         guard update.status.isLive, let metadata = update.metadata else { return }
         var member = Member(
@@ -65,11 +65,11 @@ extension SWIMInstance {
         return facts != known
     }
 
-    /// Starts a push-pull with a member that has returned from being dead.
+    /// Exchanges member lists with a member that came back after being declared dead.
     ///
     /// After a partition heals, each side may consider members of the other side dead. At most one
-    /// such push-pull is sent per second, and in a large cluster only a few members send one,
-    /// because the returning member has to answer them all.
+    /// such exchange starts per second. In a large cluster only a few members start one, because
+    /// the returning member has to answer them all.
     private mutating func memberReturned(
         at index: Int, now: Instant, _ effects: inout [Effect]
     ) {
@@ -79,8 +79,10 @@ extension SWIMInstance {
         sendPushPull(.pushPullRequest, to: members[index].metadata.peer, &effects)
     }
 
-    /// Handles an update about this member, refuting it with a higher incarnation if it outranks
-    /// the member's own state.
+    /// Handles an update about this member.
+    ///
+    /// If the update would override this member's own state, the member refutes it by raising its
+    /// incarnation.
     private mutating func handleUpdateAboutSelf(
         _ update: Update, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -92,15 +94,15 @@ extension SWIMInstance {
             unansweredAccusation = max(update.incarnation, unansweredAccusation ?? 0)
             return
         }
-        // An update about an earlier process with this name does not count against our health.
+        // Penalize this member's health only if the accusation is about the current process.
         if update.bootID == myself.bootID, update.status != .alive { health.record(.refuted) }
         raiseIncarnation(above: update.incarnation, &effects)
     }
 
-    /// Gossips a refutation again.
+    /// Gossips again that this member is alive, in response to an accusation it has already
+    /// refuted.
     ///
-    /// A member that repeats an already refuted accusation has missed the refutation, perhaps
-    /// because no messages got through while it was being gossiped.
+    /// The sender must have missed the refutation, perhaps because of a network outage.
     private mutating func repeatRefutation(to update: Update) {
         guard update.status == .suspect || update.status == .dead, phase == .member, isServing,
             update.precedence < myself.precedence

@@ -22,7 +22,9 @@ extension SWIMInstance {
         if phase == .member { raiseIncarnation(above: accusation, &effects) }
     }
 
-    /// Announces that this member is leaving; it stays briefly to gossip that and to answer pings.
+    /// Announces that this member is leaving.
+    ///
+    /// The member stays briefly to gossip its departure and to answer pings.
     mutating func leave(at now: Instant, _ effects: inout [Effect]) {
         guard phase == .member else { return }
         phase = .leaving(until: now.advanced(by: .milliseconds(settings.leaveMilliseconds)))

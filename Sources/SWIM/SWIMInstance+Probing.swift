@@ -11,7 +11,7 @@ extension SWIMInstance {
         guard now >= probeAt else { return }
         probeAt = now.advanced(by: settings.period * health.multiplier)
         guard mayProbe else { return }
-        // The loop is bounded because every member in the list may already have a probe in flight.
+        // Make at most one pass, because every member may already have a probe in flight.
         for _ in 0...probeOrder.count {
             guard let target = nextInProbeOrder() else { return }
             if probes.contains(where: { $0.target == target }) { continue }
@@ -100,7 +100,7 @@ extension SWIMInstance {
         for probe in failed { fail(probe, at: now, &effects) }
     }
 
-    /// Asks k members to ping the target, in case only the direct path from this member is broken.
+    /// Asks a few other members to ping the target, in case only the direct path is broken.
     private mutating func askRelays(forProbeAt index: Int, _ effects: inout [Effect]) {
         probes[index].indirectAt = nil
         let probe = probes[index]
@@ -129,7 +129,7 @@ extension SWIMInstance {
         accuse(target, at: now, &effects)
     }
 
-    /// Handles an ack for one of this member's own or relayed probes; any other ack is stale.
+    /// Handles an ack for a probe that this member started or is relaying.
     mutating func receiveAck(
         _ sequence: UInt64, from sender: NodeID, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -156,8 +156,9 @@ extension SWIMInstance {
         }
     }
 
-    /// Handles a nack, which shows that the relay is reachable but the target is not, so this
-    /// member is unlikely to be at fault.
+    /// Handles a nack, in which a relay reports that it could not reach the target either.
+    ///
+    /// This shows that this member's own network is probably working.
     mutating func receiveNack(
         _ sequence: UInt64, from sender: NodeID, at now: Instant, _ effects: inout [Effect]
     ) {

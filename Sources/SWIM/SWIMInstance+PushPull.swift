@@ -41,7 +41,7 @@ extension SWIMInstance {
         }
     }
 
-    /// Schedules the first push-pull at a random point within the interval.
+    /// Schedules the first periodic exchange of member lists at a random time within the interval.
     mutating func drawPushPull(at now: Instant) {
         pushPullAt = now.advanced(by: randomPart(of: settings.pushPullInterval(size: 1)))
     }

@@ -54,8 +54,8 @@ extension SWIMInstance {
         return message.cluster == 0 && message.body == .pushPullRequest
     }
 
-    /// Starts a push-pull with an unknown member of this cluster, since it may know other members
-    /// that are unknown here.
+    /// Exchanges member lists with an unknown sender from this cluster, because it may know of
+    /// further members.
     private mutating func syncWithUnknownMember(
         _ message: Message, at address: Address, now: Instant, _ effects: inout [Effect]
     ) {
@@ -64,8 +64,9 @@ extension SWIMInstance {
         sendPushPull(.pushPullRequest, to: address, &effects)
     }
 
-    /// Requests a push-pull from a known member that has joined a cluster while this member has
-    /// none; the reply makes this member join too.
+    /// Requests a member list from a known member in order to learn its cluster ID.
+    ///
+    /// This applies only while this member has no cluster. The reply makes it join the sender's.
     private mutating func askForCluster(
         of message: Message, from address: Address, at now: Instant, _ effects: inout [Effect]
     ) {
@@ -76,11 +77,11 @@ extension SWIMInstance {
         sendPushPull(.pushPullRequest, to: known.metadata.peer, &effects)
     }
 
-    /// Returns the updates that correct the sender of a ping.
+    /// Returns the updates to attach to an ack if the ping shows that its sender is out of date.
     ///
-    /// If the ping repeats an accusation that this member has refuted, the update is about this
-    /// member. If a different process with the sender's name is known to be alive, the update is
-    /// about that process.
+    /// If the ping repeats an accusation that this member has refuted, the result is the
+    /// refutation. If another live process has the sender's name, the result is an update about
+    /// that process.
     func corrections(of message: Message) -> [Update] {
         if message.updates.contains(where: { $0.id == id && $0.precedence < myself.precedence }) {
             return [myself.update(withMetadata: true)]
@@ -91,8 +92,9 @@ extension SWIMInstance {
         return [members[index].update(withMetadata: false)]
     }
 
-    /// Handles a message sent under this member's own name, which either looped back or came from a
-    /// duplicate process.
+    /// Handles a message whose sender has this member's name.
+    ///
+    /// The sender is either this process itself or another process with the same name.
     private mutating func receiveFromNamesake(
         _ message: Message, from address: Address, at now: Instant, _ effects: inout [Effect]
     ) {

@@ -23,8 +23,8 @@ extension SWIMInstance {
     private mutating func pingOverStream(
         _ member: Member, sequence: UInt64, _ effects: inout [Effect]
     ) {
-        // An incoming stream does not reveal the sender's listening address, so the first update
-        // carries it.
+        // Include this member's metadata, because the receiver cannot tell the sender's listening
+        // address from an incoming stream.
         send(
             .streamPing(sequence: sequence, target: member.id), to: member.id,
             at: member.metadata.peer, first: [myself.update(withMetadata: true)], isStream: true,
@@ -78,15 +78,15 @@ extension SWIMInstance {
 
     // MARK: Detecting that this member is isolated
 
-    /// The number of consecutive failed probes, with no answer from any member, after which this
-    /// member assumes that it is the one at fault.
+    /// This member considers itself isolated after this many consecutive failed probes during which
+    /// no other member answered it.
     static var isolationThreshold: Int { 3 }
 
     /// True if no member has answered this one for a while.
     public var isIsolated: Bool { unheardProbes >= Self.isolationThreshold }
 
-    /// Returns true if an accusation must not be gossiped, because this member is the only accuser
-    /// and is itself isolated.
+    /// Returns true if the suspicion of `member` must not be gossiped, because this member is its
+    /// only accuser and may itself be cut off.
     ///
     /// Otherwise a member that cannot send, for example because DNS fails or a firewall drops its
     /// packets, would accuse all the others again and again. This does not apply with only two
@@ -118,7 +118,8 @@ extension SWIMInstance {
         let wasDeaf = isIsolated
         unheardProbes = 0
         for index in members.indices where members[index].status == .suspect {
-            // Restart the suspicion timeouts, since no refutation could reach an isolated member.
+            // If this member was isolated, it could not receive refutations, so restart the
+            // timeout.
             if wasDeaf { members[index].suspicion?.restart(at: now) }
             gossipQueue.add(members[index].id)
         }
@@ -126,6 +127,6 @@ extension SWIMInstance {
         if wasDeaf { effects.append(.deaf(false)) }
     }
 
-    /// A reply counts only if it matches one of this many most recent sequence numbers.
+    /// The number of most recent sequence numbers for which replies are accepted.
     private static var answerWindow: UInt64 { 10_000 }
 }

@@ -17,7 +17,8 @@ extension SWIMInstance {
     /// Creates the suspicion state for a member that `accusers` have just reported as suspect.
     func suspicion(by accusers: [NodeID], at now: Instant) -> Suspicion {
         let times = settings.suspicionTimes(size: clusterSize)
-        // Neither the suspect nor its first accuser can provide a confirmation.
+        // Confirmations must come from members other than the suspect and its first accuser, so a
+        // small cluster needs fewer.
         let needed = min(settings.confirmations, max(0, clusterSize - 2))
         var suspicion = Suspicion(
             accusers: accusers, needed: needed, minimum: times.minimum, maximum: times.maximum,
@@ -26,8 +27,9 @@ extension SWIMInstance {
         return suspicion
     }
 
-    /// Records whether a suspect answers this member, which determines whether requests avoid the
-    /// suspect.
+    /// Records whether a suspect answers this member's probes.
+    ///
+    /// Requests are routed around a suspect that does not.
     mutating func recordEvidence(
         _ evidence: Suspicion.Evidence, at index: Int, _ effects: inout [Effect]
     ) {
@@ -39,8 +41,9 @@ extension SWIMInstance {
         }
     }
 
-    /// Adds accusers to a known suspect, and gossips them as long as they shorten the suspicion
-    /// timeout.
+    /// Adds accusers to a known suspect.
+    ///
+    /// The suspicion is gossiped again if the new accusers shorten its timeout.
     mutating func confirm(_ accusers: [NodeID], at index: Int, _ effects: inout [Effect]) {
         let wasAvoided = members[index].isAvoided
         guard members[index].suspicion?.add(accusers) == true else { return }
@@ -68,11 +71,11 @@ extension SWIMInstance {
         suspicionsDue = min(due, deadline)
     }
 
-    /// Tells suspects once per period that they are suspected.
+    /// Pings suspects once per probe period to tell them that they are suspected.
     ///
-    /// This is the buddy system (Lifeguard, section IV-C), except that it does not wait for the
-    /// regular ping, which might be lost. In a large cluster only some members send reminders, each
-    /// to a few suspects at a time.
+    /// This is Lifeguard's buddy system (section IV-C), except that it does not wait for the
+    /// regular ping, which might be lost. In a large cluster only some members send these pings,
+    /// each to a few suspects at a time.
     mutating func remindIfDue(at now: Instant, _ effects: inout [Effect]) {
         guard now >= remindAt else { return }
         remindAt = now.advanced(by: settings.period)
@@ -88,7 +91,8 @@ extension SWIMInstance {
     mutating func expireSuspicions(at now: Instant, _ effects: inout [Effect]) {
         guard suspectCount > 0 || isFrozen else { return }
         refreshFreeze(at: now, &effects)
-        // A member that gets no answers at all has no evidence against any other member.
+        // Declare no member dead while this member gets no answers at all, because the fault may be
+        // its own.
         guard !isFrozen, unheardProbes == 0, mayProbe, now >= suspicionsDue ?? now else { return }
         for index in members.indices {
             guard let deadline = members[index].suspicion?.deadline, now >= deadline else {
@@ -102,11 +106,12 @@ extension SWIMInstance {
 
     /// Stops declaring members dead while more than half of them are suspect or died recently.
     ///
-    /// Recent deaths are included because members that vanish together would otherwise be declared
-    /// dead one by one, each being a minority of those remaining.
+    /// Recent deaths count too. Otherwise, members that vanish together would be declared dead one
+    /// by one, because the suspects at any moment would be a minority.
     mutating func refreshFreeze(at now: Instant, _ effects: inout [Effect]) {
         guard settings.freezesRemovals else { return }
-        // Equivalent to 2 * (suspects + fresh) > clusterSize + fresh.
+        // Test whether suspects and recently dead members together are a majority: 2 * (suspects +
+        // recently dead) > clusterSize + recently dead.
         let suspects = 2 * suspectCount
         let isFrozen =
             suspects > clusterSize
@@ -114,8 +119,8 @@ extension SWIMInstance {
                 && suspects + freshlyDeadCount(at: now) > clusterSize
         if isFrozen != self.isFrozen {
             self.isFrozen = isFrozen
-            // Restart the suspicion timeouts, since refutations may not have reached this member
-            // during the freeze.
+            // When removals resume, restart the suspicion timeouts, because this member may have
+            // missed refutations in the meantime.
             if !isFrozen {
                 for index in members.indices { members[index].suspicion?.restart(at: now) }
                 suspicionsDue = nil

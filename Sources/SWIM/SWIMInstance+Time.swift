@@ -25,8 +25,9 @@ extension SWIMInstance {
     /// True while this member is contacting its seeds because it knows no other live member.
     var isJoining: Bool { liveCount == 0 && !seeds.isEmpty && phase == .member }
 
-    /// True if this member may probe and accuse others, which it may not do while it is leaving or
-    /// its node is not serving.
+    /// True if this member may probe and accuse others.
+    ///
+    /// It is false while the member is leaving or its node is not serving clients.
     var mayProbe: Bool { isServing && phase == .member }
 
     /// Extends all deadlines after a stall, such as a stopped process or a busy or suspended
@@ -97,7 +98,8 @@ extension SWIMInstance.Settings {
         )
     }
 
-    /// Returns the interval between push-pulls for a cluster of `size` members.
+    /// Returns the interval between full state exchanges (push-pulls) in a cluster of `size`
+    /// members.
     func pushPullInterval(size: Int) -> Duration {
         let doublings = Int(max(0, Logarithm.binary(max(1, size - 1)) - 5).rounded(.up))
         return .seconds(pushPullSeconds * (1 + doublings))

@@ -56,27 +56,28 @@ public struct SWIMInstance: Sendable {
         case memberChanged(Member)
         /// A member that died or left long ago was removed.
         case memberForgotten(NodeID)
-        /// This member's incarnation has increased; the caller should persist it and start the next
-        /// process with a higher one.
+        /// This member's incarnation has increased. The caller should save it, and pass in a higher
+        /// one after a restart.
         ///
         /// The protocol does not wait for the write. A process that starts with too low an
         /// incarnation raises it as soon as it hears from other members.
         case incarnationRaised(UInt64)
-        /// The member answers only over streams (true), or answers datagrams again (false).
+        /// Datagrams to the member are being lost, so it is reachable only over streams (true), or
+        /// they get through again (false).
         case datagramsBlocked(Member, Bool)
         /// No member answers this one (true), or answers have resumed (false); see ``isIsolated``.
         case deaf(Bool)
-        /// Declaring members dead is suspended because more than half are suspect or recently dead
-        /// (true), or has resumed (false); see ``Settings/freezesRemovals``.
+        /// This member has stopped (true) or resumed (false) declaring others dead. It stops while
+        /// more than half are suspect or recently dead; see ``Settings/freezesRemovals``.
         case removalsFrozen(Bool)
-        /// An earlier process with this name is running, so the node must stop; this is the last
-        /// effect.
+        /// An earlier process with the same name is still running, so this node must stop. No
+        /// further effects follow.
         case nameTaken(by: Address)
-        /// The departure has been announced; this is the last effect.
+        /// This member has finished announcing that it is leaving. No further effects follow.
         case leaveFinished
     }
 
-    /// This member's stage of participation in the cluster.
+    /// The state of the local member: active, leaving or stopped.
     public enum Phase: Equatable, Sendable {
         /// The member takes part in the protocol.
         case member
@@ -88,13 +89,13 @@ public struct SWIMInstance: Sendable {
 
     /// The protocol's timeouts and limits.
     public let settings: Settings
-    /// The ID of the member's cluster; 0 until it is learned from a push-pull.
+    /// The ID of the member's cluster, or 0 until it is learned from another member.
     public internal(set) var cluster: UInt64
     /// This member, as it sees itself.
     public internal(set) var myself: Member
     /// The other members, sorted by `id` so that the order of effects does not depend on hashing.
     public internal(set) var members: [Member] = []
-    /// This member's stage of participation in the cluster.
+    /// The state of this member: active, leaving or stopped.
     public internal(set) var phase: Phase = .member
     /// True while declaring members dead is suspended; see ``Settings/freezesRemovals``.
     public internal(set) var isFrozen = false
@@ -102,7 +103,9 @@ public struct SWIMInstance: Sendable {
     var random: SeededGenerator
     var health: LocalHealth
     var isServing = true
-    /// The highest incarnation in which this member was accused while it was not serving.
+    /// The highest incarnation at which this member was accused while its node was not serving.
+    ///
+    /// The member refutes that accusation once the node serves again.
     var unansweredAccusation: UInt64?
 
     /// The time when any member last answered a request from this member.
@@ -119,8 +122,9 @@ public struct SWIMInstance: Sendable {
     /// section 4.3).
     var probeOrder: [NodeID] = []
     var probePosition = 0
-    /// The order in which members receive gossip, so that the few transmissions of an update go to
-    /// different members.
+    /// The order in which members receive gossip.
+    ///
+    /// Following a fixed order ensures that the repeats of an update go to different members.
     var gossipOrder: [NodeID] = []
     var gossipPosition = 0
     var gossipQueue = GossipQueue()
@@ -135,12 +139,13 @@ public struct SWIMInstance: Sendable {
     var reconnectAt: Instant
     /// The earliest time to contact a seed that is not the address of a live member.
     var strangersAt: Instant
-    /// The backoff that applies after the next contact with such a seed.
+    /// The current backoff between contacts with seeds that are not known live members.
     var strangersWait: Duration
     /// The next time to remind suspects that they are suspected.
     var remindAt: Instant
     var joinAt: Instant
-    /// The earliest time for the next push-pull with a returning or unknown member.
+    /// The earliest time for the next unscheduled exchange of member lists, such as with a
+    /// returning or unknown member.
     var bridgeAt: Instant
     /// The earliest time to send the next `nameTaken` message.
     var nameTakenAt: Instant
@@ -189,7 +194,7 @@ public struct SWIMInstance: Sendable {
         myself = Member(
             id: id, incarnation: incarnation, bootID: bootID, metadata: metadata, since: now)
         random = SeededGenerator(seed: seed)
-        // Start at a random number, so that acks meant for an earlier process do not match.
+        // Start at a random sequence number, so that late acks from before a restart do not match.
         nextSequence = random.next() &>> 1
         health = LocalHealth(limit: settings.healthLimit)
         answeredAt = now

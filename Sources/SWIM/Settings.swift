@@ -7,29 +7,34 @@ extension SWIMInstance {
     public struct Settings: Equatable, Sendable {
         /// The interval between probes, each of which targets one member (DSN 2002, section 3.1).
         public var periodMilliseconds = 300
-        /// The time to wait for a direct ack before asking relays, which get the rest of the
-        /// period.
+        /// The time to wait for a direct ack before asking other members to probe the target.
+        ///
+        /// Their probes get the rest of the probe period.
         public var timeoutMilliseconds = 150
         /// The number of relays asked when a ping goes unanswered (k in the paper).
         public var relays = 3
-        /// The percentage of the timeout after which a relay sends a nack, which must arrive before
-        /// the probe ends.
+        /// The delay before a relay reports an unanswered ping with a nack, as a percentage of
+        /// ``timeoutMilliseconds``.
+        ///
+        /// It must be short enough for the nack to arrive before the requester's probe ends.
         public var nackPercent = 80
 
-        /// The time that a suspect has to refute once enough members have confirmed the suspicion.
+        /// The suspicion timeout once enough members have confirmed the suspicion.
         ///
-        /// Refuting takes a ping and a few rounds of gossip.
+        /// It must leave the suspect time to refute, which takes a ping and a few rounds of gossip.
         public var suspicionMinimumMilliseconds = 1_000
-        /// The time that a suspect has to refute if it has only one accuser, which may itself be at
-        /// fault.
+        /// The suspicion timeout while a suspect has only one accuser.
+        ///
+        /// It is longer because that accuser may itself be at fault.
         public var suspicionMaximumMilliseconds = 3_000
         /// The number of independent confirmations that reduce the suspicion timeout to its
         /// minimum; small clusters need fewer.
         public var confirmations = 2
 
-        /// The highest local health multiplier (Lifeguard's S).
+        /// The maximum factor by which an unhealthy member slows its probes (S in the Lifeguard
+        /// paper).
         public var healthLimit = 8
-        /// Missing a deadline by more than this means that the process was stalled.
+        /// The delay beyond a deadline after which the process is assumed to have stalled.
         ///
         /// The member then allows the same amount of extra time to read the messages that arrived
         /// during the stall.
@@ -49,10 +54,10 @@ extension SWIMInstance {
         /// The bytes of each datagram that are reserved for encryption.
         public var envelopeBytes = 48
 
-        /// The interval between push-pulls with a random member, in clusters of up to 32 members.
+        /// The interval between full state exchanges (push-pulls) with a random member.
         ///
-        /// Each doubling of the cluster's size adds this interval again, because the messages grow
-        /// too.
+        /// Above 32 members, the interval grows by this amount each time the cluster's size
+        /// doubles, because the messages grow too.
         public var pushPullSeconds = 30
         /// The interval between pings to dead members, which let healed partitions merge again.
         public var reconnectMilliseconds = 1_000
@@ -62,10 +67,10 @@ extension SWIMInstance {
         /// The interval starts at ``reconnectMilliseconds`` and doubles as long as no member joins
         /// or dies.
         public var strangerSeconds = 60
-        /// The expected number of members that contact a dead, suspect or returning member.
+        /// The average number of members that contact a dead, suspect or returning member.
         ///
-        /// They ping it or start a push-pull with it. If every member of a large cluster did so,
-        /// the member would be flooded.
+        /// They ping it or exchange member lists with it. The number is limited so that a large
+        /// cluster does not flood that member.
         public var caretakers = 8
         /// The initial interval between attempts to join, which doubles up to
         /// ``joinLimitMilliseconds``.
@@ -84,9 +89,11 @@ extension SWIMInstance {
         public var freezesRemovals = true
         /// The time for which a death counts as recent.
         public var freezeSeconds = 60
-        /// The trial period for a member that returns after being declared dead for the first time.
+        /// The time for which a member is kept out of the ring when it comes back after first being
+        /// declared dead.
         public var trialSeconds = 10
-        /// The maximum trial period.
+        /// The maximum time for which a member that keeps failing is kept out of the ring after it
+        /// returns.
         public var trialLimitSeconds = 300
         /// The time for which a member must stay alive before its earlier deaths are forgotten.
         public var flapMemoryMinutes = 10

@@ -3,7 +3,7 @@
 
 import Primitives
 
-/// The evidence against a suspect.
+/// The state kept about a suspect member: its accusers and its deadline to refute.
 struct Suspicion: Equatable, Sendable {
     /// The local member's own observation of the suspect.
     enum Evidence: Equatable, Sendable {
@@ -15,8 +15,7 @@ struct Suspicion: Equatable, Sendable {
         case answers
     }
 
-    /// The distinct members whose probes of the suspect failed, in the order in which they became
-    /// known.
+    /// The members that reported a failed probe of the suspect, in the order of their reports.
     private(set) var accusers: [NodeID]
     /// The number of independent confirmations that reduce the timeout to its minimum.
     let needed: Int
@@ -45,7 +44,7 @@ struct Suspicion: Equatable, Sendable {
     /// The number of accusers after the first.
     var confirmations: Int { max(0, accusers.count - 1) }
 
-    /// Adds accusers, ignoring duplicates and any beyond the number that shortens the timeout.
+    /// Adds accusers, ignoring duplicates and stopping once the timeout is at its minimum.
     ///
     /// - Returns: True if an accuser was added.
     @discardableResult

@@ -22,11 +22,12 @@ extension SWIMInstance {
         public var bootID: UInt64
         /// The reported status.
         public var status: Status
-        /// The members whose probes of a suspect failed, which count as independent confirmations
-        /// (Lifeguard, section IV-B).
+        /// The members that reported a failed probe of the suspect.
+        ///
+        /// Each counts as an independent confirmation of the suspicion (Lifeguard, section IV-B).
         public var accusers: [NodeID]
-        /// The member's metadata, which is present in updates about alive members and in
-        /// push-pulls.
+        /// The member's metadata, included if the member is alive or the update is part of a full
+        /// member list.
         public var metadata: Metadata?
 
         /// Creates an update.
