@@ -57,7 +57,7 @@ struct ArcLayout: Equatable, Sendable {
         switch marks[index] {
         case .position(let last):
             guard case .position(let before) = marks[index > 0 ? index - 1 : marks.count - 1]
-            else { preconditionFailure("a ring has a boundary among its positions") }
+            else { preconditionFailure("a hash ring contains a key range boundary") }
             return .positions(after: before, through: last)
         case .boundary(let first):
             guard index + 1 < marks.count, case .boundary(let end) = marks[index + 1]

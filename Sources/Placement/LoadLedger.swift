@@ -68,7 +68,7 @@ struct LoadLedger {
     }
 
     mutating func move(_ amount: UInt64, from giver: Int, to receiver: Int) {
-        assert(loads[giver] >= amount, "member \(giver) gives \(amount) of \(loads[giver])")
+        assert(loads[giver] >= amount, "member \(giver) has load \(loads[giver]) < \(amount)")
         for member in [giver, receiver] { count(member, -1) }
         loads[giver] -= amount
         loads[receiver] += amount

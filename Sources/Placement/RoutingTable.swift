@@ -116,7 +116,7 @@ public struct RoutingTable: Sendable {
     /// Do not call this under range placement.
     @inlinable
     public func route(at position: UInt64) -> Route {
-        assert(kind != .range, "ranges have no positions")
+        assert(kind != .range, "cannot route by ring position under range placement")
         var place = index.start(position)
         while slots[place].end < position { place &+= 1 }
         return slots[place].route

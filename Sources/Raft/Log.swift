@@ -118,7 +118,7 @@ extension RaftInstance {
 
         /// Removes the entries from `index` on, including their configurations.
         mutating func truncate(from index: LogIndex) {
-            precondition(index > snapshot.index, "entry \(index) is in the snapshot")
+            precondition(index > snapshot.index, "cannot truncate compacted entry \(index)")
             guard index <= lastIndex else { return }
             let kept = Int(index - baseIndex - 1)
             for entry in entries[kept...] { bytesSinceSnapshot -= entry.weight }
@@ -131,7 +131,7 @@ extension RaftInstance {
         mutating func compact(to snapshot: Snapshot, keepingCount: Int, keepingBytes: Int) {
             precondition(
                 snapshot.index > self.snapshot.index && term(at: snapshot.index) == snapshot.term,
-                "a snapshot at \(snapshot.index) is not of this log")
+                "the snapshot at \(snapshot.index) is outdated or does not match the log")
             self.snapshot = snapshot
             var base = snapshot.index
             var bytes = 0

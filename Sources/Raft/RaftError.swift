@@ -30,7 +30,7 @@ extension RaftError: CustomStringConvertible {
             "the record at byte \(offset) was corrupted after it was written; check the disk,"
                 + " then \(Self.remedy)"
         case .unreadableRecord(let offset, let error):
-            "the record at byte \(offset) is not one this version can read (\(error)); start the"
+            "the record at byte \(offset) cannot be read by this version (\(error)); start the"
                 + " version that wrote it, or \(Self.remedy)"
         case .setting(let name, let value, let allowed):
             "\(name) is \(value); it must be from \(allowed.lowerBound) through"

@@ -201,7 +201,7 @@ extension RaftInstance {
     mutating func becomeFollower(
         in newTerm: Term, leader: NodeID?, at now: Instant, _ effects: inout [Effect]
     ) {
-        assert(newTerm >= term, "the term of \(id) fell from \(term) to \(newTerm)")
+        assert(newTerm >= term, "the term of \(id) decreased from \(term) to \(newTerm)")
         if newTerm > term {
             setHardState(HardState(term: newTerm, vote: nil))
             agreedIndex = commitIndex
@@ -217,7 +217,7 @@ extension RaftInstance {
     }
 
     mutating func setHardState(_ newState: HardState) {
-        assert(newState.term >= term, "the term of \(id) fell")
+        assert(newState.term >= term, "the term of \(id) decreased")
         guard newState != hardState else { return }
         assert(
             newState.term > term || hardState.vote == nil,

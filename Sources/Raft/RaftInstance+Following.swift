@@ -61,7 +61,7 @@ extension RaftInstance {
             let start = entries.firstIndex(where: { log.term(at: $0.index) != $0.term })
         else { return }
         let first = entries[start].index
-        assert(first > commitIndex, "entry \(first) is committed and conflicts")
+        assert(first > commitIndex, "committed entry \(first) conflicts with the leader's log")
         log.truncate(from: first)
         unwritten.entries.removeAll { $0.index >= first }
         for entry in entries[start...] {

@@ -26,7 +26,7 @@ extension RaftInstance {
     /// `index` must already be applied. The call is ignored unless `index` is higher than the last
     /// snapshot's index.
     mutating func compact(through index: LogIndex, _ data: [UInt8]) {
-        precondition(index <= appliedIndex, "a snapshot of \(index), applied is \(appliedIndex)")
+        precondition(index <= appliedIndex, "snapshot index \(index) > applied \(appliedIndex)")
         guard index > log.snapshot.index, let term = log.term(at: index) else { return }
         let snapshot = Snapshot(
             index: index, term: term, configuration: log.configuration(at: index), data: data)

@@ -241,7 +241,7 @@ public struct RaftInstance: Sendable {
         let after = status
         if after != before { effects.append(.statusChanged(after)) }
         assert((leadership != nil) == (role == .leader), "\(id) is \(role) by half")
-        assert(commitIndex <= log.lastIndex, "\(id) committed \(commitIndex) of \(log.lastIndex)")
+        assert(commitIndex <= log.lastIndex, "\(id): commit \(commitIndex) > last \(log.lastIndex)")
     }
 
     /// Checks every deadline.

@@ -38,7 +38,7 @@ public enum RecordFrame {
 
     /// Returns `content` framed as a record.
     public static func encode(_ content: [UInt8]) -> [UInt8] {
-        precondition(content.count <= Int(UInt32.max), "a record of \(content.count) bytes")
+        precondition(content.count <= Int(UInt32.max), "record too large: \(content.count) bytes")
         var record: [UInt8] = []
         record.reserveCapacity(headBytes + content.count + footBytes)
         let length = bytes(of: UInt32(content.count))

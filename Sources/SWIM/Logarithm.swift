@@ -5,7 +5,7 @@ enum Logarithm {
     /// Returns the base-2 logarithm of `number`, computed by repeated squaring and accurate to
     /// 2^-40.
     static func binary(_ number: Int) -> Double {
-        precondition(number >= 1, "no logarithm of \(number)")
+        precondition(number >= 1, "the logarithm of \(number) is undefined")
         let whole = Int.bitWidth - 1 - number.leadingZeroBitCount
         var rest = Double(number) / Double(1 << whole)
         var result = Double(whole)

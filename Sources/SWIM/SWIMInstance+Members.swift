@@ -35,7 +35,7 @@ extension SWIMInstance {
         _ precedence: Precedence, suspicion: Suspicion? = nil, at index: Int, now: Instant,
         _ effects: inout [Effect]
     ) {
-        assert(precedence > members[index].precedence, "\(precedence) for \(members[index])")
+        assert(precedence > members[index].precedence, "stale \(precedence) for \(members[index])")
         assert((suspicion != nil) == (precedence.status == .suspect), "\(precedence)")
         let before = members[index].status
         count(before, -1)

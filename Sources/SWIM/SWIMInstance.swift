@@ -243,7 +243,7 @@ public struct SWIMInstance: Sendable {
         case .founded(let cluster): if self.cluster == 0 { self.cluster = cluster }
         case .leave: leave(at: now, &effects)
         }
-        assert(members.count <= settings.memberLimit, "\(members.count) members")
+        assert(members.count <= settings.memberLimit, "too many members: \(members.count)")
         assert(suspectCount <= liveCount, "\(suspectCount) suspects of \(liveCount) live members")
     }
 
