@@ -23,7 +23,7 @@ public struct HotSet: Equatable, Sendable {
 
     /// The maximum number of hot keys in the cluster.
     ///
-    /// A node has at most 20, because a key needs 5 % of a node's load to become hot.
+    /// Few keys per node can be hot, because each needs a few percent of a node's load.
     public static let limit = 1 << 14
     /// The minimum number of hash table slots per key.
     ///

@@ -108,7 +108,8 @@ extension RaftInstance {
         mutating func append(_ entry: Entry) {
             precondition(
                 entry.index == lastIndex + 1 && entry.term >= lastTerm,
-                "entry \(entry.index) of term \(entry.term) after \(lastIndex) of \(lastTerm)")
+                "entry \(entry.index) (term \(entry.term)) cannot follow \(lastIndex)"
+                    + " (term \(lastTerm))")
             entries.append(entry)
             bytesSinceSnapshot += entry.weight
             if case .configuration(let members) = entry.payload {

@@ -240,7 +240,7 @@ public struct RaftInstance: Sendable {
         askForSnapshot(&effects)
         let after = status
         if after != before { effects.append(.statusChanged(after)) }
-        assert((leadership != nil) == (role == .leader), "\(id) is \(role) by half")
+        assert((leadership != nil) == (role == .leader), "\(id) has wrong state for \(role)")
         assert(commitIndex <= log.lastIndex, "\(id): commit \(commitIndex) > last \(log.lastIndex)")
     }
 
