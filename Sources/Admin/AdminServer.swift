@@ -8,18 +8,20 @@ internal import Synchronization
 
 /// Serves a node's metrics, JSON API and dashboard.
 public enum AdminServer {
-    /// The maximum number of connections, which come out of the node's reserved file descriptors.
+    /// The maximum number of open admin connections.
     ///
-    /// Beyond the limit, the server finds the address with the most connections and closes its
-    /// oldest one, so that no client can lock out the others.
+    /// Their file descriptors come from the node's reserve. Above the limit, the server closes the
+    /// oldest connection of the IP address with the most connections, so that no client can lock
+    /// out the others.
     static let connectionLimit = 32
-    /// The idle time after which a client that sends no request or reads no response is
-    /// disconnected.
+    /// The server closes a connection that has been idle for this long.
     ///
-    /// This is longer than the usual Prometheus scrape interval of 15 s.
+    /// It is longer than the usual Prometheus scrape interval of 15 s, so that scrapers stay
+    /// connected.
     static let idleTimeout = TimeAmount.seconds(20)
-    /// The maximum size of one header, and of all of a request's headers together; browsers send
-    /// about 2 KiB.
+    /// The size limit in bytes for each request header, and also for their total.
+    ///
+    /// Browsers send about 2 KiB.
     static let headerBytes = 16 << 10
     /// The maximum number of headers in a request.
     static let headerCount = 100

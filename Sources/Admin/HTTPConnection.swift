@@ -23,7 +23,8 @@ struct HTTPConnection: Sendable {
             withPipeliningAssistance: false, withErrorHandling: false,
             withEncoderConfiguration: HTTPResponseEncoder.Configuration(),
             withDecoderLimitConfiguration: limits)
-        // Add the idle handlers after the decoder, so that a partial header is not activity.
+        // Add the idle handlers after the decoder, so that an incomplete request header does not
+        // reset the idle timeout.
         try pipeline.addHandlers(
             IdleStateHandler(allTimeout: AdminServer.idleTimeout), IdleCloser())
         self.channel = try NIOAsyncChannel(

@@ -4,8 +4,9 @@ internal import NIOHTTP1
 
 /// Admits only users with the `stats` permission, except on the health check paths.
 struct LoginCheck: Sendable {
-    /// The paths that need no login, because they reveal almost nothing and the orchestrators that
-    /// poll them have no password.
+    /// The health check paths, which need no login.
+    ///
+    /// They reveal almost nothing, and the orchestrators that poll them have no password.
     private static let open = ["/healthz", "/readyz"]
 
     let node: NodeView

@@ -4,13 +4,13 @@ internal import NIOHTTP1
 /// The method, path, query and credentials of a request.
 struct Request: Sendable {
     let method: HTTPMethod
-    /// The path, with one slash before each component and none at the end, except for `/` itself.
+    /// The normalized URL path, such as `/api/v1/ring`, without repeated or trailing slashes.
     let path: String
     /// The value of the `Authorization` header.
     let authorization: String?
     /// The client's numeric address; nil if it has disconnected.
     let clientAddress: String?
-    /// The query's parameters, still percent-encoded; one without `=` has no value.
+    /// The query parameters, still percent-encoded; the value is nil if a parameter has no `=`.
     private let parameters: [(name: Substring, value: Substring?)]
 
     init(_ head: HTTPRequestHead, from clientAddress: String?) {
@@ -19,7 +19,8 @@ struct Request: Sendable {
         self.clientAddress = clientAddress
         let target = head.uri.prefix { $0 != "#" }
         let location = target.prefix { $0 != "?" }
-        // Proxies send `http://host/path` (RFC 9112, section 3.2.2).
+        // Strip the scheme and host, because proxies send `http://host/path` (RFC 9112, section
+        // 3.2.2).
         let components = location.split(separator: "/").dropFirst(location.first == "/" ? 0 : 2)
         path = "/" + components.joined(separator: "/")
         parameters = target[location.endIndex...].dropFirst().split(separator: "&").map { part in
@@ -43,7 +44,7 @@ struct Request: Sendable {
         }
     }
 
-    /// Percent-decodes a value; one that is not validly encoded is returned unchanged.
+    /// Percent-decodes `value`, or returns it unchanged if its encoding is invalid.
     private static func decoded(_ value: Substring) -> String {
         let pieces = value.split(separator: "%", omittingEmptySubsequences: false)
         var bytes = Array(pieces[0].utf8)

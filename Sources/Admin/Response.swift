@@ -2,7 +2,7 @@
 internal import Glibc
 internal import NIOHTTP1
 
-/// A complete response.
+/// An HTTP response with its status, headers and whole body.
 struct Response: Sendable {
     static let json = "application/json"
     static let plain = "text/plain; charset=utf-8"
@@ -20,7 +20,8 @@ struct Response: Sendable {
         self.headers.add(name: "Content-Type", value: type)
     }
 
-    /// Returns a health check response; probes read only the status, and the body is for people.
+    /// Returns a health check response: 200 if `problem` is nil, otherwise 503 with the problem as
+    /// its body.
     static func verdict(_ problem: String?) -> Response {
         Response(
             "\(problem ?? "ok")\n", type: plain, status: problem == nil ? .ok : .serviceUnavailable)

@@ -8,7 +8,7 @@ internal import NIOHTTP1
 struct Routes: Sendable {
     let node: NodeView
     let history: NodeHistory
-    /// The loop on which requests wait for the node's answers.
+    /// The admin server's event loop, on which HTTP requests wait for the node's replies.
     let loop: any EventLoop
 
     /// The time to wait for the node to answer a query, including any time it spends asking other

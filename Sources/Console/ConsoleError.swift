@@ -2,31 +2,31 @@ public import LoadGenerator
 
 /// The reason why a command failed.
 ///
-/// Each text says what happened and what to do.
+/// Each error's description says what happened and how to fix it.
 public enum ConsoleError: Error, Equatable, Sendable {
     /// `--server` is neither HOST:PORT nor a path.
     case malformedServer(String)
     /// A key is empty, longer than 250 bytes, or holds a space or control byte.
     case malformedKey(String)
-    /// An argument for a node is empty, too long, or contains a space or a control byte.
+    /// An admin command's argument is empty, too long, or contains a space or a control byte.
     case malformedWord(String)
-    /// The server's name cannot be resolved; `reason` is the resolver's text.
+    /// The server's name cannot be resolved; `reason` is the resolver's error message.
     case unknownHost(server: String, reason: String)
     /// A certificate or a password for the server can't be used; `reason` says which, and why.
     case noCredentials(reason: String)
     /// The server does not know the user, or the password is wrong.
     case loginRefused(server: String, user: String)
-    /// A server refused a command that only Kiln's nodes have.
+    /// The server rejected a Kiln-specific command, so it is probably not a Kiln node.
     case notKiln(server: String)
-    /// No server accepted the connection; `reason` is the system's text.
+    /// No server accepted the connection; `reason` is the system's error message.
     case cannotConnect(server: String, reason: String)
     /// The connection ended or failed during a reply.
     case connectionLost(server: String, reason: String)
-    /// No byte arrived within the timeout.
+    /// The server sent nothing before the timeout.
     case timedOut(server: String, seconds: Int)
-    /// The server refused the command; `reply` is its own line.
+    /// The server refused the command; `reply` is the error line that it sent.
     case refused(server: String, reply: String)
-    /// The reply is not what the memcached protocol allows here.
+    /// The server's reply violates the memcached protocol.
     case unexpectedReply(server: String, reply: String)
     /// A value from standard input is longer than any server accepts.
     case valueTooLong(limitBytes: Int)
@@ -34,9 +34,9 @@ public enum ConsoleError: Error, Equatable, Sendable {
     case drainHalted(node: String, DrainHalt)
     /// A file with the results of an earlier benchmark is invalid; `reason` says why.
     case unreadableReport(file: String, reason: String)
-    /// A file cannot be written; `reason` is the system's text.
+    /// A file cannot be written; `reason` is the system's error message.
     case cannotWrite(file: String, reason: String)
-    /// Standard input or output failed; `reason` is the system's text.
+    /// Standard input or output failed; `reason` is the system's error message.
     case streamFailed(name: String, reason: String)
 
     /// The reason why a drain stopped.
@@ -66,7 +66,7 @@ public enum ConsoleError: Error, Equatable, Sendable {
 extension ConsoleError: ConnectionError {}
 
 extension ConsoleError: CustomStringConvertible {
-    /// The error and its remedy, for a terminal.
+    /// A message for the user that describes the error and how to fix it.
     public var description: String {
         switch self {
         case .malformedServer(let text):

@@ -16,10 +16,10 @@ public enum HealthCheck {
         return try connection.readLine().split(separator: " ").dropFirst().first == "200"
     }
 
-    /// Checks whether a node without admin pages answers its clients.
+    /// Checks that a node responds on its client port, for nodes without an admin HTTP server.
     ///
-    /// Any response counts, even a demand to log in. So does closing the connection, which is how a
-    /// TLS port responds to plain text.
+    /// Any response counts as healthy, even a demand to log in. A closed connection also counts,
+    /// because that is how a TLS port responds to plain text.
     ///
     /// - Throws: ``ConsoleError`` if there is no answer in time.
     public static func answers(_ clients: ServerAddress) throws(ConsoleError) -> Bool {

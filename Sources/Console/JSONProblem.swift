@@ -1,9 +1,10 @@
-// Decodes JSON with snake-case members. Properties that earlier releases omit are optional.
+// Decodes JSON with snake_case keys. A decoded property must be optional if earlier releases do not
+// send it.
 import FoundationEssentials
 
-/// A problem in a JSON text.
+/// An error found while decoding JSON.
 public struct JSONProblem: Error, CustomStringConvertible {
-    /// The problem, with the name of the member.
+    /// The error message, which names the offending JSON member if there is one.
     public let description: String
 
     init(_ description: String) {
@@ -36,7 +37,7 @@ extension Decodable {
         }
     }
 
-    /// Reads a server's answer.
+    /// Decodes a server's JSON reply, reporting invalid JSON as an unexpected reply.
     init(json: [UInt8], from server: ServerAddress) throws(ConsoleError) {
         do throws(JSONProblem) { try self.init(json: json) } catch {
             throw .unexpectedReply(server: server.description, reply: "\(error)")
@@ -44,7 +45,7 @@ extension Decodable {
     }
 }
 
-/// Throws if a report or an answer has a different schema version than this program.
+/// Throws if the `schema_version` in `json` is not the one that this program supports.
 func checkVersion(of json: [UInt8]) throws(JSONProblem) {
     struct Head: Decodable {
         let schemaVersion: Int

@@ -22,7 +22,7 @@ public indirect enum JSONText: Equatable, Sendable {
         value.isFinite ? .number("\(value)") : .null
     }
 
-    /// Returns true if both have the same text.
+    /// Returns true if both values serialize to the same JSON text.
     public static func == (left: JSONText, right: JSONText) -> Bool {
         left.description == right.description
     }

@@ -1,10 +1,12 @@
 extension MemcachedClient {
-    /// The maximum size of an answer; a list of a thousand keys is far smaller.
+    /// The maximum size of a reply to an admin command.
+    ///
+    /// Even a reply that lists a thousand keys is far smaller.
     private static let answerLimitBytes = 16 << 20
 
-    /// Returns the node's JSON answer to `kiln <words>`.
+    /// Sends the admin command `kiln <words>` and returns the node's JSON reply.
     ///
-    /// The words are the verb and its arguments, none of them empty or with spaces.
+    /// `words` holds the verb and its arguments. No word may be empty or contain a space.
     public mutating func ask(_ words: [String]) throws(ConsoleError) -> [UInt8] {
         for word in words { try Self.checkWord(word) }
         try send(line: "kiln \(words.joined(separator: " "))")
@@ -31,6 +33,6 @@ extension MemcachedClient {
         }
     }
 
-    /// The maximum word length: a fully percent-encoded key, plus the `*` after a prefix.
+    /// The maximum length of an argument: a fully percent-encoded key prefix followed by `*`.
     private static let wordLimitBytes = 3 * keyLimitBytes + 1
 }

@@ -8,17 +8,19 @@ public struct Statistic: Equatable, Sendable {
     public var value: String
 }
 
-/// The console's commands on a `BlockingConnection`, one at a time.
+/// A blocking memcached client for the `kiln` subcommands, which sends one request at a time.
 public struct MemcachedClient: ~Copyable {
     /// The maximum length of a key in the protocol.
     public static let keyLimitBytes = 250
-    /// The maximum size of a value on any server: memcached's largest `-I`.
+    /// The largest value size that any server can accept, which is the maximum of memcached's `-I`
+    /// option.
     public static let valueLimitBytes = 1 << 30
 
     private let server: String
     private var connection: BlockingConnection<ConsoleError>
 
-    /// Connects to the server at `address`, with a timeout for every wait.
+    /// Connects to `address`, using `milliseconds` as the timeout for connecting, sending and
+    /// receiving.
     public init(
         to address: ServerAddress, within milliseconds: Int = 5_000
     ) throws(ConsoleError) {
@@ -29,7 +31,8 @@ public struct MemcachedClient: ~Copyable {
     /// The words that start a line in a `stats` reply, including `detail dump` and `cachedump`.
     private static let statisticWords = ["STAT", "PREFIX", "ITEM"]
 
-    /// Returns the statistics of `group`, in the server's order; the general ones if it is empty.
+    /// Sends `stats <group>`, or plain `stats` if `group` is empty, and returns the statistics in
+    /// the order received.
     public mutating func statistics(_ group: String) throws(ConsoleError) -> [Statistic] {
         try send(line: group.isEmpty ? "stats" : "stats \(group)")
         var statistics: [Statistic] = []
@@ -42,7 +45,7 @@ public struct MemcachedClient: ~Copyable {
             }
             statistics.append(
                 Statistic(name: String(words[1]), value: words.count > 2 ? String(words[2]) : ""))
-            // As in memcached, these two replies are a single line without `END`.
+            // As in memcached, `sizes_enable` and `sizes_disable` reply with one line and no `END`.
             if group == "sizes_enable" || group == "sizes_disable" { return statistics }
         }
     }
@@ -88,14 +91,14 @@ public struct MemcachedClient: ~Copyable {
         }
     }
 
-    /// Sets the timeout of all further waits.
+    /// Sets the timeout for subsequent sends and receives.
     func limitWaits(milliseconds: Int) { connection.limitWaits(milliseconds: milliseconds) }
 
     func send(line: String) throws(ConsoleError) {
         try connection.send("\(line)\r\n")
     }
 
-    /// Returns one reply line; throws for the protocol's error lines.
+    /// Reads one reply line, and throws if it is `ERROR`, `CLIENT_ERROR` or `SERVER_ERROR`.
     mutating func replyLine() throws(ConsoleError) -> String {
         try connection.readReply()
     }

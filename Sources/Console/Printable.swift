@@ -2,7 +2,7 @@ import Glibc
 
 /// Escapes all characters in `text` that could move a terminal's cursor or change its state.
 ///
-/// Clients choose the contents of a cache: an escape sequence in a key must not reach a user's
+/// Any client can store a key that contains an escape sequence, which must not reach the user's
 /// terminal.
 public func printable(_ text: String) -> String {
     var result = ""
@@ -37,7 +37,7 @@ public func printable(_ bytes: [UInt8]) -> String {
     return result
 }
 
-/// Returns the system's text for an errno.
+/// Returns the system's error message for an `errno` value.
 func systemText(_ code: Int32) -> String {
     strerror(code).map { String(cString: $0) } ?? "errno \(code)"
 }

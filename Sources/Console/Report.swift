@@ -3,7 +3,7 @@ public import LoadGenerator
 /// The schema version of all JSON reports; increment it if a member changes its name or meaning.
 let reportSchemaVersion = 1
 
-/// A command's result, for people and for programs.
+/// A command's result, printable as a table or as JSON.
 public protocol Report {
     /// Returns the text for a terminal, with headings in bold if `styled`.
     func table(styled: Bool) -> String
@@ -15,7 +15,9 @@ public protocol Report {
 public protocol BenchResult: Report {
     /// The error that ended the benchmark early; nil if there was none.
     var error: LoadError? { get }
-    /// True if the benchmark's own check failed; errors are reported separately in ``error``.
+    /// True if the benchmark found a violation or produced invalid measurements.
+    ///
+    /// Errors that end it early are reported in ``error`` instead.
     var hasFailed: Bool { get }
 }
 

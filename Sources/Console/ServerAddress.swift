@@ -2,7 +2,7 @@ public import LoadGenerator
 
 /// The address of a node's client port, as in `--server`.
 public enum ServerAddress: Equatable, Sendable {
-    /// A name or an address, and a port.
+    /// A TCP host name or IP address, and a port.
     case network(host: String, port: Int)
     /// A unix socket.
     case unix(path: String)
@@ -34,7 +34,7 @@ public enum ServerAddress: Equatable, Sendable {
         if case .protected(_, let security) = self { security } else { .none }
     }
 
-    /// The address as a connection target, named as in `--server`.
+    /// The address converted to the load generator's `ServerTarget` type.
     public var target: ServerTarget {
         switch self {
         case .network(let host, let port):
@@ -52,7 +52,7 @@ public enum ServerAddress: Equatable, Sendable {
         security == .none ? self : .protected(self, security)
     }
 
-    /// Returns the host and port of a network address, or nil if it has none of the allowed forms.
+    /// Splits a network address into host and port, or returns nil if it is malformed.
     private static func split(_ text: String) -> (host: String, port: Int)? {
         if text.hasPrefix("[") {
             guard let end = text.firstIndex(of: "]") else { return nil }

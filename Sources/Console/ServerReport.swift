@@ -1,13 +1,13 @@
 import FoundationEssentials
 public import LoadGenerator
 
-/// A report of commands that any memcached server supports.
+/// The result of a standard memcached command: `stats`, `get`, `set` or `delete`.
 public struct ServerReport: Report {
     let server: ServerAddress
     let rows: Table
     let members: [(String, JSONText)]
 
-    /// Returns a row per answer.
+    /// Returns a table with one row per key or statistic.
     public func table(styled: Bool) -> String { rows.text(styled: styled) }
 
     /// The report as JSON: `schema_version`, `server`, and the command's own members.
@@ -17,7 +17,8 @@ public struct ServerReport: Report {
 }
 
 extension ServerReport {
-    /// Creates the report of `kiln stats`: `{"group", "stats": {name: value}}`, numbers as numbers.
+    /// Creates the report of `kiln stats`, in whose JSON numeric statistics are numbers instead of
+    /// strings.
     public init(_ statistics: [Statistic], of group: String, from server: ServerAddress) {
         self.init(
             server: server,
@@ -28,7 +29,10 @@ extension ServerReport {
             ])
     }
 
-    /// Converts a statistic to a JSON number if it is an integer or has six decimals (seconds).
+    /// Converts a statistic to a JSON number if it is an integer or has exactly six decimals, and
+    /// to a string otherwise.
+    ///
+    /// Servers report times in seconds with six decimals.
     static func value(_ text: String) -> JSONText {
         let digits = text.hasPrefix("-") ? text.dropFirst() : text[...]
         let parts = digits.split(separator: ".", omittingEmptySubsequences: false)
@@ -42,8 +46,9 @@ extension ServerReport {
         return isNumber ? .number(text) : .string(text)
     }
 
-    /// Creates the report of `kiln set` and `kiln delete`: `{"items": [{"key", "status"}]}`; a
-    /// status is `stored`, `deleted` or `not_found`.
+    /// Creates the report of `kiln set` or `kiln delete`, with one status per key.
+    ///
+    /// The status is `stored`, `deleted` or `not_found`.
     public init(changes: [(key: String, status: String)], on server: ServerAddress) {
         let items = changes.map { key, status in
             JSONText.object([("key", .string(key)), ("status", .string(status))])
@@ -53,11 +58,10 @@ extension ServerReport {
             members: [("items", .array(items))])
     }
 
-    /// Creates the report of `kiln get`: `{"items": [{"key", "found", "flags", "bytes", "cas",
-    /// "encoding", "value"}]}`.
+    /// Creates the report of `kiln get`, with one entry per requested key.
     ///
-    /// `encoding` is `utf8`, or `base64` if the value is not valid UTF-8. For a miss, all but the
-    /// first two members are null.
+    /// In JSON, `encoding` is `utf8`, or `base64` if the value is not valid UTF-8. For a miss, all
+    /// members except `key` and `found` are null.
     public init(found: [(key: String, item: FetchedItem?)], on server: ServerAddress) {
         var rows = Table(["KEY", "FOUND", ">FLAGS", ">BYTES", "VALUE"])
         for (key, item) in found {

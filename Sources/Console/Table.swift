@@ -22,7 +22,7 @@ public struct Table: Sendable {
         rows.append(cells.map { printable($0) })
     }
 
-    /// Adds a row whose cells are already printable.
+    /// Adds a row without escaping its cells, which the caller must already have escaped.
     public mutating func append(printable cells: [String]) {
         precondition(cells.count == columns.count, "\(cells.count) cells, \(columns.count) columns")
         rows.append(cells)

@@ -11,7 +11,8 @@ public enum Terminal {
             kind: getenv("TERM").map { String(cString: $0) })
     }
 
-    /// The rule behind ``isStyled``.
+    /// Returns true if output may have colours, given the values of NO_COLOR (`noColor`) and TERM
+    /// (`kind`).
     static func isStyled(isTerminal: Bool, noColor: String?, kind: String?) -> Bool {
         isTerminal && (noColor ?? "").isEmpty && kind != "dumb"
     }
@@ -30,7 +31,7 @@ public enum Terminal {
         throw .streamFailed(name: "standard output", reason: reason)
     }
 
-    /// Reads standard input to its end, at most `limit` bytes.
+    /// Reads all of standard input, and throws if it exceeds `limit` bytes.
     public static func readInput(limit: Int) throws(ConsoleError) -> [UInt8] {
         var input: [UInt8] = []
         var chunk = [UInt8](repeating: 0, count: 64 << 10)
@@ -47,7 +48,8 @@ public enum Terminal {
     }
 }
 
-/// Writes all of `bytes` to a descriptor; returns the system's text if that fails.
+/// Writes all of `bytes` to `descriptor`, returning nil on success or the system's error message on
+/// failure.
 func writeWhole(_ bytes: [UInt8], to descriptor: Int32) -> String? {
     var written = 0
     while written < bytes.count {

@@ -4,7 +4,7 @@
 public enum LoadError: Error, Equatable, Sendable {
     /// A setting is invalid; `expected` describes valid ones.
     case malformed(setting: String, text: String, expected: String)
-    /// Two settings contradict each other, or one exceeds its limit; `reason` explains it.
+    /// Two settings conflict, or a setting is out of range; the string is the error message.
     case contradiction(String)
     /// A trace can't be read; `line` counts from 1, or is 0 for the whole file.
     case unreadableTrace(file: String, line: Int, reason: String)
@@ -20,9 +20,9 @@ public enum LoadError: Error, Equatable, Sendable {
     case unexpectedReply(server: String, reply: String)
     /// A server refused a write while the keys were being preloaded.
     case cannotStore(server: String, reply: String)
-    /// No answer within the timeout.
+    /// A server did not reply before the timeout.
     case timedOut(server: String, seconds: Int)
-    /// No rate meets the latency objective, which the string describes.
+    /// No tested request rate met the latency objective; the string is the error message.
     case objectiveMissed(String)
     /// A system call failed; `reason` is the system's error message.
     case system(call: String, reason: String)

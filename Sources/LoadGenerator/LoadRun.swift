@@ -3,7 +3,7 @@ import CLinux
 import Glibc
 import Synchronization
 
-/// Runs load and returns the measurements.
+/// One benchmark run, which sends load to the servers and collects the measurements.
 public struct LoadRun: Sendable {
     private let plan: LoadPlan
 
@@ -29,7 +29,7 @@ public struct LoadRun: Sendable {
         try self.init(settings, phases: phases)
     }
 
-    /// The servers, resolved.
+    /// The servers, with their resolved addresses.
     var servers: [ServerEndpoint] { plan.servers }
 
     /// Prepares a run of several phases on the same connections.
@@ -41,7 +41,7 @@ public struct LoadRun: Sendable {
 
     /// The outcome of a run.
     public struct Outcome: Sendable {
-        /// A result for each reported phase that was begun.
+        /// One result for each phase that was started, except for the warm-up.
         public var results: [RunResult]
         /// The error that ended the run early; nil if there was none.
         ///
@@ -51,7 +51,8 @@ public struct LoadRun: Sendable {
         public var wasInterrupted: Bool
         /// The planned time of each phase, including warm-ups, on the monotonic clock.
         var phases: [(name: String, time: Range<Int64>)] = []
-        /// The balance of the servers' load, if the scenario has measured it.
+        /// Tells how evenly the load was spread over the servers; nil if the scenario does not
+        /// measure that.
         public var balance: LoadBalance?
     }
 
@@ -120,7 +121,8 @@ public struct LoadRun: Sendable {
 
     /// The main function of a thread.
     private static func work(_ plan: LoadPlan, _ number: Int, _ state: RunState) {
-        // The default timer slack of 50 us would make an open loop late.
+        // Reduce the kernel's timer slack, because its default of 50 us would delay scheduled
+        // requests.
         kiln_sleep_precisely()
         var isReady = false
         do throws(LoadError) {
@@ -140,7 +142,7 @@ public struct LoadRun: Sendable {
         }
     }
 
-    /// Waits for the start; returns its time, or nil if the run was stopped before.
+    /// Waits until the run starts and returns the start time, or nil if the run was stopped first.
     private static func waitForStart(_ state: RunState) -> Int64? {
         while true {
             let start = state.start.load(ordering: .acquiring)

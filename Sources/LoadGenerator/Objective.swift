@@ -18,7 +18,7 @@ public struct Objective: Equatable, Sendable {
         boundNanoseconds = bound
     }
 
-    /// Returns true if `result` is valid and meets the objective.
+    /// Returns true if all operations in `result` succeeded and its latency is below the bound.
     public func isMet(by result: RunResult) -> Bool {
         let latency = result.total.latency
         return result.requests > 0 && result.errors == 0 && result.unanswered == 0

@@ -8,7 +8,7 @@ enum Dashboard {
         PackageResources.usage_js, PackageResources.nodes_js, PackageResources.page_js,
     ]
 
-    /// The page's text, split at the points where the nonce is inserted.
+    /// The page's HTML, split at each place where a Content Security Policy nonce must be inserted.
     private static let pieces: [String] = {
         let script = scripts.map { text($0) }.joined(separator: "\n")
         let page = replacing(
@@ -36,7 +36,6 @@ enum Dashboard {
         split(page, at: mark).joined(separator: text)
     }
 
-    /// Splits `text` at each occurrence of `mark`.
     private static func split(_ text: String, at mark: String) -> [String] {
         let (bytes, mark) = (Array(text.utf8), Array(mark.utf8))
         var (parts, start, position) = ([String](), 0, 0)

@@ -8,8 +8,7 @@ struct BenchCSV: Sendable {
     /// The percentiles that get a row; `100` is the maximum latency.
     static let percentiles = [0, 25, 50, 75, 90, 95, 99, 99.9, 99.99, 99.999, 100]
 
-    /// `run,operation,requests,percentile,latency_us,latency_from_send_us`, one row per
-    /// percentile.
+    /// A CSV table of latencies, with one row per run, operation and percentile.
     var percentiles: String {
         var text = "run,operation,requests,percentile,latency_us,latency_from_send_us\n"
         for (index, run) in report.runs.enumerated() {
@@ -28,7 +27,7 @@ struct BenchCSV: Sendable {
         return text
     }
 
-    /// `run,second,requests,errors,max_us`, one row per second.
+    /// A CSV table of requests, errors and maximum latency, with one row per second of each run.
     var seconds: String {
         var text = "run,second,requests,errors,max_us\n"
         for (index, run) in report.runs.enumerated() {

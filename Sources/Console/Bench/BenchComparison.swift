@@ -1,20 +1,21 @@
 // Decides whether a new run differs from an old one, or the difference is noise.
 public import LoadGenerator
 
-/// The ratios of a report's metrics to those of an earlier report, with bootstrap intervals.
+/// Compares two benchmark reports, giving a ratio and a confidence interval for each metric.
 ///
 /// Each metric is the median over a report's runs. Its uncertainty is estimated by resampling with
-/// replacement (Efron, "Bootstrap Methods", Annals of Statistics 7(1), 1979): first the runs, then
-/// within each run the seconds (for the rate) or the latencies (for a percentile). If a report has
-/// only one run, the interval ignores run-to-run variation, and the table says so.
+/// replacement (Efron, "Bootstrap Methods", Annals of Statistics 7(1), 1979). The runs are
+/// resampled first. Then each run's per-second counts (for the rate) or latencies (for a
+/// percentile) are resampled. If a report has only one run, the interval ignores run-to-run
+/// variation, and the table says so.
 public struct BenchComparison: Report {
     /// One compared metric.
     struct Figure: Equatable, Sendable {
         /// The metric's name.
         var name: String
-        /// The median of the earlier report's runs; latencies in nanoseconds.
+        /// The metric's median over the earlier report's runs, in nanoseconds if it is a latency.
         var old: Double
-        /// The median of the new report's runs.
+        /// The metric's median over the new report's runs.
         var new: Double
         /// ``new`` divided by ``old``.
         var ratio: Double
@@ -30,7 +31,8 @@ public struct BenchComparison: Report {
     /// The compared metrics.
     let figures: [Figure]
 
-    /// The number of resamples, enough to leave 50 beyond each end of a 95 % interval.
+    /// The number of bootstrap resamples, chosen so that 50 fall in each tail outside the 95 %
+    /// confidence interval.
     private static let draws = 2_000
     /// A fixed random seed, so that the same reports always give the same interval.
     private static let seed: UInt64 = 0x6B69_6C6E
@@ -61,8 +63,8 @@ public struct BenchComparison: Report {
         self.figures = figures
     }
 
-    /// Returns the runs to compare: all runs if the load was repeated, otherwise the run that the
-    /// report shows in detail.
+    /// Returns the runs to compare: all runs for the `load` scenario, otherwise only the report's
+    /// `detailedRun`.
     private static func compared(_ report: BenchReport) -> [RunResult] {
         report.scenario == "load" ? report.runs : report.detailedRun.map { [$0.run] } ?? []
     }
@@ -81,13 +83,13 @@ public struct BenchComparison: Report {
         return ratios[draws / 40]...ratios[draws - 1 - draws / 40]
     }
 
-    /// Returns the differences in settings and machine.
+    /// Describes how the two reports differ in scenario, settings and machine.
     private static func differences(_ old: BenchReport, _ new: BenchReport) -> [String] {
         var list: [String] = []
         if old.scenario != new.scenario {
             list.append("scenario: \(old.scenario), now \(new.scenario)")
         }
-        // The addresses of the servers do not change the load.
+        // Ignore `--server`, because different addresses do not change the workload.
         let ignored = ["server"]
         for (name, value) in new.settings where !ignored.contains(name) {
             let before = old.settings.first { $0.name == name }?.value
@@ -126,8 +128,7 @@ public struct BenchComparison: Report {
         return text
     }
 
-    /// `{"schema_version", "kind", "compared_with", "figures": [{"name", "old", "new", "ratio",
-    /// "interval": [low, high], "judgement"}], "differences"}`.
+    /// The comparison as JSON, with one entry in `figures` per metric.
     public var json: JSONText {
         .report(
             kind: "kiln bench comparison",

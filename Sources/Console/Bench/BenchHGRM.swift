@@ -1,13 +1,14 @@
 // Writes HdrHistogram's percentile distribution format, which many plotting tools read.
 import LoadGenerator
 
-/// The latency distributions of a report's detailed run, one per kind of operation.
+/// Formats the latencies of a report's main run in HdrHistogram's `.hgrm` format.
 struct BenchHGRM: Sendable {
     let report: BenchReport
 
-    /// The name and the formatted distribution of each kind of operation, in milliseconds.
+    /// A named latency distribution for each kind of operation, in milliseconds.
     ///
-    /// An open loop adds entries such as `get-from-send`, with latencies measured from the send.
+    /// An open-loop run adds entries such as `get-from-send`. These measure latency from the actual
+    /// send time instead of the scheduled time.
     var texts: [(name: String, text: String)] {
         guard let run = report.detailedRun?.run else { return [] }
         var texts: [(name: String, text: String)] = []

@@ -2,7 +2,7 @@
 import LoadGenerator
 
 extension BenchHTML {
-    /// The sections of `bench resize` and `bench kill-node`; empty for other scenarios.
+    /// The HTML plots specific to `bench resize` and `bench kill-node`; empty for other scenarios.
     var changePlots: String {
         guard report.isOfChange else { return "" }
         // Plot misses, not hits: a small drop in hits is invisible on a scale from 0 to 100 %.

@@ -1,7 +1,7 @@
 // Renders a benchmark report as a self-contained HTML page with plots and tables.
 import LoadGenerator
 
-/// A page with a report's plots, in light or dark colours as the reader's system prefers.
+/// Renders a benchmark report as an HTML page that follows the system's light or dark theme.
 struct BenchHTML: Sendable {
     let report: BenchReport
 
@@ -135,10 +135,10 @@ struct BenchHTML: Sendable {
         }
     }
 
-    /// Returns a plot with a line for each run; phases follow each other, and repeated runs
-    /// overlap.
+    /// Plots a value over time, with one line per run or phase.
     ///
-    /// `value` receives each second's sample and its duration, and returns nil to omit that point.
+    /// Phases are drawn one after another, while repeated runs overlap. `value` receives each
+    /// second's sample and its duration, and returns nil to omit that point.
     func overTime(
         _ title: String, _ unit: String, _ value: (SecondSample, Double) -> Double?
     ) -> LinePlot {

@@ -1,16 +1,17 @@
 // A benchmark as JSON, with all measurements, including the histograms.
 import LoadGenerator
 
-/// A report as one JSON value that ``report(from:name:)`` reads back.
+/// Encodes a benchmark report as JSON.
 ///
-/// Members: `schema_version`, `kind` ("kiln bench"), `scenario`, `settings`, `started_unix_s`,
-/// `machine`, `valid`, `runs` and `balance` (of `bench hotspot`, else null; it is not read back).
-/// Latencies are in nanoseconds; `histogram` lists each distinct latency and its count, so that
-/// percentiles of any kind can be computed later.
+/// The members are `schema_version`, `kind` ("kiln bench"), `scenario`, `settings`,
+/// `started_unix_s`, `machine`, `valid`, `runs` and `balance`. ``report(from:name:)`` reads the
+/// JSON back, but ignores `balance`, which is null except for `bench hotspot`. Latencies are in
+/// nanoseconds. Each `histogram` lists every distinct latency and its count, so that any percentile
+/// can be computed later.
 struct BenchJSON: Sendable {
     let report: BenchReport
 
-    /// The value of the member `kind`.
+    /// The value of the JSON member `kind`, which identifies a file as a benchmark report.
     static let kind = "kiln bench"
     /// The percentiles that are written as separate JSON members, in addition to the histogram.
     static let percentiles: [(name: String, percentile: Double)] = [

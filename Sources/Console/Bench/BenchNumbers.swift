@@ -14,7 +14,7 @@ func decimal(_ value: Double, places: Int) -> String {
     return "\(sign)\(padded.dropLast(places)).\(padded.suffix(places))"
 }
 
-/// `value` with three significant digits, or all digits before the point if there are more.
+/// Formats `value` with three significant digits, or as a whole number if it is 100 or more.
 func threeDigits(_ value: Double) -> String {
     switch value.magnitude {
     case ..<9.995: decimal(value, places: 2)
@@ -38,7 +38,7 @@ func duration(_ nanoseconds: UInt64) -> String {
     duration(nanoseconds: Double(nanoseconds))
 }
 
-/// Returns the latencies at some percentiles, and the longest one.
+/// Formats the latency at each of `percentiles`, followed by the maximum latency.
 func durations(_ latency: LatencyHistogram, at percentiles: [Double]) -> [String] {
     percentiles.map { duration(latency.nanoseconds(atPercentile: $0)) }
         + [duration(latency.longestNanoseconds)]

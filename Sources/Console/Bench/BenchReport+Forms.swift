@@ -1,6 +1,6 @@
 public import LoadGenerator
 
-/// The forms in which `kiln bench` shows and writes a report.
+/// The output formats of a `kiln bench` report.
 extension BenchReport: BenchResult {
     /// True if the benchmark ended without an error but its results are invalid.
     public var hasFailed: Bool { error == nil && !isValid }
@@ -17,7 +17,7 @@ extension BenchReport: BenchResult {
         return "\(tables.percentiles)\n\(tables.seconds)"
     }
 
-    /// The name and the percentile distribution of each kind of operation.
+    /// A named latency distribution in HdrHistogram's format for each kind of operation.
     public var distributions: [(name: String, text: String)] { BenchHGRM(report: self).texts }
 
     /// The report as an HTML page with plots.

@@ -7,7 +7,7 @@ extension BenchReport {
 }
 
 extension BenchTable {
-    /// The columns for ``changeCells(_:)``.
+    /// The headings for the hit ratio and miss rate cells that ``changeCells(_:)`` returns.
     static let changeColumns = [">HITS", ">WORST SECOND", ">ORIGIN/S", ">MOST"]
 
     /// Returns the hit ratio and the miss rate, each overall and in the worst second.
@@ -20,7 +20,8 @@ extension BenchTable {
         ]
     }
 
-    /// Returns a text that compares each phase with the first one.
+    /// Returns one line per later phase, comparing its hit ratio and p99 latency with the first
+    /// phase.
     func changes() -> String {
         guard report.isOfChange, let first = report.runs.first, report.runs.count > 1,
             let ratio = first.total.hitRatio

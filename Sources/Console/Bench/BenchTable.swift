@@ -38,7 +38,7 @@ struct BenchTable: Sendable {
 
     // MARK: All runs
 
-    /// One row per run or phase; repeated runs end with their median and spread.
+    /// Returns a table with one row per run or phase, followed by summary lines.
     private func overview(_ styled: Bool) -> String {
         let isOpenLoop = report.runs.contains { $0.intendedRate != nil }
         let hasManyServers = report.runs.contains { $0.servers.count > 1 }
@@ -62,7 +62,7 @@ struct BenchTable: Sendable {
         return table.text(styled: styled) + spread() + changes()
     }
 
-    /// Returns the medians of repeated runs with their spread.
+    /// Returns a line with the median rate and latencies of repeated runs, and their spread.
     private func spread() -> String {
         guard report.scenario == "load" else { return "" }
         let rates = report.runs.map(\.rate)
@@ -88,7 +88,8 @@ struct BenchTable: Sendable {
 
     /// Returns a latency table with one row per kind of operation.
     ///
-    /// An open loop adds a second row, with the latency measured from the send.
+    /// An open-loop run gets a second row per kind, with latency measured from the actual send time
+    /// instead of the scheduled time.
     private func operations(_ run: RunResult, _ styled: Bool) -> String {
         let isOpenLoop = run.intendedRate != nil
         var columns = ["OPERATION", ">COUNT", ">RATE", ">HITS", ">ERRORS"]

@@ -9,12 +9,12 @@ struct BootstrapResampler {
         random = SeededGenerator(seed: seed)
     }
 
-    /// A number above 0 and below 1.
+    /// Returns a uniform random number strictly between 0 and 1.
     private mutating func unit() -> Double {
         (Double(random.next() >> 12) + 0.5) * 0x1p-52
     }
 
-    /// A whole number from 0 up to, not including, `bound`.
+    /// Returns a random integer in `0..<bound`.
     mutating func index(below bound: Int) -> Int {
         Int(UInt64(bound).multipliedFullWidth(by: random.next()).high)
     }
@@ -26,7 +26,7 @@ struct BootstrapResampler {
         return Console.median(values)
     }
 
-    /// A beta variate, from two gamma variates.
+    /// Draws a random number from the distribution Beta(a, b).
     mutating func beta(_ a: Double, _ b: Double) -> Double {
         let left = gamma(a)
         return left / (left + gamma(b))

@@ -7,7 +7,7 @@ extension LockScenario.Result: BenchResult {
 
     private var rate: Double { seconds > 0 ? Double(total) / seconds : 0 }
 
-    /// Returns two rows of latencies, and the verdict.
+    /// Returns a table of acquire and release latencies, followed by totals and any failures.
     public func table(styled: Bool) -> String {
         var table = Table(["STEP", ">P50", ">P99", ">MAX"])
         for (name, latency) in [("acquire", acquiring), ("release", releasing)] {
@@ -27,8 +27,7 @@ extension LockScenario.Result: BenchResult {
         return text
     }
 
-    /// `{"schema_version", "kind", "seconds", "locks", "fairness", "timeouts", "violations",
-    /// "failed_clients", "acquire_p50_ns", "acquire_p99_ns", "release_p50_ns", "release_p99_ns"}`.
+    /// The lock benchmark's counts and latency percentiles as JSON.
     public var json: JSONText {
         .report(
             kind: "kiln bench lock",

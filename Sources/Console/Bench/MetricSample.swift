@@ -38,7 +38,7 @@ struct MetricSample {
     private enum Source {
         case nothing
         case constant
-        /// The number of answers in each whole second.
+        /// The number of operations completed in each full second of the run.
         case seconds([Double])
         /// The cumulative distribution: each distinct latency, with the fraction at or below it.
         case latencies([(nanoseconds: Double, share: Double)], count: UInt64, quantile: Double)
@@ -54,13 +54,15 @@ struct MetricSample {
         return false
     }
 
-    /// Creates a value without data for resampling.
+    /// Creates a sample that resampling leaves unchanged, or an empty sample if `value` is nil.
     init(constant value: Double?) {
         self.value = value ?? 0
         source = value == nil ? .nothing : .constant
     }
 
-    /// Creates a sample of a run's rate, without the last second, which may be incomplete.
+    /// Creates a sample of a run's request rate.
+    ///
+    /// An incomplete last second is left out of the resampling data.
     init(rateOf run: RunResult) {
         value = run.rate
         let whole = run.samples.filter { Double($0.second + 1) <= run.seconds }
@@ -88,7 +90,7 @@ struct MetricSample {
         source = .latencies(steps, count: latency.count, quantile: percentile / 100)
     }
 
-    /// Returns a resampled value.
+    /// Returns the metric's value for one random resample of the run's data.
     func drawn(_ random: inout BootstrapResampler) -> Double {
         switch source {
         case .nothing, .constant: return value

@@ -8,7 +8,7 @@ struct PlotScale {
         var label: String
     }
 
-    /// The function applied to values before they are placed.
+    /// The kind of axis scale.
     enum Law {
         case linear
         case logarithmic

@@ -6,15 +6,15 @@ public enum ProgressLine {
     /// The control sequence that erases the current line (ECMA-48, CR and EL).
     public static let erased = "\r\u{1B}[K"
 
-    /// The maximum width; a longer line could wrap on a terminal, and could not be rewritten.
+    /// The maximum width of the progress line, because a line that wraps cannot be overwritten in
+    /// place.
     private static let widthLimit = 100
 
-    /// Returns the line for `snapshot`, which overwrites the previous one.
+    /// Returns terminal output that replaces the current progress line with one for `snapshot`.
     public static func overwriting(_ snapshot: ProgressSnapshot) -> String {
         erased + String(text(snapshot).prefix(widthLimit))
     }
 
-    /// Returns the text of the line.
     static func text(_ snapshot: ProgressSnapshot) -> String {
         if let all = snapshot.keysToLoad {
             let share = all == 0 ? 1 : Double(snapshot.loadedKeys) / Double(all)

@@ -1,6 +1,6 @@
 public import LoadGenerator
 
-/// The report of `kiln bench stampede`, with one row per fill mode.
+/// The report of `kiln bench stampede`, with one row per strategy for refilling expired keys.
 extension Array: Report, BenchResult where Element == StampedeScenario.Result {
     /// The first error that stopped a client.
     public var error: LoadError? { lazy.compactMap(\.error).first }
@@ -8,7 +8,7 @@ extension Array: Report, BenchResult where Element == StampedeScenario.Result {
     /// Always false, because this benchmark has no check that could fail.
     public var hasFailed: Bool { false }
 
-    /// A row per mode.
+    /// Returns a table with one row per refill strategy, followed by a legend.
     public func table(styled: Bool) -> String {
         var table = Table([
             "MODE", ">READS", ">ORIGIN ASKED", ">CONCURRENTLY", ">NEEDLESSLY", ">REFUSED", ">PEAK",
@@ -33,9 +33,7 @@ extension Array: Report, BenchResult where Element == StampedeScenario.Result {
         return text
     }
 
-    /// `{"schema_version", "kind", "modes": [{"mode", "seconds", "reads", "fills",
-    /// "concurrent_fills", "duplicate_fills", "refused_fills", "peak_origin_load", "stale_reads",
-    /// "failed_clients", "p50_ns", "p99_ns", "max_ns"}]}`.
+    /// The stampede results as JSON, with one entry in `modes` per refill strategy.
     public var json: JSONText {
         .report(kind: "kiln bench stampede", [("modes", .array(map(mode)))])
     }

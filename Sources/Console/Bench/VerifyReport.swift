@@ -2,10 +2,12 @@ public import LoadGenerator
 
 /// The report of `kiln bench verify`.
 extension VerifyScenario.Result: BenchResult {
-    /// True if there was a violation, or nothing to check.
+    /// True if the check found a consistency violation, or ended normally without any read
+    /// returning a value.
     public var hasFailed: Bool { !violations.isEmpty || error == nil && hits == 0 }
 
-    /// Returns the totals, then every violation with its history.
+    /// Returns the operation counts, then each consistency violation with its key's recent
+    /// operations.
     public func table(styled: Bool) -> String {
         var table = Table(["CHECKED", ">COUNT"])
         let rows: [(String, UInt64)] = [
@@ -60,10 +62,7 @@ extension VerifyScenario.Result: BenchResult {
         ])
     }
 
-    /// `{"schema_version", "kind", "passed", "seconds", "hits", "misses", "writes",
-    /// "conditional_writes", "unknown_writes", "reconnects", "write_latency": {"count", "p50_ns",
-    /// "p99_ns", "p99_9_ns", "longest_ns"}, "refusal_latency", "violations": [{"key", "client",
-    /// "reason", "history"}], "error"}`.
+    /// The consistency check's outcome, counts, latencies and violations as JSON.
     public var json: JSONText {
         .report(
             kind: "kiln bench verify",

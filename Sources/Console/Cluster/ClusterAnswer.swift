@@ -1,10 +1,10 @@
-/// A node's answer to a cluster command, and its presentation.
+/// A node's decoded JSON reply to a cluster command, which can be rendered as text.
 protocol ClusterAnswer: Decodable, Sendable {
     /// Summary lines shown above the table.
     var heading: [(name: String, value: String)] { get }
     /// The table of details; nil if there is none.
     var rows: Table? { get }
-    /// Renders the lines of `head`, the summary and the table.
+    /// Renders the reply as text: first the `head` lines, then ``heading``, then the table.
     func text(after head: [(name: String, value: String)], styled: Bool) -> String
 }
 
@@ -27,7 +27,7 @@ func aligned(_ lines: [(name: String, value: String)], to width: Int) -> String 
     }.joined()
 }
 
-/// The JSON members that most answers start with.
+/// The cluster name, epoch and Raft leader, which most replies to cluster commands include.
 struct ClusterHead: ClusterAnswer {
     let cluster: String
     let epoch: Int
@@ -150,7 +150,8 @@ struct LocksAnswer: ClusterAnswer {
     }
 }
 
-/// The answer to `kiln usage`: storage under a prefix, grouped by the next key component.
+/// The reply to `kiln usage`: the memory used by keys with a given prefix, broken down by longer
+/// prefixes.
 struct UsageAnswer: ClusterAnswer {
     struct Part: Decodable {
         let prefix: String
@@ -199,7 +200,7 @@ struct LeavingAnswer: ClusterAnswer {
     var heading: [(name: String, value: String)] { [("leaving", printable(leaving))] }
 }
 
-/// The answer to a command that changes something.
+/// The reply to a command that changes the cluster's state.
 struct ChangeAnswer: ClusterAnswer {
     let epoch: Int
     let done: String?

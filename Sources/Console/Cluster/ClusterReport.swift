@@ -1,8 +1,8 @@
 // Reports of Kiln-specific commands, as JSON or as a table.
 
-/// A node's answer to `kiln <words>`.
+/// A node's reply to a `kiln` admin command, printable as a table or as JSON.
 public struct ClusterReport: Report {
-    /// The command that a report belongs to.
+    /// Identifies an admin command, and so determines how its reply is decoded.
     public struct Kind: Sendable {
         let answer: any ClusterAnswer.Type
         /// True if the answer begins with the cluster, its epoch and its leader.
@@ -27,20 +27,20 @@ public struct ClusterReport: Report {
         public static let flush = Kind(answer: FlushAnswer.self)
         /// `kiln leave`.
         public static let leaving = Kind(answer: LeavingAnswer.self)
-        /// A command that changes something; the answer includes the epoch of the change.
+        /// Any command that changes the cluster's state and replies with the resulting epoch.
         public static let change = Kind(answer: ChangeAnswer.self)
         /// `kiln hotkeys`.
         public static let hotKeys = Kind(answer: HotKeysAnswer.self)
         /// `kiln why`.
         public static let why = Kind(answer: WhyAnswer.self)
 
-        /// Returns the kind for `kiln events`, showing only the events that `filter` keeps.
+        /// Returns the report kind for `kiln events`, limited to the events that match `filter`.
         public static func events(_ filter: EventFilter) -> Kind {
             Kind(answer: EventsAnswer.self, filter: filter)
         }
     }
 
-    /// The node's answer, unchanged except for filtered events.
+    /// The node's JSON reply, minus any events that the event filter removed.
     public let json: JSONText
     private let head: ClusterHead?
     private let answer: any ClusterAnswer

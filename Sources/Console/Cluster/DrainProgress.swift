@@ -1,6 +1,6 @@
 // The progress of a drain, with an estimate of the remaining time.
 
-/// The progress of a drain, from repeated queries of the node's share of the ring.
+/// Tracks a node's drain by watching its share of the hash ring shrink.
 public struct DrainProgress: Report, Equatable {
     /// The name of the node being drained.
     public let name: String
@@ -13,16 +13,17 @@ public struct DrainProgress: Report, Equatable {
     /// Creates the initial state, before the cluster has been queried.
     public init(of name: String) { self.name = name }
 
-    /// Records an answer to `kiln rebalance`, `seconds` after the start.
+    /// Updates the progress from a `kiln rebalance` reply received `seconds` into the drain.
     ///
-    /// - Throws: ``ConsoleError`` if the answer is invalid, or the drain has stopped early.
+    /// - Throws: ``ConsoleError`` if the reply is invalid, or the drain has stopped early.
     public mutating func note(
         _ answer: [UInt8], after seconds: Double, from server: ServerAddress
     ) throws(ConsoleError) {
         let answer = try RebalancingAnswer(json: answer, from: server)
         let member = answer.members.first { $0.name == name }
         share = member?.share
-        // Count running hand-offs too: they may still be sending the node's last writes.
+        // Also count hand-offs in progress, because the node may still be sending its last writes
+        // to the new owners.
         arcs = (member?.arcs ?? 0) + answer.handOffs.count { $0.from == name }
         let halt: ConsoleError.DrainHalt? =
             if let member { !member.draining ? .cancelled : answer.paused ? .paused : nil } else {
@@ -33,7 +34,7 @@ public struct DrainProgress: Report, Equatable {
         self.seconds = seconds
     }
 
-    /// True once the node owns nothing.
+    /// True once the drained node owns no keys and all its hand-offs have finished.
     public var isDone: Bool { arcs == 0 }
 
     /// The estimated seconds until the end; nil if unknown.
@@ -55,7 +56,7 @@ public struct DrainProgress: Report, Equatable {
     /// Returns the progress line, ignoring `styled`.
     public func table(styled: Bool) -> String { text + "\n" }
 
-    /// `{"schema_version", "node", "share", "seconds"}`.
+    /// The drained node's name, its remaining share of the ring and the elapsed time, as JSON.
     public var json: JSONText {
         .report([
             ("node", .string(name)), ("share", .real(share ?? 0)), ("seconds", .real(seconds)),

@@ -28,7 +28,7 @@ public struct EventFilter: Equatable, Sendable {
         times = first...max(first, until ?? .max)
     }
 
-    /// Returns true if an event is shown.
+    /// Returns true if `event` matches the filter's time span and kinds.
     private func keeps(_ event: ClusterEvent) -> Bool {
         guard times.contains(event.timeUnixS) else { return false }
         guard !kinds.isEmpty else { return true }
@@ -36,7 +36,9 @@ public struct EventFilter: Equatable, Sendable {
         return event.hotKey == nil || kinds.contains("hot-key")
     }
 
-    /// Removes the events that the filter rejects from a valid JSON answer to `kiln events`.
+    /// Returns a `kiln events` reply without the events that do not match the filter.
+    ///
+    /// `json` must be valid JSON, and `events` must be the events decoded from it.
     func filtered(_ json: [UInt8], _ events: [ClusterEvent]) -> [UInt8] {
         let members = jsonParts(of: json[...]).map { member in
             guard member.starts(with: "\"events\"".utf8) else { return Array(member) }

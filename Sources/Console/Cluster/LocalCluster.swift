@@ -1,7 +1,7 @@
 import Glibc
 public import LoadGenerator
 
-/// A cluster on this machine that a demo or a benchmark starts, queries, kills and stops.
+/// A cluster of child processes on this machine, for demos and benchmarks.
 ///
 /// It signals only the processes that it started, by process ID.
 public final class LocalCluster {
@@ -13,7 +13,7 @@ public final class LocalCluster {
     private var pagePorts: [Int: Int] = [:]
     private var nodes: [Int: pid_t] = [:]
     private var stopping: [pid_t] = []
-    /// The load generators and commands that were started and have not been waited for yet.
+    /// The load generators and other child commands that have not been reaped yet.
     private var loads: [pid_t] = []
 
     /// Creates the directory for the nodes' data.
@@ -50,7 +50,7 @@ public final class LocalCluster {
         return ServerTarget(name: "n\(number)", location: place)
     }
 
-    /// Returns the address of a node for clients.
+    /// Returns the `host:port` on which a node accepts clients.
     func address(_ number: Int) -> String { "127.0.0.1:\(ports[number] ?? 0)" }
 
     /// The address of a node's dashboard.
@@ -100,7 +100,7 @@ public final class LocalCluster {
         }
     }
 
-    /// Polls until `isDone` returns true, and returns the time since `start`.
+    /// Polls until `isDone` returns true, and returns the nanoseconds elapsed since `start`.
     @discardableResult
     private func wait(
         for what: String, seconds: Int = 60, since start: Int64 = now,
@@ -148,7 +148,7 @@ public final class LocalCluster {
         try ask(1, ["members"], for: ClusterHead.self).leader.flatMap { Int($0.dropFirst()) } ?? 1
     }
 
-    /// Waits until `count` members are alive and own keys; returns the time that it took.
+    /// Waits until `count` members are alive and own keys, and returns the nanoseconds waited.
     @discardableResult
     public func awaitRing(of count: Int, asking number: Int) throws(ConsoleError) -> Int64 {
         try wait(for: "the cluster") { () throws(ConsoleError) in
@@ -179,7 +179,8 @@ public final class LocalCluster {
         try ask(number, ["hotkeys", "n=1"], for: HotKeysAnswer.self).hotKeys.first
     }
 
-    /// Waits until all nodes answer reads of the hottest key; returns the time since `start`.
+    /// Waits until every node serves reads of the hottest key, and returns the nanoseconds elapsed
+    /// since `start`.
     func awaitCopies(asking number: Int, since start: Int64) throws(ConsoleError) -> Int64 {
         try wait(for: "the copies of a hot key", since: start) { () throws(ConsoleError) in
             let holders = try hottestKey(asking: number)?.holders ?? []
@@ -234,7 +235,7 @@ public final class LocalCluster {
         finish(process)
     }
 
-    /// Waits for the end of a process.
+    /// Waits for a child process to exit, and reaps it.
     func finish(_ process: pid_t) {
         var status: Int32 = 0
         while waitpid(process, &status, 0) < 0, errno == EINTR {}

@@ -4,12 +4,12 @@ struct MembersAnswer: ClusterAnswer {
         let name, state, client, peer, zone: String
         let inRing, voter: Bool
         let weight: Int
-        /// The weight in effect; nil for a member that is not in the routing table.
+        /// The member's current weight in the routing table; nil if it is not in that table.
         let weightInForce: Int?
         let setWeight, trialS: Int?
         let draining: Bool?
 
-        /// The explanation in the member's row.
+        /// The text for the NOTE column, which explains a member's unusual state or weight.
         var note: String {
             guard let draining else { return "" }
             var notes: [String] = []

@@ -4,7 +4,8 @@ import Synchronization
 
 /// Stops the nodes and load generators of a ``LocalCluster`` if a signal terminates this process.
 ///
-/// Nodes treat SIGHUP as a request to reload their settings, so nothing else would stop them.
+/// Closing the terminal would otherwise leave the nodes running, because they treat SIGHUP as a
+/// request to reload their settings.
 enum ProcessSupervisor {
     private struct Charge {
         var processes: [pid_t] = []
@@ -12,7 +13,7 @@ enum ProcessSupervisor {
     }
 
     private static let charge = Mutex(Charge())
-    /// The time that the processes get to exit, in tenths of a second.
+    /// The time that child processes get to exit after SIGTERM, in tenths of a second.
     private static let exitTimeout = 100
 
     /// Handles SIGHUP, SIGINT and SIGTERM from now on, in a separate thread.
@@ -21,8 +22,8 @@ enum ProcessSupervisor {
     static func watch(_ directory: String) throws(ConsoleError) {
         charge.withLock { $0 = Charge(directory: directory) }
         block(signals)
-        // With SIGPIPE blocked, writing to a closed pipe throws, which leads to an orderly
-        // shutdown.
+        // Block SIGPIPE, so that writing to a closed pipe throws an error and the cluster is shut
+        // down cleanly.
         block(signalSet([SIGPIPE]))
         guard WorkerThread("kiln-supervisor", { wait() }) != nil else {
             throw .streamFailed(name: "a thread", reason: systemText(errno))
@@ -57,7 +58,7 @@ enum ProcessSupervisor {
     private static func wait() {
         var (signals, signal) = (signals, Int32(0))
         while sigwait(&signals, &signal) != 0 {}
-        // The lock keeps other threads from starting further processes.
+        // Hold the mutex during shutdown, so that other threads cannot start new processes.
         charge.withLock { end($0, signal) }
     }
 

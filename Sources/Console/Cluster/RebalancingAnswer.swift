@@ -69,7 +69,8 @@ struct RebalancingAnswer: ClusterAnswer {
         ]
     }
 
-    /// The share of the ring still to move, with the estimated data size, time and hit ratio loss.
+    /// Describes how much of the ring still has to move, with estimates of the data size, the
+    /// duration and the drop in hit ratio.
     private var remaining: String {
         let share = percentage(remainingShare)
         guard !transfers.isEmpty else { return share }

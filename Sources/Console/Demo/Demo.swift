@@ -55,8 +55,8 @@ public struct Demo {
         cluster.finish(try cluster.begin(crowdWords("--time", "\(seconds)"), isShown: true))
     }
 
-    /// The delay in seconds before showing rates, so that they exclude reads from before
-    /// replication.
+    /// The seconds to wait after the hot key is replicated, so that the rates shown do not include
+    /// earlier reads.
     private static let settlingSeconds = 2
 
     /// Returns a table that shows how many reads of `key` each node serves per second.
@@ -112,7 +112,8 @@ public struct Demo {
 
     // MARK: The end
 
-    /// The time limit of the final pause and its background load, so that an unattended demo ends.
+    /// The maximum duration of the demo's final pause and of its background load, so that an
+    /// unattended demo ends.
     private static let staySeconds: Int32 = 90
 
     /// True if the demo can read the keyboard, which it cannot while it runs in the background.
@@ -133,8 +134,8 @@ public struct Demo {
         try sayWhereToLook(asking: number)
         var keyboard = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
         poll(&keyboard, 1, Self.staySeconds * 1_000)
-        // Discard the input so that the shell does not get it, unless the demo is in the
-        // background.
+        // Discard pending key presses so that they do not reach the shell. Skip this if the demo
+        // has been moved to the background.
         if Self.hasKeyboard { tcflush(STDIN_FILENO, TCIFLUSH) }
         cluster.interrupt(crowd)
     }

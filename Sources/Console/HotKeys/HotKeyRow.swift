@@ -12,7 +12,7 @@ struct HotKeyRow: Decodable, Equatable, Sendable {
     let key: String
     /// The node that owns the key.
     let owner: String
-    /// The key's state in the promotion policy: `hot`, `write-hot`, `warm` and so on.
+    /// The key's classification by the hot-key policy, such as `hot`, `write-hot` or `warm`.
     let state: String
     /// The key's rates per second; ``opsPerS`` may be overestimated by up to ``error``.
     let opsPerS, error, readsPerS, writesPerS, bytesPerS: Double
@@ -26,12 +26,12 @@ struct HotKeyRow: Decodable, Equatable, Sendable {
     let copies: [String]
     /// The nodes that hold a copy, each with its read rate.
     let holders: [Holder]?
-    /// The share of all reads that copies answer instead of the owner, 0 through 1.
+    /// The fraction of the key's reads that are served from copies instead of by its owner.
     let benefit: Double?
     /// True if the key is pinned, so that it has copies regardless of its traffic.
     let pinned: Bool?
 
-    /// The state, with a mark for a pinned key.
+    /// The key's state for display, followed by ", pinned" if the key is pinned.
     var stateText: String { pinned == true ? "\(state), pinned" : state }
 
     /// The value's size with a unit.

@@ -3,7 +3,7 @@ struct HotKeysAnswer: ClusterAnswer {
     let windowMs: Int
     let opsPerS: Double
     let hotKeys: [HotKeyRow]
-    /// Nodes whose keys are missing because they did not answer.
+    /// The nodes that did not reply, so their hot keys are missing from the list.
     let silent: [String]?
 
     /// A row per key, the hottest first.

@@ -1,4 +1,4 @@
-/// The answer to `kiln why`: a node's assessment of one key, with its history.
+/// The reply to `kiln why`, which explains why a key is or is not replicated as a hot key.
 struct WhyAnswer: ClusterAnswer {
     struct Move: Decodable, Sendable {
         let timeUnixS: Int64
@@ -63,7 +63,7 @@ struct WhyAnswer: ClusterAnswer {
         return lines + [("mode", mode)]
     }
 
-    /// Returns the key's details, followed by the policy's decisions about it, newest first.
+    /// Returns the key's details, followed by the hot-key policy's decisions for it, newest first.
     func text(after head: [(name: String, value: String)], styled: Bool) -> String {
         var text = aligned(heading, to: 12)
         text += "decisions" + (decisions.isEmpty ? "   none\n" : "\n")

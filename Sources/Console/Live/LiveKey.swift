@@ -1,4 +1,4 @@
-/// A key pressed on the live screen.
+/// A key press in `kiln top`.
 enum LiveKey: Equatable, Sendable {
     case character(Character)
     case up
@@ -10,7 +10,7 @@ enum LiveKey: Equatable, Sendable {
     case backspace
     case interrupt
 
-    /// Parses the keys in the input from a terminal.
+    /// Parses terminal input into key presses.
     ///
     /// Unknown escape sequences are skipped, and a lone ESC byte is the Escape key. Sequences
     /// follow ECMA-48 section 5.4, as used by xterm.

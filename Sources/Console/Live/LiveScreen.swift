@@ -6,7 +6,7 @@ struct LiveScreen {
     let lines: Int
     let styled: Bool
 
-    /// The minimum size of the terminal; on a smaller one only a message is shown.
+    /// The minimum terminal size, below which the screen shows only the size required.
     static let leastColumns = 40
     static let leastLines = 8
 
@@ -44,8 +44,9 @@ struct LiveScreen {
         return style(padded(text), .reversed)
     }
 
-    /// Returns one load bar per node, for its busiest event loop, using at most a third of the
-    /// screen.
+    /// Returns one line per node, with a bar showing the load of its busiest event loop.
+    ///
+    /// The lines take up at most a third of the screen.
     private func nodes(_ snapshot: LiveSnapshot) -> [String] {
         let shown = snapshot.nodes.prefix(max(1, lines / 3))
         let nameWidth = min(24, shown.map(\.name.count).max() ?? 0)

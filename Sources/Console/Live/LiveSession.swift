@@ -5,16 +5,16 @@ import LoadGenerator
 public struct LiveSession: Sendable {
     /// The polling interval in seconds.
     public var seconds = 1.0
-    /// The maximum number of keys.
+    /// The maximum number of hot keys to request from the node.
     public var keys = 100
-    /// The number of answers to print if the output is not a terminal; nil for no limit.
+    /// The number of polls after which to exit if the output is not a terminal; nil for no limit.
     public var answers: Int?
     private let address: ServerAddress
 
     /// Creates a session with the node at `address`.
     public init(_ address: ServerAddress) { self.address = address }
 
-    /// Shows the full screen on a terminal; otherwise prints every answer as a line of JSON.
+    /// Runs the interactive display on a terminal, and otherwise prints one line of JSON per poll.
     public func run() throws(ConsoleError) {
         if isatty(STDIN_FILENO) == 1 && isatty(STDOUT_FILENO) == 1 {
             try runScreen()
@@ -37,7 +37,8 @@ public struct LiveSession: Sendable {
     private func runScreen() throws(ConsoleError) {
         var client: MemcachedClient?
         var state = LiveState(server: address.description)
-        // Poll before switching screens, so that an error (such as from memcached) stays visible.
+        // Poll once before switching to the alternate screen, so that an error stays visible, for
+        // example if the server is not a Kiln node.
         state.update(try snapshot(&client))
         let terminal = try LiveTerminal(styled: Terminal.isStyled)
         var due = now + seconds

@@ -1,4 +1,4 @@
-/// A node's answer to `kiln top`, for the live screen.
+/// A node's reply to one poll by `kiln top`.
 struct LiveSnapshot: Decodable, Equatable, Sendable {
     /// Load of one node.
     struct Node: Decodable, Equatable, Sendable {
@@ -7,7 +7,7 @@ struct LiveSnapshot: Decodable, Equatable, Sendable {
             let busy: Double
         }
 
-        /// The node's name, and its state: `alive` or `silent`.
+        /// The node's name and its state, which is `alive` or `silent` (not responding).
         let name, state: String
         /// The operations per second during the measuring window.
         let opsPerS: Double

@@ -1,4 +1,4 @@
-/// The state of the live screen: the user's choices and the latest data.
+/// The state of the `kiln top` display: the user's choices and the latest data.
 ///
 /// Key presses and new snapshots update the state, and ``LiveScreen`` draws it.
 struct LiveState: Sendable {
@@ -15,7 +15,7 @@ struct LiveState: Sendable {
         }
     }
 
-    /// The text shown in place of the table.
+    /// A help or detail page that temporarily replaces the hot-key table.
     enum Overlay: Equatable, Sendable {
         case none
         case help
@@ -25,7 +25,7 @@ struct LiveState: Sendable {
     /// The address of the server, for the title.
     let server: String
     var order = Order.operations
-    /// The text that shown keys must contain.
+    /// Only keys that contain this substring are shown.
     var filter = ""
     /// True while key presses edit ``filter``.
     var isEditingFilter = false
@@ -40,9 +40,9 @@ struct LiveState: Sendable {
     /// The recent operations per second of each listed key, oldest first.
     private(set) var trends: [String: [Double]] = [:]
 
-    /// The number of points in a trend.
+    /// The number of samples in each key's trend sparkline.
     static let trendLength = 8
-    /// The maximum length of the filter, which is that of the longest percent-encoded key.
+    /// The maximum filter length in bytes, enough for a 250-byte key that is fully percent-encoded.
     static let filterLimit = 750
 
     /// Creates a screen without data.
@@ -69,7 +69,7 @@ struct LiveState: Sendable {
         }
     }
 
-    /// Stores a new answer; a paused screen keeps the old one.
+    /// Stores the result of a successful poll, unless the display is paused.
     mutating func update(_ new: LiveSnapshot) {
         problem = nil
         guard !isPaused else { return }

@@ -1,4 +1,4 @@
-/// The hot-key table of the live screen, with as many columns as fit the terminal.
+/// The hot-key table of `kiln top`, with as many columns as fit the terminal.
 struct LiveTable {
     /// A column: its heading, its width, its alignment, and its content.
     private struct Column: Sendable {
@@ -26,7 +26,7 @@ struct LiveTable {
         Column(title: "SIZE", width: 9, rank: 7) { row, _ in row.sizeText },
         Column(title: "TTL", width: 7, rank: 8) { row, _ in row.ttlS.map { "\($0)s" } ?? "-" },
         Column(title: "STATE", width: 9, isRight: false, rank: 2) { row, _ in
-            // Long state names leave no room for "+pin".
+            // Append "+pin" only to short state names, so that the text fits the column.
             row.pinned == true && row.state.count < 6 ? "\(row.state)+pin" : row.state
         },
         Column(title: "TREND", width: LiveState.trendLength, rank: 3) { _, trend in
@@ -54,12 +54,12 @@ struct LiveTable {
         self.chosen = chosen
     }
 
-    /// The headings.
+    /// The line of column headings.
     var heading: String {
         line(key: "KEY") { $0.title }
     }
 
-    /// Returns the line of one key.
+    /// Returns the table line for one hot key.
     func line(_ row: HotKeyRow, trend: [Double]) -> String {
         line(key: printable(row.key)) { $0.text(row, trend) }
     }

@@ -1,8 +1,8 @@
 import Glibc
 
-/// The terminal during a live session: on the alternate screen, with unbuffered keys and no cursor.
+/// Sets up the terminal for `kiln top`: alternate screen, unbuffered input and hidden cursor.
 ///
-/// At the end everything is restored, even if a signal ends the process.
+/// The terminal's settings are restored on exit, even if a signal ends the process.
 struct LiveTerminal: ~Copyable {
     private var before = termios()
     private let styled: Bool

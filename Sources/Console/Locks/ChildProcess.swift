@@ -5,13 +5,15 @@ import Glibc
 struct ChildProcess {
     /// Signals that are forwarded to the command instead of ending this process.
     private static let passedOn = [SIGTERM, SIGHUP, SIGINT, SIGQUIT]
-    /// The time that the command has to end after a signal, in nanoseconds.
+    /// The time that the command gets to exit after a signal before it is killed, in nanoseconds.
     private static let grace: Int64 = 5_000_000_000
 
     private let id: pid_t
     /// True if the command has its own process group, so that its children end with it.
     private let leadsGroup: Bool
-    /// Descendants that predate the command, left by a shell that ran this program with `exec`.
+    /// Descendant processes that existed before the command started, and so must not be signalled.
+    ///
+    /// This process inherits them if a shell with children starts it through `exec`.
     private let strangers: [pid_t]
 
     /// Starts a command, with the lock's name and fencing token in its environment.
@@ -26,7 +28,8 @@ struct ChildProcess {
         id = try spawn(words, leadsGroup: leadsGroup)
     }
 
-    /// True if this process's group uses a terminal, or may do so later.
+    /// True if standard input is a terminal, or this process is in a terminal's foreground process
+    /// group.
     private static var hasTerminal: Bool {
         if isatty(STDIN_FILENO) == 1 { return true }
         let terminal = open("/dev/tty", O_RDONLY | O_CLOEXEC)
@@ -35,10 +38,12 @@ struct ChildProcess {
         return tcgetpgrp(terminal) == getpgrp()
     }
 
-    /// Blocks signals for ``wait(holding:)``, in this thread and those that it starts later.
+    /// Blocks the signals that ``wait(holding:)`` handles, in this thread and in threads that it
+    /// starts later.
     static func holdSignals() {
         block(signals)
-        // An inherited SIG_IGN for SIGCHLD would prevent waiting for the command.
+        // Restore SIGCHLD's default action, because `waitpid` cannot report the command's exit if
+        // the signal is ignored.
         signal(SIGCHLD, SIG_DFL)
     }
 
@@ -49,9 +54,10 @@ struct ChildProcess {
 
     private func send(_ signal: Int32) { for process in family { kill(process, signal) } }
 
-    /// Waits for the command to exit, and stops it if the lock is lost or about to expire.
+    /// Waits for the command to exit, and terminates it if the lock is lost or about to expire.
     ///
-    /// The descendants of a stopped command must also exit before another client gets the lock.
+    /// Its descendants are then terminated too, because they must not run once another client has
+    /// the lock.
     func wait(holding keeper: LockKeeper) -> LockedCommand.Outcome {
         var (stopped, told): (Int64?, Int64?)
         var code: Int32?
@@ -92,7 +98,7 @@ struct ChildProcess {
             }
             guard Self.passedOn.contains(signal) else { continue }
             if code == nil { told = now }
-            // A signal from the terminal reaches the command directly.
+            // Forward the signal, unless the terminal has already delivered it to the command.
             if leadsGroup || information.si_code <= 0 { send(signal) }
         }
     }

@@ -8,7 +8,7 @@ final class LockKeeper: Sendable {
     struct LockState: Sendable {
         /// The time until which the lock is certainly held, in nanoseconds on the local clock.
         ///
-        /// It is computed from the moment at which the last renewal was sent.
+        /// It is the time when the last successful renewal was sent, plus the lock's TTL.
         var end: Int64
         /// True if the cluster has reported that this client no longer holds the lock.
         var isLost = false
@@ -54,7 +54,7 @@ final class LockKeeper: Sendable {
     private func keep() {
         let pause = useconds_t(min(seconds * 1_000_000 / 3, Self.longestPause))
         var next = 0
-        // Reuse the connection, because a DNS lookup could take longer than the lock has left.
+        // Reuse the connection, because the lock could expire during a slow DNS lookup.
         var client: MemcachedClient?
         while true {
             let standing = standing

@@ -1,10 +1,10 @@
 import Glibc
 
-/// `kiln lock`: runs a command only while this machine holds a lock of the cluster.
+/// Implements `kiln lock`, which runs a command while holding a cluster-wide lock.
 public struct LockedCommand: Sendable {
     /// The lock's name.
     public var name: String
-    /// The time to live of the lock without a renewal.
+    /// The lock's TTL: it expires if it is not renewed for this many seconds.
     public var seconds: Int
     /// The maximum time to wait for the lock.
     public var waitSeconds: Int
@@ -16,7 +16,7 @@ public struct LockedCommand: Sendable {
     /// The exit code if the lock was not available or was lost.
     public static let unavailable: Int32 = 75
 
-    /// The result of a run.
+    /// The result of trying to run the command under the lock.
     public enum Outcome: Equatable, Sendable {
         /// The command exited with this code; 128 plus the signal number if a signal killed it.
         case ended(code: Int32)
@@ -65,7 +65,8 @@ public struct LockedCommand: Sendable {
             String(UInt64.random(in: 1 << 60...UInt64.max) >> 24, radix: 16)
         }.joined()
         let start = LockKeeper.now
-        // Retries reuse the request ID, so another node recognizes them if the first one dies.
+        // Retries reuse the request ID, so that the cluster recognizes a repeated request even if
+        // it arrives through a different node.
         var attempt = 0
         while true {
             let asked = LockKeeper.now
@@ -102,10 +103,10 @@ public struct LockedCommand: Sendable {
             .contains { reply.hasSuffix($0) }
     }
 
-    /// Returns a keeper for the acquired lock.
+    /// Returns a ``LockKeeper`` to renew the newly acquired lock, or nil if it is already lost.
     ///
-    /// The lock's lifetime is counted from when the request was sent, so after a long wait the lock
-    /// is renewed first.
+    /// The client counts the TTL from when it sent the request. After a long wait little of that
+    /// may be left, so the lock is renewed first.
     private func keeper(
         _ token: UInt64, _ servers: [ServerAddress], _ client: inout MemcachedClient, asked: Int64
     ) throws(ConsoleError) -> LockKeeper? {

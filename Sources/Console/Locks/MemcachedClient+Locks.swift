@@ -1,4 +1,4 @@
-/// A node's answer to a request about a lock.
+/// A node's reply to a request to acquire, renew or release a lock.
 public enum LockReply: Equatable, Sendable {
     /// The client holds the lock, with this fencing token.
     case held(token: UInt64)
@@ -30,7 +30,7 @@ extension MemcachedClient {
             to: "ml", name, "T\(seconds) W\(waitMilliseconds) O\(request)")
     }
 
-    /// Renews a lock for another `seconds`; waits for the answer no longer than that.
+    /// Renews a lock for another `seconds`, waiting at most `withinMilliseconds` for the reply.
     public mutating func renewLock(
         _ name: String, token: UInt64, seconds: Int, withinMilliseconds: Int
     ) throws(ConsoleError) -> LockReply {

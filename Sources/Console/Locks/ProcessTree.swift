@@ -1,7 +1,7 @@
 import Glibc
 import LoadGenerator
 
-/// The parents and children of running processes.
+/// Finds the descendants of a process by reading /proc.
 enum ProcessTree {
     /// Returns all running descendants of `process`, except for `strangers` and their descendants.
     static func descendants(of process: pid_t, without strangers: [pid_t] = []) -> [pid_t] {
@@ -19,7 +19,8 @@ enum ProcessTree {
     }
 
     private static func parent(of process: pid_t) -> pid_t? {
-        // The format is `id (name) state parent`, and the name may contain anything.
+        // The format is `pid (name) state ppid`. Search for the last `)`, because the name may
+        // contain any character.
         guard let text = readSmallFile("/proc/\(process)/stat"), let end = text.lastIndex(of: ")")
         else { return nil }
         let words = text[end...].split(separator: " ")

@@ -2,8 +2,9 @@
 import Glibc
 import MemcacheProtocol
 
-/// The errors that a ``BlockingConnection`` throws; each caller supplies its own type with its own
-/// messages.
+/// An error type that a ``BlockingConnection`` can throw.
+///
+/// Each caller supplies its own type, so that it can word the messages itself.
 public protocol ConnectionError: Error {
     /// The server's name cannot be resolved; `reason` is the resolver's error message.
     static func unknownHost(server: String, reason: String) -> Self
@@ -13,9 +14,9 @@ public protocol ConnectionError: Error {
     static func loginRefused(server: String, user: String) -> Self
     /// The connection ended or failed.
     static func connectionLost(server: String, reason: String) -> Self
-    /// No byte arrived within the timeout.
+    /// The server sent nothing before the timeout.
     static func timedOut(server: String, seconds: Int) -> Self
-    /// The server has answered with one of the protocol's error lines.
+    /// The server replied with `ERROR`, `CLIENT_ERROR` or `SERVER_ERROR`.
     static func refused(server: String, reply: String) -> Self
     /// The answer violates the protocol.
     static func unexpectedReply(server: String, reply: String) -> Self
@@ -44,8 +45,8 @@ public struct FetchedItem: Equatable, Sendable {
     public var value: [UInt8]
 }
 
-/// A blocking connection that sends bytes and reads lines and data blocks, with a timeout on every
-/// wait.
+/// A blocking connection that sends bytes and reads lines and data blocks, with send and receive
+/// timeouts.
 ///
 /// Callers may pipeline requests, so bytes that were read ahead are kept for the next reply.
 public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
@@ -54,9 +55,10 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
     private var buffer: [UInt8] = []
     private var position = 0
 
-    /// The maximum length of a line; memcached's are far shorter.
+    /// The maximum length of a reply line in bytes, far more than memcached ever sends.
     private static var lineLimit: Int { 64 << 10 }
-    /// The maximum size of a value on any server: memcached's largest `-I`.
+    /// The largest value size that any server can accept, which is the maximum of memcached's `-I`
+    /// option.
     private static var valueLimit: Int { 1 << 30 }
     /// The maximum length of an error message in the binary protocol.
     private static var refusalLimit: Int { 2_048 }
@@ -95,7 +97,7 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
     /// True unless the server is known to have closed the connection.
     var isOpen: Bool { channel.isOpen }
 
-    /// Sets the timeout of all further waits.
+    /// Sets the timeout for subsequent sends and receives.
     public func limitWaits(milliseconds: Int) {
         ResolvedAddress.limitWaits(of: channel.descriptor, milliseconds: milliseconds)
     }
@@ -156,7 +158,7 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
         try send(Array("\(line)\r\n".utf8) + value + [13, 10])
     }
 
-    /// Returns the next line; throws for the protocol's error lines.
+    /// Reads one reply line, and throws if it is `ERROR`, `CLIENT_ERROR` or `SERVER_ERROR`.
     public mutating func readReply() throws(Failure) -> String {
         let line = try readLine()
         let isError = ["ERROR ", "CLIENT_ERROR", "SERVER_ERROR"].contains { line.hasPrefix($0) }
@@ -180,9 +182,7 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
         return item
     }
 
-    /// Reads the next response of the binary protocol.
-    ///
-    /// - Returns: The error's text; nil for a success.
+    /// Reads one binary protocol response, and returns its error message, or nil on success.
     mutating func readRefusal() throws(Failure) -> String? {
         while buffer.count - position < BinaryHeader.byteCount { try receive() }
         let start = position
@@ -200,7 +200,7 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
         return header.status == BinaryStatus.success.rawValue ? nil : words
     }
 
-    /// Receives once, after moving the unread bytes to the buffer's start.
+    /// Discards the consumed bytes from the buffer, then reads more from the socket.
     private mutating func receive() throws(Failure) {
         buffer.removeSubrange(..<position)
         position = 0
@@ -229,7 +229,8 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
 }
 
 extension LoadError {
-    /// Treats an error line as an unexpected reply, since a benchmark should get none.
+    /// Reports a server's error reply as an unexpected reply, because a benchmark should never
+    /// cause one.
     public static func refused(server: String, reply: String) -> LoadError {
         .unexpectedReply(server: server, reply: reply)
     }
@@ -239,7 +240,8 @@ extension LoadError {
 typealias LineConnection = BlockingConnection<LoadError>
 
 extension LineConnection {
-    /// Connects; ``ServerEndpoint/connectSeconds`` is the timeout of every wait.
+    /// Connects to `server`, using ``ServerEndpoint/connectSeconds`` as the timeout for connecting,
+    /// sending and receiving.
     init(to server: ServerEndpoint, for wire: WireProtocol = .text) throws(LoadError) {
         self.init(try server.connect(for: wire), to: server.name)
     }

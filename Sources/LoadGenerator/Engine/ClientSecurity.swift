@@ -6,9 +6,9 @@ public import TLS
 
 /// A client's TLS settings and login.
 public struct ClientSecurity: Equatable, Sendable {
-    /// The trusted authorities and the client's identity; nil for connections without TLS.
+    /// The trusted CA certificates and the client's own certificate; nil without TLS.
     public var tls: TLSContext?
-    /// `user password`, sent first; empty for no login.
+    /// The bytes of `user password`, sent to log in after connecting; empty to skip the login.
     public var login: [UInt8]
 
     /// Unencrypted connections without a login.
@@ -20,7 +20,7 @@ public struct ClientSecurity: Equatable, Sendable {
         self.login = login
     }
 
-    /// The user of the login.
+    /// The user name, which is the first word of ``login``.
     var user: String { String(decoding: login.prefix { $0 != UInt8(ascii: " ") }, as: UTF8.self) }
 
     /// Returns true if both have the same login and the same TLS context object.
@@ -31,7 +31,7 @@ public struct ClientSecurity: Equatable, Sendable {
 
 /// A connected socket after the TLS handshake and the login.
 public final class ClientChannel {
-    /// The socket; closed with the channel.
+    /// The socket's file descriptor, which is closed when the channel is deallocated.
     public let descriptor: Int32
     /// The TLS session; nil without TLS.
     let tls: TLSStream?

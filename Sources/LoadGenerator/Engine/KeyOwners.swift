@@ -9,10 +9,10 @@ enum KeyOwners: Sendable {
     /// Uses a cluster's routing table; `servers` maps each member to its index in `--server`.
     case table(RoutingTable, servers: [Int])
 
-    /// The maximum size of a table, in bytes.
+    /// The maximum size of a routing table received from a node, in bytes.
     private static let tableLimit = 64 << 20
 
-    /// Asks `server` for its cluster's table.
+    /// Fetches the cluster's routing table from `server`.
     init(tableOf server: ServerEndpoint, _ targets: [ServerTarget]) throws(LoadError) {
         var connection = try LineConnection(to: server)
         try connection.send("kiln ring table\r\n")
@@ -54,7 +54,8 @@ enum KeyOwners: Sendable {
         self = .table(table, servers: servers)
     }
 
-    /// Returns the bytes encoded in hexadecimal after `"topology":"`; nil if there are none.
+    /// Decodes the hexadecimal string in the JSON member `topology`; nil if it is missing or
+    /// malformed.
     static func topology(in json: [UInt8]) -> [UInt8]? {
         let start = Array("\"topology\":\"".utf8)
         guard

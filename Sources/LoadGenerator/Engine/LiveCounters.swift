@@ -8,7 +8,7 @@ struct LiveSums: Sendable {
     var errors: UInt64 = 0
     /// The sum of all latencies in nanoseconds, which may wrap around.
     var latencies: UInt64 = 0
-    /// The number of keys stored before the run.
+    /// The number of keys preloaded before the run.
     var loaded: UInt64 = 0
 }
 

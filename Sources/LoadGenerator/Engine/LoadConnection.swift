@@ -4,24 +4,25 @@ import TLS
 
 /// One virtual client's connection to one server.
 struct LoadConnection: ~Copyable {
-    /// The socket; -1 while it is broken.
+    /// The socket's file descriptor; -1 while disconnected.
     var descriptor: Int32
-    /// Owns the socket and its TLS session, if any; nil for an unencrypted connection that was
-    /// reopened during the run.
+    /// The object that owns the socket and any TLS session.
+    ///
+    /// It is nil after a reconnect without TLS or login, which uses only ``descriptor``.
     var channel: ClientChannel?
     /// The index of the connection's client within this thread.
     let client: Int
     /// The index of the connection's server in `--server`.
     let server: Int
-    /// Requests that the kernel has not accepted yet.
+    /// The buffer of encoded requests waiting to be written to the socket.
     var output = ByteWriter(capacity: 512)
-    /// The number of bytes in ``output`` that the kernel has accepted.
+    /// The number of bytes of ``output`` already written to the socket.
     var flushed = 0
     /// True while epoll watches for writability.
     var awaitsRoom = false
     /// True while the connection is being reopened.
     var isConnecting = false
-    /// The commands in flight, in reply order; preallocated for the maximum number.
+    /// The commands awaiting a reply, oldest first, with capacity preallocated for a full pipeline.
     var pending: Deque<PendingCommand>
     /// The parser for this connection's replies.
     var replies = ReplyReader()
@@ -36,9 +37,9 @@ struct LoadConnection: ~Copyable {
     }
 }
 
-/// One virtual client of a thread.
+/// The state of one simulated client in a load generator thread.
 struct VirtualClient {
-    /// The number of commands in flight over all its connections.
+    /// The number of commands in flight on all of this client's connections.
     var outstanding = 0
     /// True while the client is paused because it has no open connection.
     var isParked = false

@@ -1,17 +1,17 @@
 import Placement
 
-/// A phase of a run, with its own load settings and optionally its own results.
+/// One phase of a benchmark run, such as the warm-up, with its own load settings.
 struct LoadPhase: Sendable {
     /// The phase's name in the results.
     var name = ""
     /// The phase's load settings.
     ///
-    /// The servers, clients, threads and the choice of open or closed loop come from the plan
-    /// instead.
+    /// A phase cannot change the servers, clients or threads, or switch between open and closed
+    /// loop. Those always come from the ``LoadPlan``.
     var settings: LoadSettings
-    /// The length of the phase.
+    /// The phase's length, as a duration or a request count.
     ///
-    /// Only the last phase may end after a number of requests.
+    /// Only the last phase may use a request count.
     var length: RunLength
     /// True if the phase's results are reported; false for a warm-up.
     var isReported = true
@@ -23,14 +23,14 @@ struct LoadPlan: Sendable {
     let servers: [ServerEndpoint]
     /// The local process IDs of each server, used to read its CPU time.
     let processes: [[Int32]]
-    /// The owner of each key; nil if clients choose servers in another way.
+    /// Maps each key to the server that owns it; nil unless requests are routed by key.
     let owners: KeyOwners?
     let phases: [LoadPhase]
 
     /// The maximum time to wait for answers after the last phase, in nanoseconds.
     static let drainNanoseconds: Int64 = 2_000_000_000
 
-    /// Creates a plan with the settings' warm-up, followed by `phases`.
+    /// Creates a plan that runs `phases`, preceded by a warm-up if the settings ask for one.
     init(settings: LoadSettings, phases: [LoadPhase]) throws(LoadError) {
         for phase in phases { try phase.settings.validate() }
         self.settings = settings
@@ -90,7 +90,7 @@ struct LoadPlan: Sendable {
         }
     }
 
-    /// Returns the part of an operation count that `thread` has to send.
+    /// Divides `count` operations evenly among the threads, and returns the number for `thread`.
     func share(of count: UInt64, thread: Int) -> UInt64 {
         let threads = UInt64(settings.threads)
         return count / threads + (UInt64(thread) < count % threads ? 1 : 0)

@@ -4,7 +4,7 @@ import Glibc
 import TLS
 
 extension LoadWorker {
-    /// Receives once and handles every complete reply.
+    /// Reads the available data from connection `index` and handles every complete reply.
     mutating func receive(_ index: Int) throws(LoadError) {
         guard connections[index].descriptor >= 0 else { return }
         while true {
@@ -23,7 +23,9 @@ extension LoadWorker {
         }
     }
 
-    /// Handles the replies in `bytes`, recording requests that were sent together as one batch.
+    /// Parses the replies in `bytes` and records their latencies.
+    ///
+    /// Consecutive replies with the same send time and operation are recorded in a single call.
     private mutating func consume(
         _ bytes: UnsafeRawBufferPointer, on index: Int
     ) throws(LoadError) {
@@ -75,7 +77,8 @@ extension LoadWorker {
         if !plan.isOpenLoop && clients[client].outstanding == 0 { try sendBatch(client, at: now) }
     }
 
-    /// Asks the simulated origin for a missed key, if there is an origin.
+    /// Queues a missed key to be stored after the simulated origin's delay, if an origin is
+    /// simulated.
     private mutating func miss(_ key: UInt64, at now: Int64) {
         guard let seconds = plan.settings.originSeconds else { return }
         missed.append(key, due: now + Int64(seconds * 1e9))
@@ -97,7 +100,9 @@ extension LoadWorker {
         }
     }
 
-    /// Records that one part of a split read has finished; the last part completes the whole read.
+    /// Records one server's reply to a multi-get that was split across servers.
+    ///
+    /// The multi-get is complete once all those servers have replied.
     private mutating func finishPart(
         _ command: PendingCommand, hits: Int, failure: String?, at now: Int64
     ) {
@@ -111,7 +116,7 @@ extension LoadWorker {
         }
     }
 
-    /// In an open loop, marks the client of a finished operation as free.
+    /// In an open-loop run, lets `client` send another operation now that one has finished.
     private mutating func freeSlot(of client: Int, _ command: PendingCommand, at now: Int64) {
         if command.group >= 0 && groups.isOpen(command.group) { return }
         freeSlots.append(FreeSlot(client: client, since: now))

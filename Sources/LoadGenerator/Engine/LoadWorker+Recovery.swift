@@ -6,7 +6,10 @@ import Primitives
 import TLS
 
 extension LoadWorker {
-    /// Handles a broken connection: ends the run, or counts its requests as errors and reopens it.
+    /// Handles a broken connection.
+    ///
+    /// By default this ends the run. With `--on-error continue`, the requests in flight count as
+    /// errors and a reconnect is scheduled.
     mutating func lose(_ index: Int, reason: String) throws(LoadError) {
         guard plan.settings.continuesOnError else {
             throw .connectionLost(
@@ -43,7 +46,8 @@ extension LoadWorker {
         connections[index].descriptor = -1
     }
 
-    /// Treats servers that have not answered for too long as lost.
+    /// Treats all connections with requests in flight as broken if no reply has arrived for
+    /// `silenceSeconds`.
     mutating func noticeSilence(at now: Int64) throws(LoadError) {
         if outstanding == 0 { lastHeard = now }
         guard now - lastHeard > Int64(Self.silenceSeconds) * 1_000_000_000 else { return }
@@ -65,14 +69,14 @@ extension LoadWorker {
         if plan.isOpenLoop { freeSlots.append(FreeSlot(client: client, since: now)) }
     }
 
-    /// Pauses a client without an open connection.
+    /// Pauses a client that has no open connection, until the next reconnect attempt.
     mutating func park(_ client: Int) {
         guard isSending, !plan.isOpenLoop, !clients[client].isParked else { return }
         clients[client].isParked = true
         parked.append(client)
     }
 
-    /// Reopens broken connections that are due, and resumes paused clients.
+    /// Reopens broken connections whose retry delay has passed, and resumes paused clients.
     mutating func recover(at now: Int64) throws(LoadError) {
         let due = broken.filter { connections[$0].reopensAt <= now }
         guard !due.isEmpty || broken.isEmpty else { return }
@@ -105,7 +109,7 @@ extension LoadWorker {
 
     /// Reopens a connection that needs TLS or a login.
     ///
-    /// The thread blocks during the handshake and the login, which avoids extra connection states.
+    /// For simplicity, the thread blocks during the handshake and the login.
     private mutating func reopenProtected(_ index: Int) throws(LoadError) {
         let channel = try plan.servers[connections[index].server].connect(
             workspace, for: wire)
@@ -115,7 +119,7 @@ extension LoadWorker {
         _ = kiln_epoll_add(epoll, channel.descriptor, EPOLLIN.rawValue, UInt64(index))
     }
 
-    /// Completes a connection that was being opened; returns false if that has failed.
+    /// Completes a pending non-blocking connect, and returns false if it failed.
     mutating func finishConnecting(_ index: Int) throws(LoadError) -> Bool {
         guard connections[index].isConnecting else { return true }
         var code: Int32 = 0

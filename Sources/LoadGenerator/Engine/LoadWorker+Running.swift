@@ -75,7 +75,7 @@ extension LoadWorker {
         recording.unsent = schedule?.skip(until: recording.end, limit: Self.unsentLimit) ?? 0
     }
 
-    /// Sends the first requests; in later phases the clients are already active.
+    /// Starts the clients sending, unless an earlier phase has already started them.
     private mutating func startClients(at now: Int64) throws(LoadError) {
         guard !isSending else { return }
         isSending = true
@@ -126,7 +126,7 @@ extension LoadWorker {
     }
 }
 
-/// The CPU time of the calling thread since this value was created.
+/// Measures the calling thread's CPU time and run queue wait since this value was created.
 struct ThreadUse {
     private let processor = threadProcessorNanoseconds()
     private let waited = ThreadUse.waitedNanoseconds()

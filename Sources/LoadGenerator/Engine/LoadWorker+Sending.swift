@@ -7,7 +7,7 @@ import Primitives
 import TLS
 
 extension LoadWorker {
-    /// In a closed loop, sends a client's next requests together.
+    /// In a closed-loop run, sends a client's next batch of pipelined requests.
     mutating func sendBatch(_ client: Int, at now: Int64) throws(LoadError) {
         guard isSending, allowance > 0 else { return }
         let count = Int(min(UInt64(plan.settings.pipeline), allowance))
@@ -18,8 +18,10 @@ extension LoadWorker {
         if clients[client].outstanding == 0 { park(client) }
     }
 
-    /// In an open loop, sends the due operations as long as a client is free; returns the current
-    /// time.
+    /// In an open-loop run, sends the operations whose scheduled time has come, until no client is
+    /// free.
+    ///
+    /// Returns the current time.
     mutating func sendDue(until now: Int64, phaseEnd: Int64) throws(LoadError) -> Int64 {
         guard var schedule else { return now }
         defer { self.schedule = schedule }
@@ -44,7 +46,8 @@ extension LoadWorker {
         return now
     }
 
-    /// Returns the connection for a whole batch, or nil if it depends on the key.
+    /// Chooses the connection for a client's next batch of requests, or returns nil if each request
+    /// is routed by its key.
     private mutating func fixedConnection(of client: Int) -> Int? {
         switch plan.settings.routing {
         case .sticky: return client
@@ -55,7 +58,8 @@ extension LoadWorker {
         }
     }
 
-    /// Appends one operation to the output of its connection or connections.
+    /// Generates the next operation and appends it to the output buffer of each connection
+    /// involved.
     private mutating func compose(_ client: Int, _ fixed: Int?, intended: Int64, sent: Int64) {
         let draw = nextDraw(at: sent)
         let keysPerGet = draw.isWrite ? 1 : plan.settings.keysPerGet
@@ -84,15 +88,16 @@ extension LoadWorker {
                 operation: operation(draw, keysPerGet), key: draw.key), on: index)
     }
 
-    /// Returns the next operation; writes that fill missed keys from the simulated origin come
-    /// first.
+    /// Returns the next operation to send.
+    ///
+    /// Writes that refill missed keys from the simulated origin take priority over new operations.
     @inline(__always)
     private mutating func nextDraw(at now: Int64) -> RequestSource.Draw {
         if missed.count > 0, let key = missed.popFirst(at: now) { return source.write(of: key) }
         return source.next()
     }
 
-    /// Splits a read of several keys into a part for each owner.
+    /// Splits a multi-get into one request per server that owns some of its keys.
     private mutating func composeSplit(
         _ draw: RequestSource.Draw, _ client: Int, _ keyCount: Int, _ intended: Int64, _ sent: Int64
     ) {
@@ -110,8 +115,8 @@ extension LoadWorker {
         for part in parts { groups.addPart(group, keys: part.keys.count) }
         for part in parts {
             guard connections[part.index].descriptor >= 0 else {
-                // The connection is broken, so this part fails immediately. The whole read fails
-                // once its last part has finished.
+                // This server's connection is broken, so fail its part of the multi-get now. The
+                // multi-get counts as failed once all parts have finished.
                 if groups.finishPart(group, hits: 0, failed: true) != nil {
                     fail(.multiGet, client: client, at: sent)
                 }
@@ -129,7 +134,8 @@ extension LoadWorker {
         draw.isWrite ? .set : keysPerGet > 1 ? .multiGet : .get
     }
 
-    /// Appends the bytes of an operation; returns nil if the connection is broken.
+    /// Encodes an operation into a connection's output buffer, and returns the form of reply to
+    /// expect, or nil if the connection is broken.
     @inline(__always)
     private mutating func begin(
         _ draw: RequestSource.Draw, _ keysPerGet: Int, on index: Int
@@ -212,8 +218,8 @@ extension LoadWorker {
         }
     }
 
-    /// Sends a connection's output; watches for writability if the kernel does not accept all of
-    /// it.
+    /// Writes a connection's buffered output, and asks epoll to report writability if the socket
+    /// buffer fills up.
     private mutating func flush(_ index: Int) throws(LoadError) {
         guard connections[index].descriptor >= 0, !connections[index].awaitsRoom else { return }
         let bytes = connections[index].output.unsafeBytes

@@ -6,16 +6,19 @@ import Placement
 import Primitives
 import TLS
 
-/// Sends one thread's part of the load and measures the answers.
+/// Sends one thread's share of the load and measures the replies.
 ///
-/// All data belongs to one thread, so it needs no locks, and after `init` only one sample per
-/// second is allocated. In a closed loop a client sends ``LoadSettings/pipeline`` requests, and the
-/// next ones when all are answered. In an open loop an operation is sent when it is due, by the
-/// client that has been free longest. If all clients are busy it waits, and its latency counts from
-/// the time at which it was due.
+/// A worker needs no locks, because only its own thread uses its data. After `init` it allocates
+/// only one sample per second.
+///
+/// In a closed loop, a client sends ``LoadSettings/pipeline`` requests and waits for all replies
+/// before sending more. In an open loop, each operation is sent at its scheduled time by the client
+/// that has been idle longest. If all clients are busy, the operation is delayed, and the delay
+/// counts towards its latency.
 struct LoadWorker: ~Copyable {
-    // This field must come first. Thread Sanitizer attributes writes to the connections' memory to
-    // the memory of the first field, so that field must not be shared between threads.
+    // Keep this field first, to avoid false Thread Sanitizer reports. The sanitizer attributes
+    // writes through `connections` to the first field's memory, so the first field must not be
+    // shared between threads.
     let connections: UnsafeMutablePointer<LoadConnection>
     let plan: LoadPlan
     let thread: Int
@@ -35,39 +38,44 @@ struct LoadWorker: ~Copyable {
     var wire: WireProtocol
     var recording: Recording
     var schedule: ArrivalSchedule?
-    /// In an open loop, the free clients, longest idle first.
+    /// In an open-loop run, the clients that may send another request, longest idle first.
     var freeSlots: Deque<FreeSlot>
     var groups = SplitReads()
     /// The missed keys that are waiting for the simulated origin.
     var missed: MissedKeys
-    /// Chooses servers for ``Routing/any``, independently of the keys.
+    /// The random number generator that picks servers for ``Routing/any``, separate from the one
+    /// that picks keys.
     var serverRandom: SeededGenerator
     /// The number of operations that this thread may still send in the current phase.
     var allowance = UInt64.max
-    /// True while new operations are sent; false while the last answers are awaited.
+    /// True while the worker sends new operations, and false while it waits for the final replies.
     var isSending = false
     /// The number of commands in flight, over all clients.
     var outstanding = 0
     /// The last time that a reply arrived or nothing was in flight, in nanoseconds.
     var lastHeard: Int64 = 0
-    /// The broken connections, and the clients that are paused because of them.
+    /// The indices of the broken connections (`broken`), and of the clients paused until a
+    /// reconnect (`parked`).
     var broken: [Int] = []
     var parked: [Int] = []
-    /// In an open loop, the clients with output to send; stored here to avoid reallocation.
+    /// The clients with unsent output in an open-loop run, kept as a field to avoid reallocating
+    /// the array.
     var touched: [Int] = []
-    /// The values published in ``LiveCounters``.
+    /// This thread's running totals, which it regularly copies to ``LiveCounters`` for the progress
+    /// line.
     var shown = LiveSums()
 
     /// The maximum number of bytes received at once.
     static let receiveBytes = 256 << 10
-    /// The maximum number of connections handled per wait.
+    /// The maximum number of events that one epoll call returns.
     static let eventLimit = 512
-    /// The longest wait in nanoseconds, so that the thread soon notices a request to stop.
+    /// The maximum epoll timeout in nanoseconds, short so that the thread soon notices a request to
+    /// stop.
     static let longestWait: Int64 = 50_000_000
-    /// In an open loop, how many operations are built before they are sent and the clock is read
-    /// again.
+    /// The maximum number of operations that an open-loop run encodes before it sends them and
+    /// rereads the clock.
     static let dueLimit = 64
-    /// In an open loop, the cap on the count of operations that were due but never sent.
+    /// An open-loop run stops counting scheduled but unsent operations at this number.
     static let unsentLimit: UInt64 = 1 << 26
     /// The time without any answer, in seconds, after which the servers count as dead.
     static let silenceSeconds = 10
@@ -138,10 +146,10 @@ struct LoadWorker: ~Copyable {
         close(epoll)
     }
 
-    /// Returns the server of connection `index`.
+    /// Returns the index of the server that connection `index` connects to.
     ///
-    /// With sticky routing, servers are distributed over the connections of all threads; otherwise
-    /// each client has a connection to every server.
+    /// With sticky routing, servers are assigned round-robin across the connections of all threads.
+    /// Otherwise each client has a connection to every server.
     private static func server(_ index: Int, _ plan: LoadPlan, _ thread: Int) -> Int {
         guard plan.settings.routing == .sticky else { return index % plan.servers.count }
         return (index * plan.settings.threads + thread) % plan.servers.count

@@ -18,10 +18,11 @@ enum LocalProcess {
         }.sorted()
     }
 
-    /// Returns the inodes of the sockets that listen on `port`, from the text of a /proc/net/tcp.
+    /// Returns the inodes of the sockets that listen on `port`, given the contents of
+    /// /proc/net/tcp.
     ///
-    /// Columns (proc(5)): number, local address:port, remote address:port, state (0A listens), two
-    /// pairs of counters, three more numbers, inode.
+    /// Counting from 0, column 1 is the local address and port, column 3 is the state (0A means
+    /// listening), and column 9 is the inode. See proc(5).
     static func listeningSockets(in text: String, port: Int) -> [String] {
         text.split(separator: "\n").dropFirst().compactMap { line in
             let words = line.split(separator: " ")

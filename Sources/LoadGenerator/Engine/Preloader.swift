@@ -4,13 +4,14 @@ import MemcacheProtocol
 import Primitives
 import Synchronization
 
-/// Stores one thread's part of the keys on every server that may be asked for them.
+/// Stores one thread's share of the keys before a run, on every server that clients may read them
+/// from.
 struct Preloader {
     let plan: LoadPlan
     let thread: Int
     let live: LiveCounters
 
-    /// The maximum commands and bytes per batch; a batch's replies must fit in the socket buffer.
+    /// The limits on a batch of writes, chosen so that all its replies fit in the socket buffer.
     private static let commandLimit = 512
     private static let byteLimit = 256 << 10
 
@@ -23,7 +24,8 @@ struct Preloader {
         defer { values.release() }
         var writer = ByteWriter(capacity: 64 << 10)
         var loaded: UInt64 = 0
-        // In a cluster, any one node accepts all keys.
+        // In a cluster, writing through one node is enough, because it forwards each key to the
+        // owner.
         let isOneEnough = settings.isOneCluster && owners == nil
         for (index, server) in plan.servers.prefix(isOneEnough ? 1 : .max).enumerated() {
             var connection = try LineConnection(to: server, for: settings.wire)

@@ -8,7 +8,7 @@ public func readSmallFile(_ path: String) -> String? {
     defer { close(descriptor) }
     var bytes: [UInt8] = []
     var chunk = [UInt8](repeating: 0, count: 64 << 10)
-    // The kernel returns some of these files page by page.
+    // Read in a loop, because the kernel returns some /proc files one page at a time.
     while bytes.count < 1 << 20 {
         let count = read(descriptor, &chunk, chunk.count)
         guard count >= 0 else { return nil }
@@ -37,8 +37,8 @@ struct ProcessorTime: Equatable {
     /// The CPU time of each thread since its start, in nanoseconds.
     private var threads: [Int32: Int64] = [:]
 
-    /// Reads the times of all threads of `processes`; nil if there are none, or they belong to
-    /// another user.
+    /// Reads the CPU time of every thread of `processes`, or returns nil if no thread's time is
+    /// readable.
     init?(ofProcesses processes: [Int32]) {
         for process in processes {
             let folder = "/proc/\(process)/task"

@@ -1,16 +1,17 @@
 /// The measurements of one thread in one phase.
 struct Recording: Sendable {
-    /// The results by ``OperationKind``'s raw value.
+    /// The results for each kind of operation, indexed by the raw value of ``OperationKind``.
     var operations = OperationKind.allCases.map { OperationResult(kind: $0) }
     /// One sample for each second of the phase so far.
     var samples: [SecondSample] = [SecondSample(second: 0)]
     /// The number of commands sent to each server.
     var serverRequests: [UInt64]
-    /// In an open loop, the send delays caused by the generator itself rather than by busy clients.
+    /// In an open-loop run, how late the generator sent each operation, excluding time spent
+    /// waiting for a free client.
     var lag = LatencyHistogram()
     /// The number of operations that were sent and not answered by the end.
     var unanswered: UInt64 = 0
-    /// The number of due operations that were never sent because all clients were busy.
+    /// The number of scheduled operations that were never sent because all clients were busy.
     var unsent: UInt64 = 0
     /// The thread's CPU time, and the time it spent runnable but waiting for a CPU, in nanoseconds.
     var processorNanoseconds: Int64 = 0
@@ -28,7 +29,7 @@ struct Recording: Sendable {
     /// The latencies recorded in the current second.
     private var secondLatency = LatencyHistogram()
 
-    /// The maximum number of samples: one per second for a day, which is the longest run.
+    /// The maximum number of per-second samples, enough for the longest allowed run of one day.
     static let sampleLimit = 86_400
 
     init(start: Int64, servers: Int) {

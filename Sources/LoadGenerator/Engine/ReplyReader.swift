@@ -6,11 +6,11 @@ import MemcacheProtocol
 enum ReplyForm: UInt8 {
     /// `VALUE` blocks and `END`.
     case text
-    /// One `VA`, `HD` or `EN`.
+    /// The reply to one meta get: `VA`, `HD` or `EN`.
     case meta
     /// Any number of `VA` lines and a final `MN`, for quiet gets followed by a no-op.
     case metaBatch
-    /// `STORED`, or `HD`.
+    /// The reply to a successful write: `STORED` or `HD`.
     case stored
     /// One response of the binary protocol.
     case binary
@@ -30,15 +30,15 @@ struct ReplyReader {
         case garbage(String)
     }
 
-    /// The maximum length of a reply line; a `VALUE` line is shorter than 300 bytes.
+    /// The maximum length of a reply line, well above the 300 bytes that a `VALUE` line can need.
     static let lineLimit = 2_048
 
     private var hits = 0
     /// The number of bytes left to skip in the current value, including its line ending.
     private var skipped = 0
-    /// True if the reply ends after the value.
+    /// True if the value being skipped is the last part of its reply.
     private var endsAfterValue = false
-    /// The start of an incomplete line.
+    /// The bytes received so far of an incomplete line or binary header.
     private var fragment: [UInt8] = []
     /// The status code of a binary error response, kept while its message is skipped.
     private var status: UInt16 = 0
@@ -107,7 +107,7 @@ struct ReplyReader {
         return .answered(hits: found)
     }
 
-    /// Does the same as ``next(in:at:form:)`` for the binary protocol.
+    /// Reads up to the end of one binary protocol reply, or returns nil if it is incomplete.
     private mutating func nextResponse(
         in bytes: UnsafeRawBufferPointer, at position: inout Int, isBatch: Bool
     ) -> Outcome? {
@@ -165,7 +165,8 @@ struct ReplyReader {
         return whole.withUnsafeBytes { line($0, form) }
     }
 
-    /// Handles one line with its line end; returns nil if the reply continues after it.
+    /// Parses one reply line, including its line ending, and returns nil if the reply has more to
+    /// come.
     @inline(__always)
     private mutating func line(_ line: UnsafeRawBufferPointer, _ form: ReplyForm) -> Outcome? {
         guard line.count >= 4 else { return .garbage(Self.text(line)) }
@@ -244,7 +245,7 @@ struct ReplyReader {
         return index > 3 ? value : nil
     }
 
-    /// Returns the result for an error line of the protocol, or for an invalid line.
+    /// Classifies an unexpected line as either a memcached error reply or a protocol violation.
     @inline(never)
     private mutating func failure(_ line: UnsafeRawBufferPointer) -> Outcome {
         hits = 0

@@ -7,7 +7,7 @@ struct ResolvedAddress: Sendable {
     struct Problem: Error {
         /// The system's error message.
         let reason: String
-        /// True if this process cannot create another socket, regardless of the address.
+        /// True if creating the socket failed, for example for lack of file descriptors.
         var isOfProcess = false
         /// True if the server's name could not be resolved.
         var isOfLookUp = false
@@ -16,7 +16,8 @@ struct ResolvedAddress: Sendable {
     private let family: Int32
     private let bytes: [UInt8]
 
-    /// Opens a blocking connection to the first address of a server that answers.
+    /// Tries each of a server's addresses in turn, and returns the first blocking connection that
+    /// succeeds.
     static func open(
         _ location: ServerTarget.Location, within milliseconds: Int
     ) throws(Problem) -> (address: ResolvedAddress, descriptor: Int32) {
@@ -87,15 +88,15 @@ struct ResolvedAddress: Sendable {
         }
     }
 
-    /// Opens a blocking connection; `milliseconds` is the timeout of every wait, including this
-    /// one.
+    /// Opens a blocking connection, using `milliseconds` as the timeout for connecting, sending and
+    /// receiving.
     func open(within milliseconds: Int) throws(Problem) -> Int32 {
         let descriptor = try socket()
         Self.limitWaits(of: descriptor, milliseconds: milliseconds)
         guard connect(descriptor) == 0 else {
             let code = errno
             close(descriptor)
-            // On Linux the send timeout also applies to `connect`, which then fails with this code.
+            // On Linux, a blocking `connect` fails with EINPROGRESS when the send timeout expires.
             guard code == EINPROGRESS else { throw Problem(reason: systemText(code)) }
             let tenths = milliseconds / 100
             let seconds = tenths % 10 == 0 ? "\(tenths / 10)" : "\(tenths / 10).\(tenths % 10)"
@@ -139,7 +140,7 @@ struct ResolvedAddress: Sendable {
         }
     }
 
-    /// Sets the timeout of all further waits on a blocking socket.
+    /// Sets the send and receive timeouts of a blocking socket.
     static func limitWaits(of descriptor: Int32, milliseconds: Int) {
         let milliseconds = max(1, milliseconds)
         var limit = timeval(tv_sec: milliseconds / 1_000, tv_usec: milliseconds % 1_000 * 1_000)

@@ -1,8 +1,8 @@
 import Synchronization
 
-/// The state shared by the threads of a run and the main thread.
+/// The state shared between a run's worker threads and the main thread.
 final class RunState: Sendable {
-    /// The result of a thread.
+    /// A worker thread's measurements, and the error that stopped it, if any.
     struct Outcome: Sendable {
         /// A recording for each phase that the thread has reached.
         var recordings: [Recording]

@@ -1,10 +1,10 @@
-/// Computes results from the threads' recordings.
+/// Merges the worker threads' measurements into one result per phase.
 struct RunSummary {
     let plan: LoadPlan
-    /// The CPU time by phase and server, from ``RunWatch/processor``.
+    /// The servers' CPU time, indexed by phase and then by server.
     let processor: [[RunWatch.ServerUse?]]
 
-    /// Returns a result for each reported phase that any thread has reached.
+    /// Returns one result for each phase that was started, except for the warm-up.
     func results(of outcomes: [RunState.Outcome]) -> [RunResult] {
         plan.phases.indices.compactMap { index in
             let recordings = outcomes.compactMap {

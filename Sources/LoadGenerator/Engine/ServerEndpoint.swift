@@ -2,7 +2,7 @@
 import Glibc
 import TLS
 
-/// A server whose address is known to answer.
+/// A server with a resolved address that has accepted a test connection.
 struct ServerEndpoint: Sendable {
     /// The server's name in results.
     let name: String
@@ -53,10 +53,10 @@ struct ServerEndpoint: Sendable {
         }
     }
 
-    /// True if the server requires a login and this client has none.
+    /// True if the server requires a login and this client has no credentials.
     ///
-    /// Such a server closes the connection if the client keeps sending commands, which looks like a
-    /// crash.
+    /// Such a server disconnects a client that keeps sending commands, which could be mistaken for
+    /// a server crash.
     var wantsLogin: Bool {
         guard security.login.isEmpty, var connection = try? LineConnection(to: self),
             (try? connection.send("version\r\n")) != nil

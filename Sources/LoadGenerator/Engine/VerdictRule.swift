@@ -5,18 +5,20 @@ struct VerdictRule {
 
     /// The CPU utilization at which a thread counts as saturated.
     static let fullThread = 0.95
-    /// In an open loop, the results are invalid if the p99 send lag exceeds both this many
-    /// nanoseconds and ``lagShare`` of the p99 latency.
+    /// An open-loop run is invalid if its p99 send delay exceeds this many nanoseconds and also
+    /// exceeds the fraction ``lagShare`` of its p99 latency.
     static let lagNanoseconds: UInt64 = 1_000_000
     static let lagShare = 0.1
     /// A warning is given if threads spend more than this fraction of their time waiting for a CPU.
     static let waitedShare = 0.1
 
-    /// Returns the verdict on `result`; `firstError` is the first error line from a server.
+    /// Decides whether a run's measurements can be trusted, and collects warnings about them.
+    ///
+    /// `firstError` is the first error line that a server sent.
     func verdict(on result: RunResult, firstError: String?) -> Verdict {
         var verdict = Verdict()
         checkReplies(result, firstError, &verdict)
-        // A run that ended at once has no rates.
+        // Skip the remaining checks for a run of zero duration, because it has no rates.
         guard result.seconds > 0 else { return verdict }
         checkCPU(result, &verdict)
         checkLag(result, &verdict)

@@ -1,4 +1,4 @@
-// Small helper types of a worker, each of which owns its memory.
+// Small helper types for `LoadWorker`.
 import Placement
 import Primitives
 
@@ -59,7 +59,8 @@ final class KeyServers {
     }
 }
 
-/// A client that may send one more request, and when it became free, in nanoseconds.
+/// A client that may send one more request, and the time in nanoseconds since when it has been free
+/// to do so.
 struct FreeSlot {
     var client: Int
     var since: Int64
@@ -67,7 +68,7 @@ struct FreeSlot {
 
 /// Tracks multi-key reads that are split across servers; a read completes when its last part does.
 struct SplitReads {
-    /// A read in flight.
+    /// The progress of one multi-get that is split across servers.
     struct Read {
         var parts = 0
         var keys = 0
@@ -78,7 +79,7 @@ struct SplitReads {
     private var reads: [Read] = []
     private var free: [Int32] = []
 
-    /// Starts a read; returns the number that identifies it in all parts.
+    /// Starts tracking a split multi-get, and returns the ID that all its parts share.
     mutating func begin() -> Int32 {
         if let number = free.popLast() {
             reads[Int(number)] = Read()
@@ -88,7 +89,7 @@ struct SplitReads {
         return Int32(reads.count - 1)
     }
 
-    /// Adds a part of `keys` keys.
+    /// Adds one server's part, covering `keys` keys, to the multi-get with ID `number`.
     mutating func addPart(_ number: Int32, keys: Int) {
         reads[Int(number)].parts += 1
         reads[Int(number)].keys += keys
@@ -99,7 +100,7 @@ struct SplitReads {
         reads[Int(number)].parts > 0
     }
 
-    /// Records a part's answer; returns the whole read if it was the last part.
+    /// Records the reply to one part of a multi-get, and returns the totals if no parts remain.
     mutating func finishPart(_ number: Int32, hits: Int, failed: Bool) -> Read? {
         reads[Int(number)].parts -= 1
         reads[Int(number)].hits += hits

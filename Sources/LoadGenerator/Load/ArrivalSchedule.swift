@@ -11,9 +11,10 @@ struct ArrivalSchedule: Sendable {
     private var random: SeededGenerator
     private var due: Double
 
-    /// Creates a schedule of `rate` operations per second from `start` (nanoseconds) on.
+    /// Creates one thread's share of a schedule of `rate` operations per second, beginning at
+    /// `start` (nanoseconds).
     ///
-    /// With uniform spacing, the threads' operations are interleaved.
+    /// With uniform spacing, the threads' schedules are staggered so that they take turns.
     init(
         rate: Double, arrivals: Arrivals, start: Int64, thread: Int, threads: Int, seed: UInt64
     ) {
@@ -35,7 +36,7 @@ struct ArrivalSchedule: Sendable {
         due += arrivals == .uniform ? meanGap : gap()
     }
 
-    /// Removes the operations that are due before `end`; returns their number.
+    /// Skips up to `limit` operations scheduled before `end`, and returns how many were skipped.
     mutating func skip(until end: Int64, limit: UInt64) -> UInt64 {
         var count: UInt64 = 0
         while next < end && count < limit {

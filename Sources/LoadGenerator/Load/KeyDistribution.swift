@@ -8,7 +8,7 @@ public enum KeyDistribution: Equatable, Sendable {
     case zipf(exponent: Double)
     /// `count` hot keys together receive the fraction `share` of all requests.
     case hotspot(count: UInt64, share: Double)
-    /// Zipf 0.99, with a different set of hot keys every `seconds`.
+    /// A Zipf distribution with exponent 0.99 whose set of hot keys changes every `seconds`.
     case shift(seconds: Double)
     /// All keys in order, repeatedly.
     case sequential
@@ -17,7 +17,7 @@ public enum KeyDistribution: Equatable, Sendable {
     /// The operations of a recorded trace.
     case trace(TraceFile)
 
-    /// The default exponent, which is YCSB's.
+    /// The default Zipf exponent, the same as in the YCSB benchmark.
     static let defaultExponent = 0.99
 
     /// Parses `--keys`: `uniform`, `zipf:S`, `hotspot:K/P` (P in percent), `shift:SECONDS`,

@@ -5,7 +5,7 @@ import Placement
 public struct ServerTarget: Equatable, Sendable {
     /// The address of a server.
     public enum Location: Equatable, Sendable {
-        /// A name or address, and a port.
+        /// A TCP host name or IP address, and a port.
         case network(host: String, port: Int)
         /// A unix socket.
         case unix(path: String)
@@ -34,7 +34,7 @@ public struct ServerTarget: Equatable, Sendable {
 public enum Routing: String, CaseIterable, Sendable {
     /// A random server for each batch of requests.
     case any
-    /// One server per client, assigned in turn.
+    /// Each client always uses the same server, assigned round-robin.
     case sticky
     /// The server that owns the key on libmemcached's weighted ketama ring.
     case ketama
@@ -60,11 +60,11 @@ public enum RunLength: Equatable, Sendable {
     case requests(UInt64)
 }
 
-/// The spacing of operations in an open loop.
+/// The distribution of the intervals between operations in an open-loop run.
 public enum Arrivals: String, CaseIterable, Sendable {
-    /// Exponential gaps, as from independent users.
+    /// Exponentially distributed intervals, which model independent users.
     case poisson
-    /// Equal gaps.
+    /// Constant intervals.
     case uniform
 }
 
@@ -74,16 +74,18 @@ public struct LoadSettings: Sendable {
     public var servers: [ServerTarget]
     /// The strategy by which a client chooses a server.
     public var routing = Routing.sticky
-    /// The protocol.
+    /// The memcached protocol that clients use.
     public var wire = WireProtocol.text
-    /// The number of clients over all threads; each has one connection to each server that it may
-    /// use.
+    /// The total number of simulated clients across all threads.
+    ///
+    /// Each client has one connection to every server that it may use.
     public var clients = 50
     /// The number of threads that send load.
     public var threads = 1
     /// The maximum number of requests in flight per client.
     ///
-    /// In a closed loop they are sent together, and the next ones follow when all are answered.
+    /// In a closed loop, a client sends this many at once and waits for all replies before sending
+    /// more.
     public var pipeline = 1
     /// The number of keys per read.
     public var keysPerGet = 1
@@ -115,7 +117,7 @@ public struct LoadSettings: Sendable {
     /// An open loop sends at this rate whether or not earlier operations were answered. A closed
     /// loop waits for the replies before sending more.
     public var rate: Double?
-    /// The spacing of operations in an open loop.
+    /// The distribution of the intervals between operations in an open-loop run.
     public var arrivals = Arrivals.poisson
     /// The seed of all random choices.
     public var seed: UInt64 = 1
@@ -220,7 +222,7 @@ public struct LoadSettings: Sendable {
         }
     }
 
-    /// Returns the ring of ``Routing/ketama``, with one server of weight 1 per target.
+    /// Builds the consistent-hashing ring for ketama routing, giving all servers equal weight.
     func ketamaRing() throws(LoadError) -> KetamaRing {
         var members: [KetamaRing.Server] = []
         for server in servers {

@@ -1,4 +1,4 @@
-// Requests in memcached's protocols.
+// Encodes requests in memcached's text, meta and binary protocols.
 import MemcacheProtocol
 import Primitives
 
@@ -49,7 +49,7 @@ extension RequestSource {
         header.extrasCount = UInt8(extras)
         header.append(to: &writer)
         if extras > 0 {
-            // Flags, and the time to live in seconds.
+            // The extras of a binary `set`: four zero bytes of flags, then the TTL in seconds.
             let seconds = UInt32(truncatingIfNeeded: ttlSeconds)
             writer.reserve(8)
             writer.appendReserved(word: UInt64(seconds.byteSwapped) << 32, length: 8)

@@ -5,21 +5,20 @@ import Primitives
 
 /// Generates the requests of one thread.
 ///
-/// All random numbers come from one generator in the order of the requests, so the sequence of
-/// operations, keys and sizes does not depend on the speed of the servers. (Only with
-/// ``KeyDistribution/shift(seconds:)`` does the time decide which keys are hot.)
+/// All random numbers come from one generator, in request order, so the sequence of operations,
+/// keys and sizes does not depend on the servers' speed. The exception is
+/// ``KeyDistribution/shift(seconds:)``, whose hot keys depend on the elapsed time.
 struct RequestSource {
-    /// An operation on ``key``.
+    /// A generated read or write of one key.
     struct Draw: Equatable {
         var isWrite: Bool
-        /// The key's number, for ``appendKey(_:to:)``.
+        /// The key's index in the key space, which ``appendKey(_:to:)`` turns into text.
         var key: UInt64
         /// The size of the value to write; 0 for reads.
         var valueBytes: Int
     }
 
-    /// The case of ``KeyDistribution`` without its parameters, stored in one byte for a fast
-    /// switch.
+    /// The kind of key distribution, without its parameters so that switching on it is fast.
     private enum Law {
         case uniform, zipf, hotspot, shift, sequential, latest, trace
     }
@@ -39,9 +38,11 @@ struct RequestSource {
     private let thread: UInt64
     private let threads: UInt64
     private var random: SeededGenerator
-    /// The number of keys that this thread has visited or inserted so far.
+    /// This thread's position in the key sequence, for the `sequential`, `latest` and `trace`
+    /// distributions.
     private var position: UInt64 = 0
-    /// The offset that ``KeyDistribution/shift(seconds:)`` adds to the ranks.
+    /// The offset added to each Zipf-drawn key index, which moves the hot keys in the `shift`
+    /// distribution.
     private var rotation: UInt64 = 0
 
     init(settings: LoadSettings, thread: Int) {
@@ -80,11 +81,11 @@ struct RequestSource {
         return mixer.next()
     }
 
-    /// Moves the hot set of ``KeyDistribution/shift(seconds:)`` to where it should be `elapsed`
-    /// seconds into the run.
+    /// Updates which keys are hot in the `shift` distribution, given the elapsed time.
     mutating func turn(elapsedSeconds elapsed: Double) {
         guard law == .shift else { return }
-        // Step by the golden ratio of the key space, so that successive hot sets do not overlap.
+        // Advance by 0.618 of the key space (the golden ratio), so that successive sets of hot keys
+        // do not overlap.
         let step = UInt64(Double(count) * 0.618_033_988_75)
         rotation = (UInt64(max(elapsed, 0) / shiftSeconds) &* max(step, 1)) % count
     }
@@ -111,7 +112,7 @@ struct RequestSource {
     /// Draws the next key from the distribution; multi-key reads call this for each key.
     @inline(__always)
     mutating func nextKey() -> UInt64 {
-        // The hot key is the last key, which has no special role in any distribution.
+        // Use the last key as the single hot key, because no distribution favours it.
         if crowdShare > 0, random.unit() < crowdShare { return count - 1 }
         switch law {
         case .uniform: return random.below(count)
@@ -132,7 +133,7 @@ struct RequestSource {
         }
     }
 
-    /// Returns the number of a new key.
+    /// Returns the index of a key that has not been written before, for the `latest` distribution.
     private mutating func inserted() -> UInt64 {
         position += 1
         return count + (position - 1) * threads + thread

@@ -10,11 +10,13 @@ public enum SizeDistribution: Equatable, Sendable {
     case range(ClosedRange<Int>)
     /// A weighted list of sizes, each with its cumulative share of the total weight.
     case list([Choice])
-    /// Facebook's ETC pool: a generalised Pareto distribution (Atikoglu et al., SIGMETRICS 2012,
-    /// section 5: location 0, scale 214.476, shape 0.348238), cut off at 1 MiB less 1 KiB.
+    /// The value sizes of Facebook's ETC memcached pool, capped at 1 MiB minus 1 KiB.
+    ///
+    /// They follow a generalised Pareto distribution with location 0, scale 214.476 and shape
+    /// 0.348238 (Atikoglu et al., SIGMETRICS 2012, section 5).
     case etc
 
-    /// One size of a list.
+    /// One entry in a weighted list of value sizes.
     public struct Choice: Equatable, Sendable {
         /// The size in bytes.
         public var bytes: Int

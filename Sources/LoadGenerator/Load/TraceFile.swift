@@ -19,7 +19,7 @@ public struct TraceFile: Equatable, Sendable {
 
     /// The operations in order; never empty.
     var operations: [Operation] = []
-    /// All keys, joined.
+    /// The keys of all operations, concatenated.
     var keyBytes: [UInt8] = []
 
     /// The maximum number of operations; they are kept in memory, with about 50 bytes each.
@@ -75,7 +75,8 @@ public struct TraceFile: Equatable, Sendable {
         guard (1...250).contains(key.count), key.allSatisfy({ $0 > 0x20 && $0 != 0x7F }) else {
             throw line.problem("a key must be 1 to 250 bytes, without spaces or control characters")
         }
-        // The file's encoding may differ from that of the program that recorded the keys.
+        // Check the encoding of non-ASCII keys, because the file may have been saved in a different
+        // encoding than the application used.
         if encodingWarning == nil, key.contains(where: { $0 >= 0x80 }) {
             encodingWarning = line.encodingProblem?.description
         }
@@ -98,7 +99,9 @@ public struct TraceFile: Equatable, Sendable {
         return Int(parts[0])
     }
 
-    /// A warning about the first key that isn't UTF-8; it is used unchanged.
+    /// A warning about the first key that is not valid UTF-8, or nil if there is none.
+    ///
+    /// Such keys are still sent unchanged.
     public private(set) var encodingWarning: String?
 
     /// The number of operations.

@@ -15,7 +15,7 @@ struct TraceTable {
     private let separator: UInt8
     private let (operation, key, size): (Int, Int, Int?)
 
-    /// Reads the first line that isn't blank.
+    /// Detects the separator and the column order from the trace's first non-blank line.
     init(firstLine: TextFile.Line) throws(TextProblem) {
         let separators: [UInt8] = [UInt8(ascii: ","), UInt8(ascii: ";"), 0x09]
         separator = firstLine.bytes.first(where: separators.contains) ?? separators[0]
@@ -24,7 +24,8 @@ struct TraceTable {
         }
         let (verbs, keys) = (names.firstIndex(of: "op"), names.firstIndex(of: "key"))
         if names[0] == "op" && (keys == nil || names.count <= 3) {
-            // The header's names are not recognized, so identify the columns by position.
+            // The line is a header that starts with `op`. Find `key` and `size` by name if
+            // possible, and otherwise by position.
             hasHeader = true
             operation = 0
             key = keys ?? 1

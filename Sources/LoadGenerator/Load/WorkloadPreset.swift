@@ -1,10 +1,11 @@
-/// A published mix of operations.
+/// A standard benchmark workload from the literature.
 public enum WorkloadPreset: String, CaseIterable, Sendable {
-    /// YCSB A: half updates, Zipf (Cooper et al., SoCC 2010, table 2). One field of 1,000 bytes.
+    /// YCSB workload A: 50 % updates, Zipf-distributed keys and 1,000-byte values (Cooper et al.,
+    /// SoCC 2010, table 2).
     case ycsbA = "ycsb-a"
-    /// YCSB B: 5 % updates, Zipf.
+    /// YCSB workload B: 5 % updates and Zipf-distributed keys.
     case ycsbB = "ycsb-b"
-    /// YCSB C: reads only, Zipf.
+    /// YCSB workload C: only reads, with Zipf-distributed keys.
     case ycsbC = "ycsb-c"
     /// YCSB D: 5 % inserts, the newest keys are read most.
     case ycsbD = "ycsb-d"

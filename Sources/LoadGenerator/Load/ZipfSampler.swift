@@ -1,10 +1,11 @@
 import Glibc
 import Primitives
 
-/// Draws ranks 1 through n with probabilities proportional to rank^-s, without a table.
+/// Draws ranks from a Zipf distribution (probability proportional to rank^-s) without a lookup
+/// table.
 ///
-/// Rejection-inversion (Hörmann and Derflinger, ACM TOMACS 6(3), 1996, section 2): exact for every
-/// n and s > 0, about 1.1 tries a draw, roughly 30 ns.
+/// It uses rejection-inversion (Hörmann and Derflinger, ACM TOMACS 6(3), 1996, section 2), which is
+/// exact for any number of ranks and any s > 0. A draw takes about 1.1 attempts and 30 ns.
 struct ZipfSampler: Sendable {
     private let exponent: Double
     private let count: UInt64
@@ -68,7 +69,7 @@ extension SeededGenerator {
         Double(next() &>> 11) * 0x1p-53
     }
 
-    /// Returns a whole number below `bound`; its bias is below bound / 2^64.
+    /// Returns a random integer in `0..<bound`, with a bias of less than bound / 2^64.
     @inline(__always)
     mutating func below(_ bound: UInt64) -> UInt64 {
         bound.multipliedFullWidth(by: next()).high

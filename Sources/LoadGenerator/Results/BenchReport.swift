@@ -18,13 +18,13 @@ public struct BenchReport: Sendable {
     public var scenario: String
     /// The settings needed to repeat the benchmark, keyed by option name.
     public var settings: [(name: String, value: String)]
-    /// The start, in seconds since 1970.
+    /// The benchmark's start time, in seconds since 1970.
     public var startedUnixSeconds: Int64
-    /// The machine.
+    /// The machine on which the load generator ran.
     public var machine: MachineDescription
-    /// The runs, in order.
+    /// The results of the repeated runs, in order.
     ///
-    /// For a scenario with phases, these are the phases of one run.
+    /// If the scenario has phases, there is one entry per phase instead.
     public var runs: [RunResult] = []
     /// The balance of load across the servers before, during and after a hot-key burst; nil if not
     /// measured.
@@ -43,12 +43,12 @@ public struct BenchReport: Sendable {
         self.machine = machine ?? .current()
     }
 
-    /// Adds what a run has measured.
+    /// Adds a run's results to the report.
     public mutating func add(_ outcome: LoadRun.Outcome) {
         runs += outcome.results
         (balance, error) = (outcome.balance, outcome.error)
     }
 
-    /// True if the numbers of all runs are valid.
+    /// True if the measurements of every run can be trusted.
     public var isValid: Bool { runs.allSatisfy(\.verdict.isValid) }
 }

@@ -1,4 +1,4 @@
-// Histograms as lists, for files, plots and comparisons.
+// Converts histograms to and from lists of points, for files, plots and comparisons.
 import Histogram
 
 extension LatencyHistogram {
@@ -12,10 +12,11 @@ extension LatencyHistogram {
         public var countSoFar: UInt64
     }
 
-    /// Returns the distribution at percentiles that get denser towards 100.
+    /// Returns points of the cumulative distribution, spaced more closely towards the 100th
+    /// percentile.
     ///
-    /// As in HdrHistogram's percentile files, there are `ticks` points for each halving of the
-    /// distance to 100.
+    /// As in HdrHistogram's percentile files, there are `ticks` points from 0 to 50 %, as many from
+    /// 50 to 75 %, and so on.
     public func steps(ticksPerHalfDistance ticks: Int = 5) -> [Step] {
         guard count > 0 else { return [] }
         return counts.percentiles(ticksPerHalfDistance: ticks).map { value in
@@ -40,15 +41,15 @@ extension LatencyHistogram {
         }
     }
 
-    /// The standard deviation in nanoseconds; 0 without records.
+    /// The standard deviation in nanoseconds; 0 if the histogram is empty.
     public var deviationNanoseconds: Double { count == 0 ? 0 : counts.stdDeviation }
 }
 
 extension LatencyHistogram {
-    /// The layout of the counts: buckets that double in width, each with sub-buckets.
+    /// The number of buckets, and of sub-buckets per bucket, in the underlying HdrHistogram.
     public var shape: (buckets: Int, subBuckets: Int) {
-        // Three digits need 2,000 sub-buckets, rounded up to a power of two; each bucket covers
-        // twice the range of the one before (HdrHistogram, "How it works").
+        // Three significant digits need 2,000 sub-buckets, which rounds up to 2,048. Each bucket
+        // covers twice the range of the previous one (HdrHistogram, "How it works").
         let subBuckets = 2_048
         var buckets = 1
         while UInt64(subBuckets) << (buckets - 1) <= Self.highestNanoseconds { buckets += 1 }

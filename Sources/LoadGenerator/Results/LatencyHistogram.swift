@@ -2,11 +2,11 @@
 // averaging percentiles.
 public import Histogram
 
-/// A high-dynamic-range histogram of latencies in nanoseconds, three significant digits, up to
-/// one hour.
+/// An HdrHistogram of latencies in nanoseconds, with three significant digits and a maximum of one
+/// hour.
 ///
-/// Each thread records into its own without locks (about 5 ns per record); they are merged
-/// afterwards.
+/// Each thread has its own histogram, so recording needs no lock and takes about 5 ns. The
+/// histograms are merged after the run.
 public struct LatencyHistogram: Sendable {
     /// The highest latency that the histogram can represent, in nanoseconds: one hour.
     @usableFromInline
@@ -17,7 +17,7 @@ public struct LatencyHistogram: Sendable {
         lowestDiscernibleValue: 1, highestTrackableValue: highestNanoseconds,
         numberOfSignificantValueDigits: .three)
 
-    /// Creates an empty histogram; about 260 KiB.
+    /// Creates an empty histogram, which takes about 260 KiB of memory.
     public init() {}
 
     /// The number of recorded latencies.
@@ -46,15 +46,17 @@ public struct LatencyHistogram: Sendable {
     /// The longest latency recorded, in nanoseconds.
     public var longestNanoseconds: UInt64 { count == 0 ? 0 : counts.maxRecorded }
 
-    /// The mean in nanoseconds; 0 without records.
+    /// The mean latency in nanoseconds; 0 if the histogram is empty.
     public var meanNanoseconds: Double { count == 0 ? 0 : counts.mean }
 }
 
 extension LatencyHistogram: Decodable {
-    /// The largest count accepted from a report: over a year at 100 million operations per second.
+    /// The largest total count accepted when decoding a histogram.
+    ///
+    /// Reaching it would take over a year at 100 million operations per second.
     private static let countLimit = 0x1p52
 
-    /// Reads the member `histogram` of a report: latencies with their counts.
+    /// Decodes the `[latency, count]` pairs in a report's JSON member `histogram`.
     public init(from decoder: any Decoder) throws {
         struct Report: Decodable {
             let histogram: [[UInt64]]

@@ -36,7 +36,7 @@ public struct OperationResult: Decodable, Sendable {
     public var kind: OperationKind
     /// The number of answered operations.
     public var requests: UInt64 = 0
-    /// The number of keys read or written; above ``requests`` only for multi-gets.
+    /// The number of keys read or written, which exceeds ``requests`` only for multi-gets.
     public var keys: UInt64 = 0
     /// The number of keys found.
     ///
@@ -44,9 +44,11 @@ public struct OperationResult: Decodable, Sendable {
     public var hits: UInt64 = 0
     /// The number of operations that were answered with an error line, or lost their connection.
     public var errors: UInt64 = 0
-    /// Latencies measured from when each operation was due, which is what a user would see.
+    /// Latencies measured from each operation's scheduled send time, as a user would experience
+    /// them.
     public var latency = LatencyHistogram()
-    /// Latencies measured from when each operation was sent, which is what the server contributes.
+    /// Latencies measured from each operation's actual send time, which excludes queueing in the
+    /// load generator.
     public var serviceTime = LatencyHistogram()
 
     private enum CodingKeys: String, CodingKey {
@@ -61,7 +63,7 @@ public struct OperationResult: Decodable, Sendable {
         kind == .set || keys == 0 ? nil : Double(hits) / Double(keys)
     }
 
-    /// Adds the results of another thread or another kind.
+    /// Merges the counts and latencies of `other` into this result.
     public mutating func add(_ other: OperationResult) {
         requests += other.requests
         keys += other.keys

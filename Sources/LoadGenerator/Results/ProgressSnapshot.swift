@@ -1,7 +1,7 @@
-/// The measurements of a running benchmark for its progress line.
+/// The measurements shown in a running benchmark's progress line.
 ///
-/// The engine creates one about every second. That must not slow the load, so it contains only sums
-/// that the threads keep anyway.
+/// A snapshot is taken about once a second. To avoid slowing the load, it uses only totals that the
+/// worker threads already keep.
 public struct ProgressSnapshot: Equatable, Sendable {
     /// The current phase, such as `warm-up` or `run 2/3`; empty if the benchmark has only one.
     public var phase = ""
@@ -15,7 +15,7 @@ public struct ProgressSnapshot: Equatable, Sendable {
     public var plannedRequests: UInt64?
     /// The number of operations answered in the last second.
     public var lastSecondRate = 0.0
-    /// The hit ratio so far, 0 through 1; nil if there were no reads.
+    /// The recent hit ratio, 0 through 1; nil if there were no reads.
     public var hitRatio: Double?
     /// The mean latency over the last second, in nanoseconds; nil if nothing was answered.
     ///

@@ -8,7 +8,7 @@ public struct SecondSample: Equatable, Sendable {
     public var requests: UInt64 = 0
     /// The number of errors in this second.
     public var errors: UInt64 = 0
-    /// The longest latency in this second, measured from the due time, in nanoseconds.
+    /// The longest latency in this second, in nanoseconds from the operation's scheduled send time.
     public var longestNanoseconds: UInt64 = 0
     /// The highest p99 latency of any generator thread in this second, in nanoseconds.
     public var p99Nanoseconds: UInt64 = 0
@@ -29,7 +29,8 @@ extension SecondSample: Decodable {
         case second, requests, errors, maxNs, p99Ns, keysRead, hits
     }
 
-    /// Decodes a sample from a report; reports of earlier releases lack the last three members.
+    /// Decodes a sample from a report, using 0 for `p99_ns`, `keys_read` and `hits` if an earlier
+    /// release omitted them.
     public init(from decoder: any Decoder) throws {
         let json = try decoder.container(keyedBy: CodingKeys.self)
         second = try json.decode(Int.self, forKey: .second)
@@ -44,11 +45,11 @@ extension SecondSample: Decodable {
 
 /// One server's share of a run's load.
 public struct ServerShare: Decodable, Equatable, Sendable {
-    /// The server as `--server` named it.
+    /// The server's address as given in `--server`.
     public var name: String
     /// The number of commands sent to the server; a split multi-get counts once for each server.
     public var requests: UInt64 = 0
-    /// The server's CPU time during the measured part, in seconds; nil if its process is unknown.
+    /// The server's CPU time during the measurement, in seconds; nil if its process ID is unknown.
     public var processorSeconds: Double?
 
     /// The CPU utilization of the server's busiest thread, 0 through 1; nil if its process is
@@ -66,7 +67,7 @@ public struct ServerShare: Decodable, Equatable, Sendable {
 public struct GeneratorUse: Decodable, Equatable, Sendable {
     /// The number of threads that sent load.
     public var threads = 0
-    /// The CPU time of the sending threads during the measured part, in seconds.
+    /// The CPU time of the load generator's threads during the measurement, in seconds.
     public var processorSeconds = 0.0
     /// The CPU utilization of the busiest thread, 0 through 1.
     public var busiestThreadShare = 0.0
@@ -83,14 +84,14 @@ public struct GeneratorUse: Decodable, Equatable, Sendable {
     }
 }
 
-/// The verdict on whether a run's results measure the servers rather than the load generator.
+/// Tells whether a run's measurements can be trusted, or were limited by the load generator.
 public struct Verdict: Decodable, Equatable, Sendable {
     /// The ways in which the generator was the bottleneck, each with a remedy; empty if it was not.
     public var reasons: [String] = []
-    /// Further remarks that do not make the numbers invalid.
+    /// Warnings about problems that do not invalidate the measurements.
     public var warnings: [String] = []
 
-    /// True if the numbers are valid.
+    /// True if the run's measurements can be trusted.
     public var isValid: Bool { reasons.isEmpty }
 }
 
@@ -98,23 +99,24 @@ public struct Verdict: Decodable, Equatable, Sendable {
 public struct RunResult: Decodable, Sendable {
     /// The phase of a scenario, such as `before`; empty outside scenarios.
     public var phase = ""
-    /// The duration of the measured part, in seconds.
+    /// The duration of the run in seconds, excluding the warm-up.
     public var seconds = 0.0
     /// The intended rate in operations per second; nil in a closed loop.
     public var intendedRate: Double?
     /// The results by kind, in the order of ``OperationKind``; unused kinds are left out.
     public var operations: [OperationResult] = []
-    /// A sample per second; the last one may be shorter.
+    /// The measurements for each second of the run; the last may cover less than a second.
     public var samples: [SecondSample] = []
     /// Each server's share of the load, in the order of `--server`.
     public var servers: [ServerShare] = []
     /// The number of operations that were sent and not answered by the end.
     public var unanswered: UInt64 = 0
-    /// In an open loop, the number of due operations never sent because all clients were busy.
+    /// In an open-loop run, the number of scheduled operations that were never sent because all
+    /// clients were busy.
     public var unsent: UInt64 = 0
     /// The resources used by the generator.
     public var generator = GeneratorUse()
-    /// The verdict on the numbers.
+    /// Tells whether the run's measurements can be trusted.
     public var verdict = Verdict()
     /// The reason why the run ended early; nil if it ended as planned.
     public var interruption: String?
@@ -148,7 +150,7 @@ public struct RunResult: Decodable, Sendable {
         return total
     }
 
-    /// The servers' CPU time per operation, in seconds; nil if no process is known.
+    /// The servers' CPU time per operation, in seconds; nil if no server's CPU time is known.
     public var serverSecondsPerRequest: Double? {
         let known = servers.compactMap(\.processorSeconds)
         return known.isEmpty || requests == 0 ? nil : known.reduce(0, +) / Double(requests)

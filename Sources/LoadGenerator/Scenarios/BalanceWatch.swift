@@ -2,9 +2,9 @@
 import Glibc
 import Synchronization
 
-/// The counters of all servers, polled ten times a second on separate connections.
+/// Polls every server's `get_hits` counter ten times a second, on dedicated connections.
 final class BalanceWatch: Sendable {
-    /// The maximum number of polls kept: one hour's worth, since 24 hours would take 100 MB.
+    /// Polling stops after this many polls (one hour), because a 24-hour run would need 100 MB.
     private static let rowLimit = 36_000
 
     private let stops = Atomic<Bool>(false)
@@ -23,7 +23,7 @@ final class BalanceWatch: Sendable {
     /// Stops the thread.
     func end() { stops.store(true, ordering: .relaxed) }
 
-    /// The counters polled so far.
+    /// The hit counts collected so far, indexed by poll and then by server.
     var counts: [[HitCount?]] { rows.withLock { $0 } }
 
     private func run() {
@@ -50,7 +50,7 @@ final class BalanceWatch: Sendable {
     }
 }
 
-/// The connection to one server, which is reopened if it breaks.
+/// Polls one server's hit count, reconnecting if the connection breaks.
 private final class Asker {
     private let server: ServerEndpoint
     private var connection: LineConnection?

@@ -13,7 +13,7 @@ struct CacheClient: ~Copyable {
     enum LeaseReply: Equatable {
         /// A value, possibly a stale one.
         case value(isStale: Bool)
-        /// A miss, and this client has the right to fill the key, with this token.
+        /// The read missed, and this client won the fill lease; `token` must accompany its write.
         case won(token: UInt64)
         /// A miss; another client is filling the key.
         case lost
@@ -63,7 +63,8 @@ struct CacheClient: ~Copyable {
         case isUnchanged(cas: UInt64)
     }
 
-    /// Stores `value` if `condition` holds; returns nil on success, or the server's refusal.
+    /// Stores `value` if `condition` holds, returning nil on success or the server's reply line
+    /// otherwise.
     mutating func set(
         _ key: String, _ value: [UInt8], ttlSeconds: Int, if condition: Condition = .always
     ) throws(LoadError) -> String? {
@@ -82,17 +83,18 @@ struct CacheClient: ~Copyable {
         return line == "STORED" || line == "HD" ? nil : line
     }
 
-    /// Deletes `key`; returns nil if it no longer exists, or the server's refusal.
+    /// Deletes `key`, returning nil if it was deleted or not found, and the server's error line
+    /// otherwise.
     mutating func delete(_ key: String) throws(LoadError) -> String? {
         try connection.send(wire == .text ? "delete \(key)\r\n" : "md \(key)\r\n")
         let line = try connection.readLine()
         return ["DELETED", "NOT_FOUND", "HD", "NF"].contains(line) ? nil : line
     }
 
-    /// Reads `key`.
+    /// Reads `key`, and on a miss requests a fill lease that lasts `leaseSeconds`.
     ///
-    /// If it is missing, asks for the right to fill it for `leaseSeconds`; a client that does not
-    /// get that right waits for the value.
+    /// If another client has the lease, the server waits up to `waitMilliseconds` for the value
+    /// before replying.
     mutating func getWithLease(
         _ key: String, leaseSeconds: Int, waitMilliseconds: Int = 0
     ) throws(LoadError) -> LeaseReply {

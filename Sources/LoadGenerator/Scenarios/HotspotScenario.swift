@@ -1,6 +1,6 @@
 /// Simulates a burst of requests for one hot key, with a steady load before and after it.
 public struct HotspotScenario: Sendable {
-    /// The load outside the burst.
+    /// The settings of the steady background load.
     public var settings: LoadSettings
     /// The share of requests that go to the hot key, above 0 and below 1.
     public var share = 0.6
@@ -12,9 +12,10 @@ public struct HotspotScenario: Sendable {
         self.settings = settings
     }
 
-    /// Runs the three phases on the same connections.
+    /// Runs the phases before, during and after the hot-key burst, on the same connections.
     ///
-    /// Returns a result per phase and, for several servers, the balance of their load.
+    /// Returns one result per phase. With several servers, it also reports how evenly they were
+    /// loaded.
     public func run(
         onProgress: (ProgressSnapshot) -> Void
     ) throws(LoadError) -> LoadRun.Outcome {

@@ -1,15 +1,16 @@
 // Tracks the writes to one key, to detect reads that return stale values.
 
-/// The writes of one key, partially ordered by their timestamps.
+/// The history of writes to one key, used to detect stale reads.
 ///
-/// A write takes effect between when it was sent and when it is confirmed, either by its
-/// acknowledgement or by the first read that returns it. Write B is definitely after write A if B
-/// was sent after A was confirmed. A read is definitely after B if it was sent after B was
-/// confirmed. If such a read returns A, that is a violation, because A is older than the latest
-/// acknowledged write. A write without a reply may or may not have happened, so it rules out
-/// nothing until a read returns it. A miss is always allowed, because a cache may drop items.
+/// A write takes effect between when it is sent and when it is confirmed. It is confirmed by its
+/// acknowledgement, or by the first read that returns it.
+///
+/// Suppose write B was sent after write A was confirmed, and a read was sent after B was confirmed.
+/// If that read returns A, it is stale, which is a violation. A write without a reply may or may
+/// not have happened, so it makes no value stale until a read returns it. A miss is always allowed,
+/// because a cache may drop items.
 struct KeyHistory: Sendable {
-    /// A client's operation on the key, for the report.
+    /// One client operation on the key, kept so that a violation report can show recent history.
     struct Event: Equatable, Sendable {
         var client: Int
         var text: String
@@ -17,9 +18,7 @@ struct KeyHistory: Sendable {
         var end: Int64
     }
 
-    /// One write.
-    ///
-    /// A delete is a write without a value.
+    /// The timing and CAS unique of one set or delete.
     private struct Write {
         var start: Int64
         var knownAt: Int64 = .max
@@ -28,15 +27,15 @@ struct KeyHistory: Sendable {
 
     /// The maximum number of events shown when a violation is reported.
     static let eventLimit = 24
-    /// The maximum number of writes kept.
+    /// The maximum number of writes remembered per key.
     ///
-    /// A read that returns a write that is no longer kept is a violation if any later write is
+    /// If a read returns a forgotten write, it counts as stale when any later write has been
     /// confirmed.
     static let writeLimit = 4_096
 
     private var writes: [Write] = []
     private var firstWrite = 0
-    /// Of all confirmed writes, the one that started last: its start time and its number.
+    /// The send time and number of the most recently sent write that is known to have taken effect.
     private(set) var floor = (start: Int64.min, write: -1)
     private(set) var events: [Event] = []
 
@@ -88,10 +87,10 @@ struct KeyHistory: Sendable {
         return nil
     }
 
-    /// Checks a successful `cas` against write `number`; returns a description of the violation, or
-    /// nil.
+    /// Checks whether a `cas` wrongly succeeded after write `number` had been overwritten.
     ///
-    /// Pass the value that `floor` had when the `cas` was sent.
+    /// Pass the value that `floor` had when the `cas` was sent. Returns a description of the
+    /// violation, or nil.
     func check(
         conditionOn number: Int, floor: (start: Int64, write: Int)
     ) -> String? {
@@ -101,7 +100,7 @@ struct KeyHistory: Sendable {
                 + " completed before the cas was sent" : nil
     }
 
-    /// Adds an event to the report.
+    /// Adds an operation to the key's recent history, dropping the oldest if the history is full.
     mutating func record(_ event: Event) {
         if events.count >= Self.eventLimit { events.removeFirst() }
         events.append(event)

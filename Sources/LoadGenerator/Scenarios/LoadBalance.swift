@@ -1,9 +1,9 @@
 // Measures how evenly the servers are loaded, and how quickly the load evens out after a hot-key
 // burst starts.
 
-/// A server's counter at one moment.
+/// One reading of a server's `get_hits` counter.
 struct HitCount: Equatable, Sendable {
-    /// The time of the answer, in nanoseconds.
+    /// The time at which the reading arrived, in nanoseconds.
     var at: Int64
     /// The number of reads that the server has answered from its own memory since its start
     /// (`get_hits`).
@@ -12,30 +12,32 @@ struct HitCount: Equatable, Sendable {
 
 /// The balance of load across the servers before, during and after a hot-key burst.
 public struct LoadBalance: Equatable, Sendable {
-    /// The verdict on whether the load became balanced during the burst.
+    /// Tells whether the load became evenly spread over the servers during the hot-key burst.
     public enum Verdict: Equatable, Sendable {
-        /// The load became balanced this many seconds into the burst.
+        /// The load became balanced this many seconds after the burst began.
         ///
-        /// That is the end of the first of three consecutive windows in which no server exceeded
-        /// ``LoadBalance/limit`` times the mean.
+        /// Balance requires three consecutive polling intervals in which no server exceeds
+        /// ``LoadBalance/limit`` times the mean. The time is the end of the first such interval.
         case balanced(afterSeconds: Double)
         /// The load did not become balanced.
         case unbalanced
-        /// Balance was not observed, but some windows lack data because a server answered late.
+        /// The load never appeared balanced, but some measurements are missing because a server
+        /// replied late.
         case unknown
     }
 
     /// The load counts as balanced if no server exceeds this multiple of the mean.
     public static let limit = 1.15
-    /// The number of successive windows that have to be balanced.
+    /// The number of consecutive polling intervals in which the load must be even to count as
+    /// balanced.
     public static let windows = 3
-    /// The length of a window, in nanoseconds.
+    /// The interval between polls of the servers' hit counts, in nanoseconds.
     public static let windowNanoseconds: Int64 = 100_000_000
-    /// The longest allowed gap between two polls of a server; after a longer gap, the window's
-    /// balance is unknown.
+    /// If two polls of a server are further apart than this, the balance between them counts as
+    /// unknown.
     static let longestWindowNanoseconds: Int64 = 300_000_000
 
-    /// The verdict.
+    /// Tells whether the load became balanced during the burst, and how soon.
     public var verdict: Verdict
     /// The busiest server's reads divided by the mean, before the burst; nil if unknown.
     public var before: Double?
@@ -61,14 +63,14 @@ public struct LoadBalance: Equatable, Sendable {
         var (inARow, first) = (0, 0.0)
         var isKnown = true
         for (one, next) in zip(counts, counts.dropFirst()) {
-            // Consider only windows that are entirely within the burst, for every server.
+            // Use only polling intervals that lie entirely within the hot-key burst.
             let starts = one.compactMap { $0?.at }
             let ends = next.compactMap { $0?.at }
             guard (starts.min() ?? crowd.lowerBound) >= crowd.lowerBound,
                 (ends.max() ?? crowd.lowerBound) < crowd.upperBound
             else {
-                // If this window overran the burst only because a server answered late, the result
-                // is unknown.
+                // If this interval extends past the burst only because a server replied late, the
+                // load may have become balanced unobserved.
                 if let start = starts.max(), crowd.contains(start),
                     start + longestWindowNanoseconds < crowd.upperBound
                 {
@@ -94,8 +96,9 @@ public struct LoadBalance: Equatable, Sendable {
         return isKnown && !counts.isEmpty ? .unbalanced : .unknown
     }
 
-    /// Returns the busiest server's rate divided by the mean, over the time span that `isIn`
-    /// selects.
+    /// Returns the busiest server's hits per second divided by the mean of all servers.
+    ///
+    /// Only polls whose times satisfy `isIn` are used.
     private static func ratio(
         _ counts: [[HitCount?]], _ isIn: (Int64) -> Bool
     ) -> Double? {
@@ -106,7 +109,10 @@ public struct LoadBalance: Equatable, Sendable {
         return ratio(first, last, longest: .max)
     }
 
-    /// Returns the highest rate divided by the mean; nil if a rate is unknown, or all are zero.
+    /// Returns the busiest server's hits per second between two polls, divided by the mean of all
+    /// servers.
+    ///
+    /// The result is nil if any server's rate is unknown, or all rates are zero.
     private static func ratio(
         _ one: [HitCount?], _ next: [HitCount?], longest: Int64
     ) -> Double? {

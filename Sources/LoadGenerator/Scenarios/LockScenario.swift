@@ -1,4 +1,4 @@
-// Many clients compete for few locks: measures the latency and the fairness.
+// Measures lock latency and fairness when many clients compete for a few locks.
 import Glibc
 import Synchronization
 
@@ -10,12 +10,14 @@ public struct LockScenario: Sendable {
         public var turns: [UInt64] = []
         /// The number of times that a client's wait for a lock timed out and it retried.
         public var timeouts: UInt64 = 0
-        /// The number of grants that overlapped with another holder or did not increase the fencing
-        /// token; must be 0.
+        /// The number of times a lock was granted while still held, or without a higher fencing
+        /// token.
+        ///
+        /// A correct server never does either.
         public var violations: UInt64 = 0
-        /// The time from the request for a lock to the answer, including waiting.
+        /// The latencies of acquiring a lock, including the wait for other holders.
         public var acquiring = LatencyHistogram()
-        /// The time from the release of a lock to the answer.
+        /// The latencies of releasing a lock.
         public var releasing = LatencyHistogram()
         /// The number of clients that stopped because of an error.
         public var failedClients = 0
@@ -27,8 +29,9 @@ public struct LockScenario: Sendable {
         /// The number of locks acquired by all clients.
         public var total: UInt64 { turns.reduce(0, +) }
 
-        /// Jain's fairness index: 1 if all clients acquired locks equally often, down to 1 /
-        /// clients if a single client acquired them all.
+        /// Jain's fairness index, which is 1 if all clients acquired locks equally often.
+        ///
+        /// It falls to 1/n if one of n clients acquired them all.
         public var fairness: Double {
             let squares = turns.reduce(0.0) { $0 + Double($1) * Double($1) }
             guard squares > 0 else { return 0 }
@@ -36,7 +39,7 @@ public struct LockScenario: Sendable {
         }
     }
 
-    /// The servers and the clients.
+    /// The load settings, which supply the servers, the number of clients and the key prefix.
     public var settings: LoadSettings
     /// The number of locks that the clients share.
     public var locks = 1
@@ -45,7 +48,8 @@ public struct LockScenario: Sendable {
     /// The duration of the run, in seconds.
     public var seconds = 10.0
 
-    /// The time a client waits for a lock before retrying; shorter than the connection's timeout.
+    /// The time a client waits for a lock before retrying, chosen to be shorter than the socket
+    /// timeout.
     private static let waitMilliseconds = 3_000
 
     /// Creates a scenario for the servers and clients of `settings`.
@@ -79,13 +83,14 @@ public struct LockScenario: Sendable {
         return result
     }
 
-    /// The state of all locks, as reported by the clients.
+    /// Tracks which locks the clients hold, to detect violations of mutual exclusion.
     private final class Board: Sendable {
         private let locks: Mutex<[(isHeld: Bool, token: UInt64)]>
 
         init(locks: Int) { self.locks = Mutex(Array(repeating: (false, 0), count: locks)) }
 
-        /// Records that a client has a lock; returns false if it should not have it.
+        /// Records that a client acquired `lock`, and returns false if it was already held or its
+        /// fencing token did not increase.
         func take(_ lock: Int, _ token: UInt64) -> Bool {
             locks.withLock { locks in
                 defer { locks[lock] = (true, token) }

@@ -1,9 +1,9 @@
 /// Searches for the highest open-loop rate that meets a latency objective.
 ///
-/// The rate doubles until the objective is missed, and a binary search then narrows it down to
-/// ``precision``. Each step is one full run.
+/// The rate doubles until a run misses the objective. A binary search then narrows the rate down to
+/// within the factor ``precision``. Each step is one full run.
 public struct MaximumSearch: Sendable {
-    /// A step of the search.
+    /// One benchmark run in the search, at a fixed request rate.
     public struct Step: Sendable, CustomStringConvertible {
         /// The step's number, starting at 1.
         public var number: Int
@@ -25,7 +25,7 @@ public struct MaximumSearch: Sendable {
     /// The first rate unless `--rate` is given, in operations per second.
     static let firstRate = 1_000.0
 
-    /// Creates a search with the load of `settings`, which starts at its rate if it has one.
+    /// Creates a search that starts at `settings.rate`, or at ``firstRate`` if no rate is set.
     public init(settings: LoadSettings, objective: Objective) {
         self.settings = settings
         self.objective = objective
@@ -69,12 +69,13 @@ public struct MaximumSearch: Sendable {
         return LoadRun.Outcome(results: runs + [best], error: nil, wasInterrupted: false)
     }
 
-    /// Returns true if a step met the objective, and names the step accordingly.
+    /// Returns true if a run met the latency objective, and records that outcome in its phase name.
     private func evaluate(_ result: inout RunResult) -> Bool {
         let isMet = objective.isMet(by: result) && result.verdict.isValid
         let rate = Int(result.intendedRate ?? 0)
         result.phase = "\(rate)/s \(isMet ? "meets" : "misses") \(objective)"
-        // Only the final step's results must be valid, not those of steps that miss the objective.
+        // A step that misses the objective must not invalidate the whole search, so downgrade its
+        // problems to warnings.
         if !isMet {
             result.verdict.warnings += result.verdict.reasons
             result.verdict.reasons = []
@@ -93,7 +94,7 @@ struct RateWalk {
     private var missed = Double.infinity
     private let descentEnd: Double
 
-    /// If the first rate misses the objective, the search goes down to this fraction of it.
+    /// The search gives up once the rate would fall below this fraction of the first rate.
     private static let descentLimit = 1 / 1_024.0
 
     init(first: Double) {
@@ -102,7 +103,7 @@ struct RateWalk {
         descentEnd = first * Self.descentLimit
     }
 
-    /// Records whether ``next`` met the objective.
+    /// Records whether the current rate met the latency objective, and chooses the next rate.
     mutating func record(isMet: Bool) {
         guard let rate = next else { return }
         if isMet { met = max(met, rate) } else { missed = min(missed, rate) }

@@ -1,13 +1,13 @@
-// Threads for scenarios that check the values they read: one per client, which keeps the code
-// simple enough to trust.
+// Runs scenarios that verify the values they read. Each client gets its own thread, which keeps the
+// checking code simple.
 import Synchronization
 
 /// Runs one closure per client, each in its own thread, until time runs out or a signal arrives.
 enum ScenarioThreads {
-    /// The maximum number of clients in such a scenario, as each needs a thread.
+    /// The maximum number of clients, limited because each one needs its own thread.
     static let clientLimit = 1_000
 
-    /// The state that clients check between operations.
+    /// The stop flag, which all clients check between operations.
     final class Control: Sendable {
         /// True if the clients have to stop.
         let stops = Atomic<Bool>(false)

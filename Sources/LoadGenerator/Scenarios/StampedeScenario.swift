@@ -7,33 +7,40 @@ import Synchronization
 public struct StampedeScenario: Sendable {
     /// The strategy that clients use to fill a missing key.
     public enum Mode: String, CaseIterable, Sendable {
-        /// `get`; after a miss, ask the origin and `set`.
+        /// On a miss, every client fetches the value from the origin and stores it.
         case plain
-        /// `get`; after a miss, `add` a lock. The client that succeeds asks the origin; the others
-        /// retry a little later.
+        /// On a miss, clients race to `add` a lock key.
+        ///
+        /// The winner fetches the value from the origin, and the others retry a little later.
         case locks
-        /// `mg N`; the winner asks the origin, and the others retry a little later.
+        /// Clients request a fill lease with `mg N`.
+        ///
+        /// The winner fetches the value from the origin, and the others retry a little later.
         case leases
-        /// `mg N P`; the winner asks the origin, and the server holds the other clients' requests
-        /// until the value is stored.
+        /// Clients request a fill lease and offer to wait, with `mg N P`.
+        ///
+        /// The winner fetches the value from the origin. The server delays its replies to the
+        /// others until the value is stored.
         case waiting
     }
 
-    /// The result of one mode.
+    /// The measurements for one strategy of refilling expired keys.
     public struct Result: Sendable {
-        /// The mode.
+        /// The refill strategy that was measured.
         public var mode: Mode
-        /// The number of reads that ended with a value.
+        /// The number of reads that obtained a value, from the cache or from the origin.
         public var reads: UInt64 = 0
         /// The number of requests to the origin.
         public var fills: UInt64 = 0
-        /// The number of fills that began while another fill of the same key was in progress.
+        /// The number of origin requests that began while another for the same key was in progress.
         public var concurrentFills: UInt64 = 0
-        /// The number of redundant fills: all but the first after each expiry of a key.
+        /// The number of unnecessary origin requests, made while the key was already being fetched
+        /// or was still cached.
         public var duplicateFills: UInt64 = 0
-        /// The number of fills that the server refused because the lease had been lost.
+        /// The number of fetched values that the server refused to store because the client's fill
+        /// lease was no longer valid.
         public var refusedFills: UInt64 = 0
-        /// The highest number of simultaneous fills, over all keys.
+        /// The highest number of simultaneous origin requests, over all keys.
         public var peakOriginLoad = 0
         /// The number of reads that were answered with a stale value.
         public var staleReads: UInt64 = 0
@@ -41,31 +48,34 @@ public struct StampedeScenario: Sendable {
         public var failedClients = 0
         /// The first error that stopped a client.
         public var error: LoadError?
-        /// The time until a read had a value, including waits for the origin.
+        /// The read latencies, including any time spent waiting for the origin.
         public var latency = LatencyHistogram()
         /// The measured time in seconds.
         public var seconds = 0.0
     }
 
-    /// The servers, the protocol and the keys; clients use sticky routing.
+    /// The load settings, which supply the servers, protocol, clients and key prefix.
+    ///
+    /// Each client always uses the same server.
     public var settings: LoadSettings
     /// The number of keys that expire.
     public var keys = 1
     /// The time to live of a key, in seconds.
     public var ttlSeconds = 1
-    /// The time that the origin takes, in seconds.
+    /// The simulated origin's latency, in seconds.
     public var originSeconds = 0.3
     /// The duration of a fill lease in seconds, after which another client can get the lease.
     public var leaseSeconds = 10
-    /// The duration of a mode, in seconds.
+    /// The time for which each refill strategy runs, in seconds.
     public var seconds = 10.0
     /// The size of a value.
     public var valueBytes = 100
 
     /// The time after which a client without the lease retries, in microseconds.
     private static let retryMicroseconds: UInt32 = 10_000
-    /// The longest time the server may hold a read while another client fills the key, in
-    /// milliseconds; far below the clients' timeout.
+    /// The longest time that the server may delay a read while another client fills the key.
+    ///
+    /// It must stay below the clients' socket timeout.
     private static let waitMilliseconds = 3_000
     /// The time for which a client pauses after a hit, in microseconds, since this scenario is not
     /// a load test.
@@ -76,7 +86,7 @@ public struct StampedeScenario: Sendable {
         self.settings = settings
     }
 
-    /// Runs one mode.
+    /// Runs the scenario with one refill strategy.
     public func run(
         _ mode: Mode, onProgress: (ProgressSnapshot) -> Void
     ) throws(LoadError) -> Result {
@@ -123,14 +133,14 @@ public struct StampedeScenario: Sendable {
 
         private let state: Mutex<State>
 
-        /// The counts of the fills.
+        /// The origin's request counts so far.
         var result: Result { state.withLock { $0.result } }
 
         init(_ result: Result, keys: Int) {
             state = Mutex(State(keys: Array(repeating: Key(), count: keys), result: result))
         }
 
-        /// Records that a client asks for `key`.
+        /// Records the start of an origin request for `key`.
         func begin(_ key: Int, at now: Int64) {
             state.withLock { state in
                 state.result.fills += 1
@@ -144,7 +154,8 @@ public struct StampedeScenario: Sendable {
             }
         }
 
-        /// Records that the client has stored the value, which is valid until `expiry`.
+        /// Records the end of an origin request for `key`, whose value is now cached until
+        /// `expiry`.
         func end(_ key: Int, validUntil expiry: Int64) {
             state.withLock { state in
                 state.underWay -= 1

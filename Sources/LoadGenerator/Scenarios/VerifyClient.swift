@@ -9,20 +9,21 @@ struct VerifyClient: ~Copyable {
     private let endpoints: [ServerEndpoint]
     private let registry: VerifyRegistry
     private var random: SeededGenerator
-    /// A connection to each server used so far; opening one for each operation would use up this
-    /// machine's ports.
+    /// One reusable connection per server, because reconnecting for each operation would exhaust
+    /// this machine's ephemeral ports.
     private let places: [Place]
     private var server = 0
     private var failures = 0
     private var sums = VerifyScenario.Result()
-    /// Kept separate from `sums`, because histograms are too large to merge often.
+    /// This client's latency histograms, kept out of `sums` because they are too large to merge
+    /// often.
     private var (writeLatency, refusalLatency) = (LatencyHistogram(), LatencyHistogram())
 
     /// The number of failed connections in a row after which a client stops.
     private static let failureLimit = 100
     /// The time between two attempts to connect, in microseconds.
     private static let retryMicroseconds: UInt32 = 50_000
-    /// The number of operations after which a client adds its counts to the common sums.
+    /// A client adds its counts to the shared totals after this many operations.
     private static let reportEvery: UInt64 = 256
 
     init(
@@ -96,12 +97,12 @@ struct VerifyClient: ~Copyable {
             to: endpoints[server], wire: scenario.settings.wire)
     }
 
-    /// The connection to a server; nil while it is in use, and after an error.
+    /// Holds the connection to one server; `cache` is nil while the connection is in use and after
+    /// an error.
     private final class Place {
         var cache: CacheClient?
 
-        /// False if the server has closed the connection, which is checked before sending a
-        /// request.
+        /// True if a connection exists and the server is not known to have closed it.
         var isOpen: Bool { cache?.isOpen ?? false }
     }
 
@@ -201,7 +202,8 @@ struct VerifyClient: ~Copyable {
             (cache, name) throws(LoadError) in
             try cache.set(name, value, ttlSeconds: 0, if: .isUnchanged(cas: cas))
         }
-        // EXISTS and NOT_FOUND are answers, not failures: the write certainly did not happen.
+        // EXISTS and NOT_FOUND prove that the write did not happen. After any other error, its
+        // outcome is unknown.
         if let refusal {
             let isAnswer = ["EXISTS", "NOT_FOUND", "EX", "NF"].contains(refusal)
             if !isAnswer { sums.unknownWrites += 1 }
@@ -220,14 +222,15 @@ struct VerifyClient: ~Copyable {
         registry.with(key) { $0.record(event) }
     }
 
-    /// Returns a value that contains its key and the number of its write; its length varies.
+    /// Builds a value of varying length that encodes the key's index and the write's sequence
+    /// number.
     static func value(_ key: Int, _ write: Int) -> [UInt8] {
         let filling = String(repeating: ".", count: 20 + write % 200)
         return Array("kiln key=\(key) write=\(write) \(filling)".utf8)
     }
 
-    /// Returns the number of the write that `value` contains; nil if it is not a complete value of
-    /// `key`.
+    /// Extracts the write's sequence number from `value`, or returns nil if `value` is corrupt or
+    /// belongs to another key.
     static func writeNumber(_ value: [UInt8], _ key: Int) -> Int? {
         let words = String(decoding: value, as: UTF8.self).split(separator: " ")
         guard words.count == 4, words[0] == "kiln", words[1] == "key=\(key)",

@@ -3,9 +3,10 @@ import Glibc
 import Primitives
 import Synchronization
 
-/// Clients that write numbered values, and check every value that they read.
+/// A consistency check in which clients write numbered values and verify every value that they
+/// read.
 public struct VerifyScenario: Sendable {
-    /// A read or a conditional write that no correct cache allows.
+    /// A read result or `cas` success that a correct cache could not have produced.
     public struct Violation: Sendable, CustomStringConvertible {
         /// The key.
         public var key: String
@@ -13,8 +14,8 @@ public struct VerifyScenario: Sendable {
         public var client: Int
         /// The description of the violation.
         public var reason: String
-        /// The latest events of the key, the oldest first, with times in microseconds from the
-        /// start.
+        /// The most recent operations on the key, oldest first, with times in microseconds since
+        /// the check began.
         public var history: [String]
 
         /// The violation and its history, over several lines.
@@ -24,21 +25,21 @@ public struct VerifyScenario: Sendable {
         }
     }
 
-    /// The counts and the violations of a check.
+    /// The operation counts and violations found by a consistency check.
     public struct Result: Sendable {
-        /// The number of reads that returned a value, which was checked.
+        /// The number of reads that returned a value and so could be checked.
         public var hits: UInt64 = 0
         /// The number of misses, which are always allowed.
         public var misses: UInt64 = 0
         /// The number of acknowledged writes and deletes.
         public var writes: UInt64 = 0
-        /// The number of writes that were refused or had no answer, and may have happened.
+        /// The number of writes with an unknown outcome, because they got an error or no reply.
         public var unknownWrites: UInt64 = 0
         /// The number of successful conditional writes.
         public var conditionalWrites: UInt64 = 0
         /// The number of reopened connections.
         public var reconnects: UInt64 = 0
-        /// The time until writes and deletes were acknowledged, including conditional ones.
+        /// The latencies of acknowledged sets, deletes and conditional writes.
         public var writeLatency = LatencyHistogram()
         /// The latencies of writes that were refused or lost their connection.
         public var refusalLatency = LatencyHistogram()
@@ -53,7 +54,7 @@ public struct VerifyScenario: Sendable {
         public var operations: UInt64 { hits + misses + writes + conditionalWrites }
     }
 
-    /// The servers, the protocol, the clients, the seed and the key prefix.
+    /// The load settings, which supply the servers, protocol, clients, seed and key prefix.
     public var settings: LoadSettings
     /// The number of keys that all clients share; kept small so that clients contend for them.
     public var keys = 100
@@ -68,7 +69,7 @@ public struct VerifyScenario: Sendable {
     /// one.
     public var usesAnyServer = true
 
-    /// The maximum number of violations, after which the run ends.
+    /// The check stops after finding this many violations.
     public static let violationLimit = 10
 
     /// Creates a check of the servers of `settings`.
@@ -103,7 +104,8 @@ public struct VerifyScenario: Sendable {
     /// The time limit for retrying the initial deletes if a server refuses them, in nanoseconds.
     private static let setupTimeoutNanoseconds: Int64 = 10_000_000_000
 
-    /// Deletes the values of earlier runs, which would look like writes that no client made.
+    /// Deletes the keys left by earlier runs, whose values would otherwise be reported as
+    /// violations.
     private func prepare(
         _ endpoints: [ServerEndpoint], _ registry: VerifyRegistry
     ) throws(LoadError) {
@@ -148,7 +150,7 @@ final class VerifyRegistry: Sendable {
         keys[number].history.withLock { body(&$0) }
     }
 
-    /// Changes the sums.
+    /// Updates the shared totals under their lock.
     func count(_ body: (inout VerifyScenario.Result) -> Void) {
         sums.withLock { body(&$0) }
     }
@@ -173,12 +175,12 @@ final class VerifyRegistry: Sendable {
         }
     }
 
-    /// Returns the sums so far.
+    /// Returns the totals and violations that the clients have reported so far.
     func result() -> VerifyScenario.Result {
         sums.withLock { $0 }
     }
 
-    /// Returns `snapshot` with the sums so far.
+    /// Returns `snapshot` with the clients' current totals filled in.
     func completed(_ snapshot: ProgressSnapshot) -> ProgressSnapshot {
         let sums = result()
         var snapshot = snapshot
