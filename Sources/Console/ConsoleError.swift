@@ -104,7 +104,7 @@ extension ConsoleError: CustomStringConvertible {
             "\(printable(server)) does not speak the memcached text protocol; it said:"
                 + " \(printable(reply))"
         case .valueTooLong(let limit):
-            "the value is longer than \(limit) bytes, the limit of any server: split it"
+            "the value is longer than \(limit) bytes, which no server accepts: split it up"
         case .drainHalted(let node, .gone):
             "\(printable(node)) is no longer a member: items that it had not handed off are lost"
         case .drainHalted(let node, .cancelled):

@@ -53,7 +53,7 @@ func checkVersion(of json: [UInt8]) throws(JSONProblem) {
     let version = try Head(json: json).schemaVersion
     guard version == reportSchemaVersion else {
         throw JSONProblem(
-            "its schema_version is \(version), this program reads \(reportSchemaVersion)")
+            "its schema_version is \(version), but this program needs \(reportSchemaVersion)")
     }
 }
 

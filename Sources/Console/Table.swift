@@ -18,13 +18,17 @@ public struct Table: Sendable {
 
     /// Adds a row with one cell per column, and escapes the cells.
     public mutating func append(_ cells: [String]) {
-        precondition(cells.count == columns.count, "\(cells.count) cells, \(columns.count) columns")
+        precondition(
+            cells.count == columns.count,
+            "a row has \(cells.count) cells, but the table has \(columns.count) columns")
         rows.append(cells.map { printable($0) })
     }
 
     /// Adds a row without escaping its cells, which the caller must already have escaped.
     public mutating func append(printable cells: [String]) {
-        precondition(cells.count == columns.count, "\(cells.count) cells, \(columns.count) columns")
+        precondition(
+            cells.count == columns.count,
+            "a row has \(cells.count) cells, but the table has \(columns.count) columns")
         rows.append(cells)
     }
 

@@ -166,8 +166,8 @@ public struct LoadRun: Sendable {
         guard needed <= UInt64(limit.rlim_cur) else {
             throw .contradiction(
                 "\(settings.clients) clients with \(perClient) connections each need \(needed)"
-                    + " descriptors, the system allows \(limit.rlim_cur): raise `ulimit -n` or use"
-                    + " fewer --clients")
+                    + " file descriptors, but the limit is \(limit.rlim_cur): raise `ulimit -n`"
+                    + " or use fewer --clients")
         }
     }
 }

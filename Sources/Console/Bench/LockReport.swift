@@ -19,7 +19,8 @@ extension LockScenario.Result: BenchResult {
         if timeouts > 0 { text += "\(timeouts) lock requests timed out\n" }
         if violations > 0 {
             text +=
-                "VIOLATED \(violations) times: a lock had two holders, or its token did not rise\n"
+                "VIOLATED \(violations) times: a lock had two holders, or its fencing token"
+                + " did not increase\n"
         }
         if failedClients > 0 {
             text += "\(counted(failedClients, "client")) stopped with an error\n"

@@ -13,7 +13,7 @@ struct MembersAnswer: ClusterAnswer {
         var note: String {
             guard let draining else { return "" }
             var notes: [String] = []
-            if state == "dead" { notes.append("start it, or `kiln forget` it") }
+            if state == "dead" { notes.append("restart it, or remove it with `kiln forget`") }
             if draining { notes.append(weightInForce == 0 ? "drained" : "being drained") }
             if let trialS, trialS > 0, !inRing {
                 notes.append("on probation after a failure: owns keys again in \(trialS) s")

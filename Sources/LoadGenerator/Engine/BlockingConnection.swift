@@ -191,7 +191,7 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
         }
         guard let header, header.magic == BinaryHeader.responseMagic,
             header.bodyCount <= Self.refusalLimit
-        else { throw .unexpectedReply(server: server, reply: "no response to a `set`") }
+        else { throw .unexpectedReply(server: server, reply: "an invalid binary response") }
         position += BinaryHeader.byteCount
         let count = Int(header.bodyCount)
         while buffer.count - position < count { try receive() }
@@ -219,7 +219,7 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
     /// be retried.
     private func explain(_ count: Int) -> Failure? {
         let code = errno
-        if count == 0 { return .connectionLost(server: server, reason: "the server closed it") }
+        if count == 0 { return .connectionLost(server: server, reason: "closed by the server") }
         switch code {
         case EINTR: return nil
         case EAGAIN: return .timedOut(server: server, seconds: ServerEndpoint.connectSeconds)

@@ -62,7 +62,7 @@ public final class ClientChannel {
         self.descriptor = descriptor
         if let context = security.tls, let host {
             tls = TLSStream(context, workspace ?? TLSWorkspace(), server: host)
-            guard tls != nil else { throw Refusal(reason: "no memory for a session") }
+            guard tls != nil else { throw Refusal(reason: "out of memory for a TLS session") }
         } else {
             tls = nil
         }
@@ -114,7 +114,7 @@ public final class ClientChannel {
             if count > 0 || count < 0 && errno == EINTR { continue }
             throw Refusal(
                 reason: count == 0
-                    ? "the server closed it: is TLS enabled on that port?" : reason)
+                    ? "the server disconnected: is TLS enabled on that port?" : reason)
         }
     }
 
@@ -136,7 +136,7 @@ public final class ClientChannel {
             bytes.baseAddress.map { BinaryHeader(at: $0) }
         }
         guard let answer, answer.bodyCount < 1_024 else {
-            throw Refusal(reason: "the login was not answered")
+            throw Refusal(reason: "the server's reply to the login is invalid")
         }
         let text = try read(Int(answer.bodyCount))
         guard answer.status == BinaryStatus.success.rawValue else {
@@ -154,7 +154,7 @@ public final class ClientChannel {
             }
             if part < 0 && errno == EINTR { continue }
             guard part > 0 else {
-                throw Refusal(reason: part == 0 ? "the server closed it during the login" : reason)
+                throw Refusal(reason: part == 0 ? "the server disconnected during login" : reason)
             }
             received += part
         }

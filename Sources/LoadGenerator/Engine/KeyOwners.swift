@@ -36,7 +36,7 @@ enum KeyOwners: Sendable {
         do throws(PlacementError) {
             table = try RoutingTable(Topology(protobuf: bytes), for: NodeID(0))
         } catch {
-            throw .contradiction("--routing owner: the table cannot be used: \(error)")
+            throw .contradiction("--routing owner: the routing table is invalid: \(error)")
         }
         var servers: [Int] = []
         for member in table.topology.members {

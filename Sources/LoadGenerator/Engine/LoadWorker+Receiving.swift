@@ -15,7 +15,7 @@ extension LoadWorker {
             if count < 0 && errno == EINTR { continue }
             if count < 0 && errno == EAGAIN { return }
             guard count > 0 else {
-                let reason = count == 0 ? "the server closed it" : systemText(errno)
+                let reason = count == 0 ? "closed by the server" : systemText(errno)
                 return try lose(index, reason: reason)
             }
             try consume(UnsafeRawBufferPointer(rebasing: received[..<count]), on: index)

@@ -27,7 +27,7 @@ struct ValueBlock {
     ///
     /// - Precondition: The block has that many bytes.
     func bytes(_ count: Int) -> UnsafeRawBufferPointer {
-        precondition(count <= byteCount, "\(count) bytes of \(byteCount)")
+        precondition(count <= byteCount, "value size \(count) exceeds buffer size \(byteCount)")
         return UnsafeRawBufferPointer(start: base, count: count)
     }
 }

@@ -4,7 +4,7 @@ import Primitives
 /// Draws ranks from a Zipf distribution (probability proportional to rank^-s) without a lookup
 /// table.
 ///
-/// It uses rejection-inversion (Hörmann and Derflinger, ACM TOMACS 6(3), 1996, section 2), which is
+/// Uses rejection-inversion (Hörmann and Derflinger, ACM TOMACS 6(3), 1996, section 2), which is
 /// exact for any number of ranks and any s > 0. A draw takes about 1.1 attempts and 30 ns.
 struct ZipfSampler: Sendable {
     private let exponent: Double
@@ -15,7 +15,9 @@ struct ZipfSampler: Sendable {
 
     /// - Precondition: `count` and `exponent` are above 0.
     init(count: UInt64, exponent: Double) {
-        precondition(count > 0 && exponent > 0, "no Zipf law over \(count) with \(exponent)")
+        precondition(
+            count > 0 && exponent > 0,
+            "the Zipf key count (\(count)) and exponent (\(exponent)) must be positive")
         self.count = count
         self.exponent = exponent
         highest = Self.integral(Double(count) + 0.5, exponent)

@@ -68,7 +68,7 @@ extension LatencyHistogram: Decodable {
         else {
             throw DecodingError.dataCorruptedError(
                 in: json,
-                debugDescription: "a histogram holds something other than [latency, count]")
+                debugDescription: "a histogram has an invalid [latency, count] pair")
         }
         self.init(recorded: pairs.map { (nanoseconds: $0[0], count: $0[1]) })
     }

@@ -24,7 +24,7 @@ extension OperationKind: Decodable {
         let name = try json.decode(String.self)
         guard let kind = Self.allCases.first(where: { $0.name == name }) else {
             throw DecodingError.dataCorruptedError(
-                in: json, debugDescription: "there is no operation \(name)")
+                in: json, debugDescription: "unknown operation \(name)")
         }
         self = kind
     }

@@ -77,7 +77,7 @@ struct KeyHistory: Sendable {
                 + " sent, although that newer write completed before the read"
         }
         if let known = write.cas, known != cas {
-            return "write \(number) had the CAS unique \(known) before, now it has \(cas)"
+            return "write \(number) had the CAS unique \(known) before, but now has \(cas)"
         }
         if write.cas == nil, let other = owner(of: cas) {
             return "write \(number) reuses the CAS unique \(cas) of write \(other)"

@@ -95,8 +95,8 @@ public struct StampedeScenario: Sendable {
             leaseSeconds >= 1
         else {
             throw .contradiction(
-                "--key-count, --ttl, --time and --lease must be above 0, and --origin at least 0"
-                    + " through 600000")
+                "--key-count, --ttl, --time and --lease must be above 0, and --origin must be"
+                    + " between 0 and 600000")
         }
         let endpoints = try ServerEndpoint.resolving(settings.servers)
         let origin = Origin(Result(mode: mode), keys: keys)
