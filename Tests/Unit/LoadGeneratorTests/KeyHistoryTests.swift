@@ -73,7 +73,7 @@ import Testing
     }
 
     @Test mutating func aWriteThatNobodyMadeIsNamed() {
-        #expect(read(3, at: 10) == "it returned write 3, which nobody made")
+        #expect(read(3, at: 10) == "it returned write 3, which no client sent")
     }
 
     @Test mutating func aWriteKeepsItsCAS() {

@@ -294,7 +294,7 @@ import Testing
         let path = "\(folder.path)/log-0000000000000001"
         let expected = NodeError.logFileFailed(call: "fdatasync", path: path, code: EIO)
         #expect(failures == [expected, expected])
-        #expect(expected.description.contains("the node stops"))
+        #expect(expected.description.contains("the node is stopping"))
         #expect(expected.exitCode == 75)
     }
 
