@@ -243,8 +243,8 @@ public enum CacheNodeMain {
         // A limit above the machine's memory is probably a typo, so it is rejected, not clamped.
         shared.logger.warning(
             """
-            the memory limit stays \(shards.pool.limitBytes >> 20) MiB: \(limit >> 20) MiB exceeds \
-            the maximum of \(shards.highestLimitBytes >> 20) MiB allowed without a restart
+            cannot raise the memory limit from \(shards.pool.limitBytes >> 20) to \(limit >> 20) \
+            MiB: more than \(shards.highestLimitBytes >> 20) MiB requires a restart
             """)
     }
 

@@ -60,7 +60,7 @@ extension NodeShared {
             if loading.isEmpty { return }
             guard now < end else {
                 return logger.warning(
-                    "the least read items are lost: loading them exceeded --save-timeout")
+                    "some rarely read items are lost: loading did not finish within --save-timeout")
             }
             // No shard made progress, so wait for the thread that reads the saved items.
             if steps == 0 { usleep(1_000) }

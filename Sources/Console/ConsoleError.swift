@@ -114,7 +114,7 @@ extension ConsoleError: CustomStringConvertible {
             "the drain of \(printable(node)) is on hold because rebalancing is paused: run"
                 + " `kiln rebalance resume`"
         case .unreadableReport(let file, let reason):
-            "cannot use \(printable(file)) (\(reason)): give a file that kiln bench --json wrote"
+            "cannot use \(printable(file)) (\(reason)): give a report from `kiln bench --json`"
         case .cannotWrite(let file, let reason):
             "cannot write \(printable(file)) (\(reason))"
         case .streamFailed(let name, let reason):

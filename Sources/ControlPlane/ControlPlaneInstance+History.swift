@@ -66,7 +66,7 @@ extension ControlPlaneInstance {
     mutating func endHistory(_ effects: inout [Effect]) {
         guard let history else { return }
         self.history = nil
-        // A founding node has missed nothing.
+        // An `end` of 0 means that the cluster is new, so there was nothing to catch up on.
         guard history.end > 0, let topology = state.topology else { return }
         effects.append(.happened(.caughtUp(epoch: topology.epoch)))
     }

@@ -240,7 +240,7 @@ struct LeaderState: Sendable {
         assert(due >= dueFlush ?? 0, "the flush number required for a lease decreased to \(due)")
         assert(
             nextFlush.map { $0.number > due } ?? true,
-            "the next flush required for a lease is not newer than the current one")
+            "the pending flush number must be higher than the one that leases already require")
         dueFlush = due
         return known >= due
     }

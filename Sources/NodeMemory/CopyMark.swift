@@ -7,7 +7,9 @@
 internal import CLinux
 internal import Glibc
 
-/// A marker that identifies the original memory file: space allocated past the file's end.
+/// Tells the original memory file from a copy by allocating space past the file's end.
+///
+/// Copying a file does not preserve that space.
 enum CopyMark {
     /// The result of placing the mark.
     enum Outcome {

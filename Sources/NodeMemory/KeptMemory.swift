@@ -31,7 +31,8 @@ extension ServiceManager {
     func forgetMemory(_ logger: Logger) {
         let kept = Self.takeDescriptors()
         guard !kept.isEmpty else { return }
-        logger.notice("the items that systemd kept are discarded: memory-file is no longer systemd")
+        logger.notice(
+            "discarding the items kept by systemd: --memory-file is no longer set to 'systemd'")
         for descriptor in kept {
             // Truncating frees the memory now, even if systemd keeps its descriptor a little
             // longer.

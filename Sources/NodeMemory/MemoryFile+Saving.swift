@@ -64,7 +64,7 @@ extension MemoryFile {
         let began = clock.now
         let file = SavedFile(headBytes: head.count, listLimit: segments.count)
         guard Self.hasRoom(descriptor, for: file.segments) else {
-            throw .system("can't be written with 64 MiB left free", code: ENOSPC)
+            throw .system("would leave less than 64 MiB of disk space free", code: ENOSPC)
         }
         recordLastUse()
         // The magic number tells the next process that it may remove a partial file.
@@ -86,7 +86,7 @@ extension MemoryFile {
             let code = hasRoom ? SavedFile.write(descriptor, bytes, at: place) : ENOSPC
             // The most read segments are worth keeping even if the rest does not fit.
             if [ENOSPC, EDQUOT].contains(code) && count > 0 {
-                shortage = "the disk is full, except for the 64 MiB that are left free"
+                shortage = "the disk is full (Kiln always leaves 64 MiB free)"
                 break
             }
             try SavedFile.check(code)
@@ -115,7 +115,7 @@ extension MemoryFile {
             \(milliseconds) ms
             """)
         if count < segments.count {
-            logger.warning("the least read items were not saved: \(shortage)")
+            logger.warning("some rarely read items were not saved: \(shortage)")
         }
     }
 

@@ -366,12 +366,12 @@ extension LastingRefusal {
         case .otherLayout(let layout): "was written by another release (layout \(layout))"
         case .damaged: "is damaged"
         case .otherNode: "was written by a cluster node"
-        case .otherShape: "was made with another -m, -t or -I"
+        case .otherShape: "was created with a different value of -m, -t or -I"
         case .machineRestarted: "may lack recent changes: the machine has rebooted"
-        case .dateWentBack: "has a date that is ahead of this machine's clock"
+        case .dateWentBack: "has a timestamp in the future"
         case .outdated: "is older than the saved items"
         case .unknownBoot:
-            "may predate a reboot: /proc/sys/kernel/random/boot_id is or was unreadable"
+            "may predate a reboot: /proc/sys/kernel/random/boot_id could not be read"
         case .copiedWhileInUse: "is a copy made while its node was running"
         }
     }

@@ -81,7 +81,7 @@ package final class SavedItems: Sendable {
         if unlink(path) == 0, SavedFile.synchronizeFolder(of: path) { return }
         let code = errno
         _ = truncate(path, 0)
-        throw .system("can't be removed, and would be read again", code: code)
+        throw .system("can't be removed, so the next start would load it again", code: code)
     }
 
     private init(
@@ -138,7 +138,7 @@ package final class SavedItems: Sendable {
                 "the cache starts empty: \(path) \(LastingRefusal.damaged.reason)")
         }
         if ending == .memoryFull {
-            logger.warning("the least read items were not loaded: the memory is full")
+            logger.warning("some rarely read items were not loaded: the memory is full")
         }
         let all = contents.segments.reduce(0) { $0 + $1.usedBytes }
         let milliseconds = (clock.now.nanoseconds - began.nanoseconds) / 1_000_000

@@ -85,7 +85,7 @@ package final class SharedPool: Sendable {
         let reason =
             switch loss {
             case .tooManyChanges: "too many keys were changed while they were loading"
-            case .tooManyFlushes: "too many prefix flushes were pending to record them all"
+            case .tooManyFlushes: "there were too many pending prefix flushes to record"
             }
         file?.logger.warning("items of the previous process are discarded: \(reason)")
     }

@@ -203,7 +203,7 @@ extension NodeError: CustomStringConvertible {
             "--data-dir \(path) is in use by another process: stop it, or choose another directory"
         case .foreignDataDirectory(let path, let name, let wanted):
             "--data-dir \(path) belongs to the node \(name), not to \(wanted): use this node's own"
-                + " directory, or --node-name \(name)"
+                + " directory, or set --node-name \(name)"
         case .damagedIdentity(let path):
             "\(path) is damaged, so this node cannot recover its identity: \(RaftError.remedy)"
         case .controlPlane(let error): "the node cannot take part in a cluster: \(error)"

@@ -40,9 +40,9 @@ extension ProtobufError: CustomStringConvertible {
             "field \(field) at byte \(offset) has \(count) bytes or elements; at most \(limit) are"
                 + " allowed"
         case .outOfRange(let field, let value, let offset):
-            "field \(field) before byte \(offset) is \(value), which is out of range"
+            "the value \(value) is out of range for field \(field) (before byte \(offset))"
         case .invalidText(let field, let offset):
-            "field \(field) before byte \(offset) is not UTF-8"
+            "field \(field) is not valid UTF-8 (before byte \(offset))"
         case .missingField(let field, let offset):
             "field \(field) is missing from the message that ends at byte \(offset)"
         case .unbalancedGroup(let field, let offset):

@@ -217,7 +217,7 @@ struct Index {
     /// Replaces an evicted item's entry with a marker (a ghost) that records the eviction time.
     mutating func bury(_ word: Word, at time: UInt64) {
         let old = kiln_load_relaxed(word)
-        assert(Self.isItem(old), "the index entry to mark as evicted is not an item")
+        assert(Self.isItem(old), "cannot mark an entry as evicted: it holds no item")
         kiln_store_relaxed(word, old & Self.tagMask | time & Self.timeMask)
         itemCount -= 1
     }
@@ -225,7 +225,7 @@ struct Index {
     /// Replaces an expired or flushed item's entry with a marker (a trace) that records the cause.
     mutating func end(_ word: Word, _ mixed: UInt64, isFlushed: Bool) {
         let old = kiln_load_relaxed(word)
-        assert(Self.isItem(old), "the index entry to mark as expired or flushed is not an item")
+        assert(Self.isItem(old), "cannot mark an entry as expired or flushed: it holds no item")
         let kind = Self.traceBit | (isFlushed ? Self.flushBit : 0)
         kiln_store_relaxed(word, old & Self.tagMask | kind | Self.trace(mixed))
         itemCount -= 1
@@ -256,7 +256,7 @@ struct Index {
 
     /// Removes an item's entry from the index.
     mutating func remove(_ word: Word) {
-        assert(Self.isItem(kiln_load_relaxed(word)), "the index entry to remove is not an item")
+        assert(Self.isItem(kiln_load_relaxed(word)), "cannot remove an entry: it holds no item")
         kiln_store_relaxed(word, 0)
         itemCount -= 1
     }

@@ -55,8 +55,8 @@ extension Store {
     /// Compacts the segments with the most dead bytes, without dropping any live item.
     ///
     /// - Parameters:
-    /// - bytes: The most bytes to process; a segment that used up the last spare is always
-    ///   finished.
+    /// - bytes: The maximum number of bytes to process. If no spare segment is left, the current
+    ///   segment is finished even if that exceeds the limit.
     /// - needsSpare: True to stop as soon as an extra spare segment is available.
     /// - Returns: True if there was a segment worth compacting and space to copy it to.
     @discardableResult

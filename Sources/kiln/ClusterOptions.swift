@@ -190,8 +190,8 @@ struct ClusterOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "What a node does with its keys when it cannot reach a quorum: refuse"
-                + " requests, or serve-stale, which lets plain reads return stale values."
+            "What a node does when it cannot reach a quorum. refuse: reject requests for its"
+                + " keys; serve-stale: let plain reads return stale values."
                 + " Applies only when the cluster is created. (default: refuse)",
             valueName: "policy"))
     var withoutQuorum: QuorumPolicy?

@@ -5,14 +5,15 @@ import CacheNode
 struct FillOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
-            "Maximum concurrent fills (mg with N) of keys that this node has just taken"
-                + " over from a failed node; 0 means no limit. (default: 64)", valueName: "count"))
+            "Limits how many missing keys clients may fetch from the origin at once; 0 means no"
+                + " limit. Applies to fill leases (the N flag of mg) on keys just taken over from"
+                + " a failed node. (default: 64)", valueName: "count"))
     var fillLimit: Int?
 
     @Option(
         help: ArgumentHelp(
-            "When a plain get misses a key with this prefix, wait up to this many"
-                + " milliseconds for the first client that missed it to store it. The prefix is"
+            "After one client misses a key with this prefix, other plain gets wait up to this"
+                + " many milliseconds for that client to store the value. The prefix is"
                 + " percent-encoded. May be repeated up to 64 times.",
             valueName: "prefix=ms"))
     var fillWait: [FillRule] = []

@@ -21,7 +21,7 @@ struct LockCommand: ParsableCommand {
 
     @Option(
         help: ArgumentHelp(
-            "How long to wait if the lock is held, at most 3600.", valueName: "seconds"))
+            "Seconds to wait if the lock is held, at most 3600.", valueName: "seconds"))
     var wait = 0
 
     @Option(

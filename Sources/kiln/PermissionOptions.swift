@@ -15,8 +15,8 @@ struct PermissionOptions: ParsableArguments {
 
     @Flag(
         help: """
-            Treat deleting a key that ends in *, such as `user:42:*`, as deleting all keys with \
-            that prefix.
+            Treat a final * in a delete command as a wildcard. For example, `delete user:42:*` \
+            deletes all keys that start with `user:42:`.
             """)
     var wildcardDelete = false
 

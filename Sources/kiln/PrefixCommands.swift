@@ -71,8 +71,8 @@ struct UsageCommand: ParsableCommand {
         commandName: "usage",
         abstract: "Show memory use by key prefix.",
         discussion: """
-            Keys are grouped by their part up to the next colon, or the delimiter that the nodes \
-            set with -D. The numbers cover all nodes and are estimated from recent samples.
+            Keys are grouped by prefix. A prefix ends at a colon, unless the nodes set another \
+            delimiter with -D. The numbers cover all nodes and are estimated from recent samples.
             """)
 
     @Argument(

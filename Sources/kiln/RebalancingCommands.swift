@@ -148,7 +148,8 @@ struct WeightCommand: ParsableCommand {
 
     @Argument(
         help: ArgumentHelp(
-            "0 through 100, or own to use the node's --weight again.", valueName: "weight"))
+            "The new weight, 0 through 100. The word 'own' restores the node's --weight.",
+            valueName: "weight"))
     var weight: String
 
     @Flag(help: "Only show what would move.")

@@ -10,9 +10,9 @@ struct SecurityOptions: ParsableArguments {
     @Flag(
         name: [.customShort("Z"), .customLong("enable-ssl")],
         help: ArgumentHelp(
-            "Use TLS for client connections, with the files from -o"
-                + " ssl_chain_cert=,ssl_key=. Implied by --tls-cert. See -l for per-address"
-                + " rules."))
+            "Use TLS for client connections. Name the files with -o"
+                + " ssl_chain_cert=FILE,ssl_key=FILE. Implied by --tls-cert. See -l for"
+                + " per-address rules."))
     var enableSSL = false
 
     @Option(
@@ -68,7 +68,7 @@ struct SecurityOptions: ParsableArguments {
 
     @Flag(
         name: [.customShort("S"), .customLong("enable-sasl")],
-        help: "Require clients to log in. Needs --auth-file, which also implies it.")
+        help: "Require clients to log in. Needs --auth-file, which has this effect by itself.")
     var enableSASL = false
 
     @Flag(

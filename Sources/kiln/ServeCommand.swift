@@ -226,8 +226,8 @@ struct HotKeyOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "How a node without a copy of a hot key picks a node to read from: p2c (the"
-                + " less busy of two random ones), least-connections or round-robin. (default:"
+            "Picks the node to read a hot key from if there is no local copy: p2c (the"
+                + " less busy of two random nodes), least-connections or round-robin. (default:"
                 + " p2c)",
             valueName: "rule"))
     var balance: ReadBalance?

@@ -77,8 +77,8 @@ extension MetricList {
         let forwards = paths.flatMap { path in commands.map { (path, $0) } }
         add(
             "kiln_forward_duration_seconds",
-            "Latency of forwarded commands, from their arrival to the answer from"
-                + " the key's owner or a node with a copy.",
+            "Latency of forwarded commands, from their arrival until"
+                + " the other node replies.",
             histograms: forwards.compactMap { path, group in
                 let counts = LatencyCounts(group, path, shared)
                 let labels = [("command", "\(group.word)"), ("path", path.word)]

@@ -22,7 +22,8 @@ extension MetricList {
         gauge("kiln_epoch", "Epoch of this node's newest routing table.", figures.epoch)
         add(
             "kiln_members",
-            "Members by state as this node sees them, including itself but not near nodes.",
+            "Cluster members in each state, including this node."
+                + " Near nodes (kiln near) are not counted.",
             .gauge, by: "state", figures.members.map { ($0.state, $0.count) })
         gauge("kiln_locks", "Locks that are held in the cluster.", figures.locks)
         gauge("kiln_lock_waiters", "Clients waiting for a lock.", figures.lockWaiters)
@@ -81,7 +82,7 @@ extension MetricList {
             [("in", counts.datagramBytesReceived), ("out", counts.datagramBytesSent)])
         counter(
             "kiln_gossip_refused_total",
-            "Datagrams rejected as unreadable, as with a wrong or missing cluster key.",
+            "Unreadable gossip datagrams. One cause is a wrong or missing cluster key.",
             counts.datagramsRefused)
         gauge(
             "kiln_gossip_health_multiplier",

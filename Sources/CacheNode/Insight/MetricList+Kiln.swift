@@ -75,7 +75,7 @@ extension MetricList {
         guard shared.hotKeys.isOn else { return }
         let state = shared.hotKeys.current
         gauge(
-            "kiln_hot_keys", "Keys of this node that are hot, with copies on other nodes.",
+            "kiln_hot_keys", "Hot keys that this node owns and has copied to other nodes.",
             state.policy.hotKeys.count)
         let actions: [PromotionPolicy.Decision.Action] = [.promote, .demote, .holdBack]
         add(
@@ -89,7 +89,8 @@ extension MetricList {
     private mutating func addCopies(_ totals: NodeTotals) {
         gauge("kiln_copies", "Copies of other nodes' keys held by this node.", totals[.copies])
         gauge(
-            "kiln_copied_keys", "Keys of this node that others have copies of.", totals[.heldKeys])
+            "kiln_copied_keys", "This node's keys that have copies on other nodes.",
+            totals[.heldKeys])
         counter(
             "kiln_copy_reads_total", "Reads served from this node's copies.", totals[.copyReads])
         counter(
@@ -97,7 +98,7 @@ extension MetricList {
             "Reads that local programs served from memory shared with the node.",
             totals[.nearReads])
         counter(
-            "kiln_copy_rounds_total", "Rounds that invalidated a key's copies before a write.",
+            "kiln_copy_rounds_total", "Times a key's copies were invalidated before a write.",
             totals[.copyRounds])
         counter(
             "kiln_copy_rounds_suspended_total",
@@ -141,7 +142,7 @@ extension MetricList {
             totals[.handOffBytes])
         counter(
             "kiln_handoff_kept_items_total",
-            "Items that the node kept and reused after regaining ownership of their keys.",
+            "Items still usable when this node regained ownership of their keys.",
             totals.keptItems)
     }
 }

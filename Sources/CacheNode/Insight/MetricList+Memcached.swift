@@ -63,7 +63,8 @@ extension MetricList {
             totals[.connectionYields])
         counter(
             "memcached_connections_listener_disabled_total",
-            "Times accepting paused for lack of file descriptors.", totals[.acceptPauses])
+            "Times the server ran out of file descriptors and stopped accepting connections.",
+            totals[.acceptPauses])
         gauge(
             "memcached_accepting_connections", "Whether connections are accepted.",
             totals[.acceptsPaused] == 0 ? 1 : 0)

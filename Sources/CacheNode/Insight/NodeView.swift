@@ -43,7 +43,7 @@ public struct NodeView: Sendable {
     public var reasonNotReady: String? {
         if shared.isLeaving.load(ordering: .relaxed) { return "the node is stopping" }
         let hanging = hangingLoops
-        guard hanging.isEmpty else { return "event loops hang: \(hanging)" }
+        guard hanging.isEmpty else { return "stuck event loops: \(hanging)" }
         guard let cluster = shared.cluster else { return nil }
         guard cluster.table.withLock({ $0 != nil }) else {
             return "the node has not joined a cluster yet"

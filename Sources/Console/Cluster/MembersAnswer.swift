@@ -16,7 +16,7 @@ struct MembersAnswer: ClusterAnswer {
             if state == "dead" { notes.append("restart it, or remove it with `kiln forget`") }
             if draining { notes.append(weightInForce == 0 ? "drained" : "being drained") }
             if let trialS, trialS > 0, !inRing {
-                notes.append("on probation after a failure: owns keys again in \(trialS) s")
+                notes.append("on probation after a failure: gets its keys back in \(trialS) s")
             }
             if let setWeight {
                 notes.append("weight set to \(setWeight) by `kiln weight` (originally \(weight))")

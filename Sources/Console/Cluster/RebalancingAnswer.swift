@@ -76,8 +76,8 @@ struct RebalancingAnswer: ClusterAnswer {
         guard !transfers.isEmpty else { return share }
         return """
             \(share), \(byteText(remainingBytes)) in about \(Self.time(estimatedS)); \
-            the least possible is \(byteText(leastBytes)); the hit ratio may drop by up to \
-            \(decimal(hitRatioDip * 100, places: 1)) points
+            any plan must move at least \(byteText(leastBytes)); the hit ratio may drop by \
+            up to \(decimal(hitRatioDip * 100, places: 1)) points
             """
     }
 

@@ -85,9 +85,9 @@ public struct Demo {
         cluster.kill(victim)
         let taken = try cluster.awaitWrites(asking: other, since: beginning)
         try say(
-            "Every key can be written again \(milliseconds(taken)) after the kill: the others"
-                + " waited for the dead node's serve lease to expire, so that no client reads"
-                + " a stale value from it.")
+            "Every key can be written again \(milliseconds(taken)) after the kill. The other"
+                + " nodes waited for the dead node's serve lease to expire, so that no client"
+                + " could read a stale value from it.")
         try cluster.show(["members"], asking: other)
         cluster.finish(crowd)
 

@@ -46,7 +46,7 @@ enum KeyOwners: Sendable {
             }
             guard place != nil || member.weight == 0 else {
                 throw .contradiction(
-                    "--routing owner: \(member.name) owns keys, and --server does not name"
+                    "--routing owner: \(member.name) owns keys, but --server does not list"
                         + " \(member.client.text)")
             }
             servers.append(place ?? 0)

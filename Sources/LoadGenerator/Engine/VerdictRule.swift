@@ -62,8 +62,8 @@ struct VerdictRule {
         }
         if result.unsent > 0 {
             verdict.warnings.append(
-                "\(result.unsent) operations were due and not sent: the servers are slower than"
-                    + " --rate, or --clients x --pipeline is too small")
+                "\(result.unsent) scheduled operations were never sent: the servers cannot keep"
+                    + " up with --rate, or --clients times --pipeline is too small")
         }
     }
 

@@ -73,8 +73,8 @@ struct KeyHistory: Sendable {
         }
         let write = writes[number - firstWrite]
         if write.knownAt < floor.start {
-            return "it returned write \(number), which completed before write \(floor.write) was"
-                + " sent, although that newer write completed before the read"
+            return "it returned write \(number), but the newer write \(floor.write) had"
+                + " completed before the read began"
         }
         if let known = write.cas, known != cas {
             return "write \(number) had the CAS unique \(known) before, but now has \(cas)"

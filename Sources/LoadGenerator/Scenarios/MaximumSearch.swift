@@ -61,7 +61,7 @@ public struct MaximumSearch: Sendable {
             walk.record(isMet: isMet)
         }
         guard var best else {
-            let reason = "no rate down to \(Int(walk.lowest))/s meets \(objective)"
+            let reason = "\(objective) is not met even at \(Int(walk.lowest))/s"
             return LoadRun.Outcome(
                 results: runs, error: .objectiveMissed(reason), wasInterrupted: false)
         }

@@ -153,7 +153,7 @@ struct VerifyClient: ~Copyable {
             }
             return refusal
         } catch {
-            recordEvent(key, "\(text): no answer, it may have happened", start)
+            recordEvent(key, "\(text): no reply, so the outcome is unknown", start)
             refusalLatency.record(monotonicNanoseconds() - start, count: 1)
             sums.unknownWrites += 1
             throw error

@@ -75,7 +75,7 @@ struct ChangeText: Equatable {
             let name = key(words.count > 2 ? words[2] : "")
             let copies = last.drop { $0 != "=" }.dropFirst()
             self.init(
-                "\(name) is pinned: copies \(copies), regardless of its traffic",
+                "\(name) is pinned with copies=\(copies), regardless of its traffic",
                 orElse: "\(name) is already pinned with that many copies")
         case ("hotkeys", "unpin"):
             self.init(
@@ -83,10 +83,10 @@ struct ChangeText: Equatable {
                 orElse: "\(key(last)) was not pinned")
         case ("ring", "split"):
             self.init(
-                "the arc of \(key(last)) is split at that key",
-                orElse: "the arc of \(key(last)) is already split at that key")
+                "the ring is now split at the key \(key(last))",
+                orElse: "the ring is already split at the key \(key(last))")
         case ("locks", "break"):
-            let text = "the lock \(key(last)) is taken from its holder"
+            let text = "the lock \(key(last)) was taken from its holder"
             self.init(text, orElse: text)
         default: return nil
         }

@@ -100,8 +100,8 @@ extension ControlThread {
                 : "\(name) answers over UDP again"
         case .deaf(let isDeaf):
             isDeaf
-                ? "no member answers this node: check its network, and that it resolves their names"
-                : "members answer this node again"
+                ? "no other member is responding: check this node's network connection and DNS"
+                : "other members are responding again"
         case .removalsFrozen(let isFrozen):
             isFrozen
                 ? "more than half of the members are unresponsive: removals are suspended"
@@ -130,7 +130,7 @@ extension ControlThread {
         case .split(let mark): "an arc of the ring is split in two at \(mark)"
         case .arrange(let change):
             "key ranges were split at \(change.cuts.count) keys;"
-                + " \(change.overrides.count) were assigned to a different owner"
+                + " \(change.overrides.count) ranges were assigned to a different owner"
         case .replicate(let mark, let replicas):
             replicas.isEmpty
                 ? "the arc at \(mark) has no replicas any more"
@@ -144,7 +144,7 @@ extension ControlThread {
         case .abortHandOff(let id): "\(handOff(id)) was aborted"
         case .beginCold(let id): "\(handOff(id)) lost its final updates: its keys will miss"
         case .pin(let pin):
-            "the key \(node.shownName(pin.key)) is pinned, copies \(pin.copies)"
+            "the key \(node.shownName(pin.key)) is pinned with copies=\(pin.copies)"
         case .unpin(let key): "the key \(node.shownName(key)) is no longer pinned"
         case .steer(let change): describe(change)
         case .lock: "a lock was granted or released"

@@ -64,7 +64,7 @@ extension ControlThread {
         let others = instance.swim.members.count { $0.status == .alive }
         let expected = cluster.configuration.bootstrapExpect
         if instance.identity.cluster == 0, others > 0, expected > others + 1 {
-            return "\(others + 1) of the \(expected) nodes of --bootstrap-expect are up"
+            return "--bootstrap-expect requires \(expected) nodes; only \(others + 1) are up"
         }
         if others > 0 { return "\(others) members respond, but have not admitted this node yet" }
         return WaitingCause(
@@ -102,7 +102,8 @@ struct WaitingCause {
         let others = join.filter { $0 != own }
         if !join.isEmpty, others.isEmpty {
             return "--join has only \(own.text), the address of this node itself"
-                + (isAdvertised ? " by --advertise" : "") + ": list the other nodes' peer addresses"
+                + (isAdvertised ? " (set by --advertise)" : "")
+                + ": list the other nodes' peer addresses"
         }
         let failures = links.filter { !$0.isOpen && !$0.failure.isEmpty }
             .map { "\($0.address): \($0.failure)" }.sorted()
@@ -114,6 +115,6 @@ struct WaitingCause {
                 + " its advertised address: check --advertise and --peer-listen"
         }
         guard failures.isEmpty else { return failures.joined(separator: "; ") }
-        return "no node of --join has answered yet"
+        return "none of the --join addresses has answered yet"
     }
 }

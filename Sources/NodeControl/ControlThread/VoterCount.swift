@@ -19,8 +19,8 @@ package struct VoterCount: Equatable, Sendable {
     /// The reason why the node cannot serve its keys, and the remedy.
     package var whyNothingIsServed: String {
         guard !isMajority else {
-            return "no leader has renewed this node's lease, so it cannot serve its keys: see"
-                + " `kiln raft` on several nodes"
+            return "no leader has renewed this node's lease, so it cannot serve its keys: compare"
+                + " the output of `kiln raft` on several nodes"
         }
         return "this node cannot serve its keys without a majority of the \(voters) voters: "
             + remedy
@@ -30,9 +30,9 @@ package struct VoterCount: Equatable, Sendable {
     var remedy: String {
         guard voters > 0 else { return "this node belongs to no cluster yet: see its log" }
         let names = silent.joined(separator: ", ")
-        if silent.count == 1 { return "\(names) does not answer, start it" }
+        if silent.count == 1 { return "node \(names) is not responding; start it" }
         let part = missing == silent.count ? "start them" : "start \(missing) of them"
-        return "\(names) do not answer, \(part)"
+        return "nodes \(names) are not responding; \(part)"
     }
 }
 

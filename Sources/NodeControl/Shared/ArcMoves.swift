@@ -32,7 +32,7 @@ package struct ArcMove: Sendable {
             let rest = percent % 100
             let times = "\(percent / 100).\(rest < 10 ? "0" : "")\(rest)"
             return "\(from) has \(times) times its fair share of the load"
-        case .exchange: return "cold arcs, to make up for busy arcs moved off \(to)"
+        case .exchange: return "\(to) gets cold arcs in exchange for its busy ones"
         }
     }
 

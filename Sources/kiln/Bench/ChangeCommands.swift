@@ -49,8 +49,8 @@ struct KillNodeCommand: ParsableCommand {
         commandName: "kill-node",
         abstract: "Measure a cluster while a node is killed and restarted.",
         discussion: """
-            Starts nodes on free ports of 127.0.0.1, sends load to those that are not killed, and \
-            stops them at the end. To test an existing cluster, give --server, --kill-command and \
+            Starts nodes on free ports of 127.0.0.1 and stops them at the end. The load goes only \
+            to the surviving nodes. To test an existing cluster, give --server, --kill-command and \
             --restart-command.
             """)
 

@@ -67,7 +67,8 @@ struct StampedeCommand: ParsableCommand {
     @Option(
         help: """
             How clients fill a missing key. plain: get and set; locks: get and set, with add as a \
-            lock; leases: mg N; waiting: mg N P; both: plain, then leases; all: each in turn.
+            lock; leases: fill leases (the N flag of mg); waiting: leases, and other clients wait \
+            for the value (the P flag); both: plain, then leases; all: each in turn.
             """)
     var mode: Mode = .both
 

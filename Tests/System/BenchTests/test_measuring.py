@@ -118,7 +118,7 @@ def test_a_rate_above_capacity_queues(timing: Timing) -> None:
     # Four clients wait for four turns at most; the rest of the queue is in the generator.
     assert sent["p50"] < timing.pick(idle=60e6, loaded=latency["p50"] / 2)
     assert done.run["unsent"] > 600
-    assert any("due and not sent" in warning for warning in done.run["verdict"]["warnings"])
+    assert any("were never sent" in warning for warning in done.run["verdict"]["warnings"])
     if timing.is_idle:
         assert done.run["verdict"]["valid"] and done.status == 0, "the server was slow, not the generator"
 

@@ -46,8 +46,8 @@ def test_verify_finds_an_older_value() -> None:
         done = bench("verify", "--server", server.name, "--time", "30", "--clients", "8", "--key-count", "5")
     assert done.status == 1
     first = done.output[done.output.index("VIOLATION") :]
-    assert re.match(r"VIOLATION on \S+verify:\d, client \d: it returned write \d+, which completed before write \d+"
-                    r" was sent, although that newer write completed before the read\n  \d", first), first  # fmt: skip
+    assert re.match(r"VIOLATION on \S+verify:\d, client \d: it returned write \d+, but the newer write \d+"
+                    r" had completed before the read began\n  \d", first), first  # fmt: skip
     assert "set write" in first and "read write" in first, "the history tells how it came about"
     assert "FAILED: " in done.output
 

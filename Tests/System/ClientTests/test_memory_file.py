@@ -172,7 +172,7 @@ def test_another_limit_or_a_damaged_file_begins_empty(keeper: FileKeeper) -> Non
         return keeper.server.log()
 
     assert "the cache starts empty" in log_after("-m", "100")
-    assert "was made with another -m, -t or -I" in log_after("-t", "8")
+    assert "was created with a different value of -m, -t or -I" in log_after("-t", "8")
     keeper.end()
     keeper.restart()
     assert "is damaged" in log_after()

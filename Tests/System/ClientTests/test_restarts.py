@@ -190,7 +190,7 @@ def test_a_smaller_memory_gets_the_most_read_items(tmp_path):
         assert len(node.values("hot:", range(400))) == 400
         node.fill("cold:", "x" * 10_000, range(3000))
     with Node(*saving, "-m", "16") as node:
-        node.await_log("the least read items were not loaded: the memory is full")
+        node.await_log("some rarely read items were not loaded: the memory is full")
         wait_until(lambda: len(node.values("hot:", range(400))) > 350, "the most read items are back")
         with node.connect() as connection:
             assert connection.ask_line(b"cache_memlimit 8\r\n") == b"OK"
@@ -308,7 +308,7 @@ def test_saving_leaves_64_mib_free(mount_tmpfs):
     with Node("--save-to", folder / "items") as node:
         node.fill("key:", "x" * 10_000, range(2000))
         node.end()
-        assert "the least read items were not saved: the disk is full" in node.log()
+        assert "some rarely read items were not saved: the disk is full" in node.log()
     assert 64 << 20 <= shutil.disk_usage(folder).free < 65 << 20
 
 

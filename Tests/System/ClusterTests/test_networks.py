@@ -102,7 +102,7 @@ def test_a_member_that_resolves_no_name_costs_the_others_nothing(tmp_path: Path)
             healthy = [first, second]
             wait_until(lambda: set(write(healthy, 0.2)) == {b"STORED"}, "both serve", 40)
             with ResolvingNode(names[2], tmp_path, names[2:], *join) as blind:
-                wait_until(lambda: "no member answers this node" in blind.log(), "it knows that it is alone", 40)
+                wait_until(lambda: "no other member is responding" in blind.log(), "it knows that it is alone", 40)
                 assert set(write(healthy, 10)) == {b"STORED"}
 
 

@@ -83,7 +83,7 @@ def test_an_idle_key_has_the_copies_that_its_pin_wants(trio: Cluster, timing: Ti
         shown = ("hotkeys", "-n", "1000", "--server", node.name)
         wait_until(lambda words=shown: "hot, pinned" in run_kiln(*words).stdout, "it is shown as pinned")
         texts = [event["text"] for event in node.verb("events")["events"]]
-        assert f"the key {key} is pinned, copies 2" in texts
+        assert f"the key {key} is pinned with copies=2" in texts
     assert store(trio.nodes[0], b"new", key) == b"STORED\r\n"
     for node in trio.nodes:
         assert read(node, key) == value(b"new", key)

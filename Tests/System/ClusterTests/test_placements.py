@@ -168,7 +168,7 @@ def test_bench_finds_every_owner_by_the_table(placement: str) -> None:
         assert forwarded(cluster) == 0
         missing = run_kiln("bench", "load", "--server", owners[0], "--routing", "owner", *shape)
         assert missing.returncode == 64
-        assert f"n0 owns keys, and --server does not name {owners[1]}" in missing.stderr
+        assert f"n0 owns keys, but --server does not list {owners[1]}" in missing.stderr
 
 
 def test_bench_by_the_table_needs_a_cluster() -> None:

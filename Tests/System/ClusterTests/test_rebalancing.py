@@ -71,7 +71,7 @@ def test_a_plan_tells_its_price(three: Cluster) -> None:
     assert sum(transfer["bytes"] for transfer in plan["transfers"]) == plan["remaining_bytes"]
     assert 0 < plan["estimated_s"] < 60
     shown = run_kiln("rebalance", "plan", "--drain", "n1", "--server", three.nodes[2].name).stdout
-    assert "the least possible is" in shown and "MiB" in shown
+    assert "any plan must move at least" in shown and "MiB" in shown
 
 
 def test_all_nodes_know_of_a_pause(three: Cluster) -> None:

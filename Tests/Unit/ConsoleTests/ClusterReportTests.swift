@@ -62,7 +62,7 @@ import Testing
         ),
         (
             #","weight_in_force":null,"set_weight":null,"draining":false,"trial_s":12"#,
-            "1  yes    on probation after a failure: owns keys again in 12 s\n"
+            "1  yes    on probation after a failure: gets its keys back in 12 s\n"
         ),
     ])
     func membersExplainThemselves(_ facts: String, _ end: String) throws {
@@ -72,9 +72,9 @@ import Testing
     }
 
     @Test func withoutAMajorityMembersSayWhomToStart() throws {
-        let end = #","has_majority":false,"remedy":"b does not answer, start it""#
+        let end = #","has_majority":false,"remedy":"node b is not responding; start it""#
         let table = try Self.report(.members, Self.members("", end)).table(styled: false)
-        #expect(table.contains("majority  none: b does not answer, start it\n"))
+        #expect(table.contains("majority  none: node b is not responding; start it\n"))
     }
 
     @Test func changesSayWhatTheyAre() throws {

@@ -31,7 +31,7 @@ import Testing
     @Test mutating func anOlderWriteMayNot() {
         let first = write(0, 10)
         _ = write(20, 30)
-        #expect(read(first, at: 40)?.contains("completed before write 1 was sent") == true)
+        #expect(read(first, at: 40)?.contains("the newer write 1 had completed") == true)
     }
 
     /// Either may be the later one.

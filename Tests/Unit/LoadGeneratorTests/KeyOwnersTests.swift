@@ -40,7 +40,7 @@ import Testing
 
     @Test("an owner that is not named is an error; a member that owns nothing need not be")
     func namesWhatIsMissing() throws {
-        let missing = "--routing owner: c owns keys, and --server does not name 10.0.0.2:11211"
+        let missing = "--routing owner: c owns keys, but --server does not list 10.0.0.2:11211"
         #expect(throws: LoadError.contradiction(missing)) {
             try KeyOwners(topology: topology.protobuf, Array(servers.dropFirst()))
         }

@@ -42,10 +42,10 @@ import Testing
             ("drain n1 cancel", "drain of n1 is cancelled", "was not being drained"),
             ("rebalance pause", "running hand-offs will finish", "is already paused"),
             ("rebalance resume", "rebalancing has resumed", "was not paused"),
-            ("hotkeys pin k copies=2", "<k> is pinned: copies 2", "<k> is already pinned"),
+            ("hotkeys pin k copies=2", "<k> is pinned with copies=2", "<k> is already pinned"),
             ("hotkeys unpin k", "<k> is no longer pinned", "<k> was not pinned"),
-            ("ring split k", "<k> is split", "is already split"),
-            ("locks break k", "<k> is taken from its holder", "<k>"),
+            ("ring split k", "is now split at the key <k>", "is already split"),
+            ("locks break k", "<k> was taken from its holder", "<k>"),
         ])
     func saysWhatWasDone(verb: String, done: String, wasSo: String) throws {
         let words = verb.split(separator: " ").map(String.init)
@@ -56,11 +56,14 @@ import Testing
     @Test(
         "a node without a majority names who is to be started",
         arguments: [
-            (3, [], true, ""), (3, ["a"], true, "a does not answer, start it"),
-            (3, ["a", "b"], false, "a, b do not answer, start 1 of them"),
-            (1, ["a"], false, "a does not answer, start it"),
-            (2, ["a"], false, "a does not answer, start it"),
-            (5, ["a", "b", "c", "d"], false, "a, b, c, d do not answer, start 2 of them"),
+            (3, [], true, ""), (3, ["a"], true, "node a is not responding; start it"),
+            (3, ["a", "b"], false, "nodes a, b are not responding; start 1 of them"),
+            (1, ["a"], false, "node a is not responding; start it"),
+            (2, ["a"], false, "node a is not responding; start it"),
+            (
+                5, ["a", "b", "c", "d"], false,
+                "nodes a, b, c, d are not responding; start 2 of them"
+            ),
         ])
     func countsVoters(voters: Int, silent: [String], isMajority: Bool, remedy: String) {
         let count = VoterCount(voters: voters, silent: silent)
@@ -91,7 +94,7 @@ import Testing
         let open = WaitingCause.Link(address: "b:1", isOpen: true)
         #expect(text(["b:1"], [open]).contains("cannot reach this node at a:21211"))
         #expect(text(["b:1"], meetsItself: true, [open]).contains("leads back to this node itself"))
-        #expect(text(["b:1"], []) == "no node of --join has answered yet")
+        #expect(text(["b:1"], []) == "none of the --join addresses has answered yet")
     }
 
     @Test("there is one list of verbs, which says who may use each")
