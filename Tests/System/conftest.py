@@ -10,7 +10,7 @@ import pytest
 from blackbox import forwarded
 from blackbox.certificates import Authority, tls_options
 from blackbox.network import isolate_this_process
-from blackbox.servers import LOGIN, Server, kiln_binary, kind_under_test
+from blackbox.servers import LOGIN, Server, failed_assertions, kiln_binary, kind_under_test
 from blackbox.timing import IDLE, LOADED, Timing
 
 #: What `make test` gives a server: small, one loop.
@@ -28,6 +28,17 @@ def pytest_sessionstart(session: pytest.Session) -> None:
             f"no server at {kiln_binary()}: run `make build`, name one with KILN_BINARY, "
             "or check the suites against memcached with KILN_TEST_SERVER=memcached"
         )
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown() -> Iterator[None]:
+    """Fails a test if a server died of an assertion, which a test that allows misses or kills nodes would not notice."""
+    try:
+        yield
+    finally:
+        found = failed_assertions.copy()
+        failed_assertions.clear()
+    assert not found, f"a server died: {found}"
 
 
 def pytest_report_header(config: pytest.Config) -> str:

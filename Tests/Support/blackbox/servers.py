@@ -27,6 +27,9 @@ CACHEDUMP_FLAGS = ("-o", "no_lru_maintainer") if os.environ.get("KILN_TEST_SERVE
 LOGIN = b"bob se:cret"
 #: Nodes of `scripts/sanitize` keep what they free for a while, and shadow all they have: their size says nothing.
 IS_SANITIZED = "KILN_SANITIZER" in os.environ
+#: The failed assertions that stopped servers have logged. Tests/System/conftest.py fails the test that stopped them.
+failed_assertions: list[str] = []
+_FAILED_ASSERTION = re.compile(r"^.*\.swift:\d+: (?:Assertion failed|Precondition failed|Fatal error).*", re.MULTILINE)
 _LIBC = ctypes.CDLL(None, use_errno=True)
 
 
@@ -167,6 +170,8 @@ class Server:
             except subprocess.TimeoutExpired:
                 self.process.kill()
         status = self.process.wait()
+        if status < 0 and self.log_path.exists():
+            failed_assertions.extend(_FAILED_ASSERTION.findall(self.log()[-20_000:]))
         shutil.rmtree(self._directory, ignore_errors=True)
         return status
 

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from blackbox.servers import Server
+from blackbox.servers import Server, failed_assertions
 from blackbox.timing import Timing
 from blackbox.wire import ServerClosed
 
@@ -33,3 +33,12 @@ def test_a_crashed_node_hangs_up_at_once(number: signal.Signals, timing: Timing)
         assert time.monotonic() - start < timing.pick(idle=0.2, loaded=10)
         assert server.process.wait(20) == -number
         assert "Backtracing" not in server.log()
+
+
+def test_the_harness_notices_a_failed_assertion() -> None:
+    line = "Routing/Forwarder.swift:7: Assertion failed: planted"
+    with Server("kiln", "-m", "64", "-t", "1") as server:
+        server.process.kill()
+        server.process.wait()
+        server.log_path.write_text(f"{server.log()}{line}\n")
+    assert failed_assertions.pop() == line
