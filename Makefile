@@ -26,7 +26,7 @@ package-test:  ## pre-release checks: the package on plain Debian, the image bui
 demo:  ## run a three-node demo that copies a hot key and kills a node
 	scripts/demo
 
-test:  ## install test dependencies, lint, build and run every test; ends with "N passed, N failed"
+test:  ## install test dependencies, lint, build and run every test; ends with "N passed, N failed, N skipped"
 	scripts/test
 
 check:  ## the quick check for everyday work: lint, the Swift tests and a few simulated seeds
