@@ -42,8 +42,8 @@ public struct InvalidationRounds: Sendable {
     /// The nanoseconds to wait for acknowledgements before banning unresponsive holders and giving
     /// temporary copies to other nodes.
     ///
-    /// The delay lets a merely slow holder acknowledge first, because temporary copies would then
-    /// only prolong the invalidation.
+    /// The delay gives a slow holder time to acknowledge. If the holder is only slow, giving out
+    /// temporary copies would make the invalidation take longer.
     static let loanDelay: Int64 = 100_000_000
     /// The minimum lifetime of a temporary copy in nanoseconds, because a shorter-lived copy would
     /// expire before it is useful.

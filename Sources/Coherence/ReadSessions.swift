@@ -25,12 +25,12 @@ public struct ReadSessions: Sendable {
     /// A holder is banned if it leaves an invalidation unacknowledged for a long time. Each further
     /// ban lasts twice as long.
     public static let usualBans: ClosedRange<Int64> = 10_000_000_000...160_000_000_000
-    /// The ratio of the shortest ban to the pause imposed on a holder that acknowledges late.
+    /// A node that acknowledges an invalidation late gets no copies for the shortest ban divided by
+    /// this number.
     ///
-    /// The holder gets no copies during the pause. This limits the delay that a late holder causes
-    /// to 100 ms every 2 s, the same share as for an unresponsive holder (500 ms every 10 s).
-    /// Shorter leases would not help, because they must outlast ``renewalInterval`` and every write
-    /// could wait for one.
+    /// It can therefore delay writes by at most 100 ms every 2 s, the same share as an unresponsive
+    /// node (500 ms every 10 s). Shorter leases would not help: a lease must outlast
+    /// ``renewalInterval``, and any write might have to wait for a lease to expire.
     private static let latePart: Int64 = 5
     /// The maximum number of unexpired sessions with one holder; further sessions are refused.
     static let sessionLimit = 8

@@ -85,8 +85,8 @@ extension ConsoleError: CustomStringConvertible {
             "\(printable(server)) refused the login of \(printable(user)) (authentication failure):"
                 + " the password is wrong, or there is no such user"
         case .notKiln(let server):
-            "\(printable(server)) refused: ERROR; it is not a Kiln node (perhaps memcached):"
-                + " name a node with --server"
+            "\(printable(server)) replied ERROR, so it is not a Kiln node (it may be memcached);"
+                + " use --server to specify one"
         case .cannotConnect(let server, let reason):
             "cannot connect to \(printable(server)) (\(reason)): check that a node runs there, or"
                 + " name another with --server"

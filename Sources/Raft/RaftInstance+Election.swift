@@ -23,10 +23,10 @@ extension RaftInstance {
 
     /// True if this server may start an election.
     ///
-    /// A voter may still do so while its removal is uncommitted (dissertation 4.2.2). If only its
-    /// log has that change, it would refuse to vote for any other server, so it may have to be the
-    /// leader. A restarted server does not know the commit index, and may have become a voter since
-    /// its snapshot.
+    /// A voter can start one until its removal is committed (dissertation 4.2.2). When no other log
+    /// has the removal, this server refuses to vote for the others, so it might be the only one
+    /// that can win. A restarted server does not know the commit index, and may have become a voter
+    /// since its snapshot.
     var mayStand: Bool {
         var isVoter = configuration.voters.contains(id)
         if !isVoter && log.configurationIndex > commitIndex {

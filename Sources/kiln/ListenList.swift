@@ -87,7 +87,7 @@ struct ListenList: ExplainedArgument, Equatable {
         let inner = rest.dropFirst(word.count + 1)
         guard let close = inner.firstIndex(of: end),
             inner[inner.index(after: close)...].first == ":"
-        else { throw InvalidValue("\(word)\(open)NAME must end with \(end): before the address") }
+        else { throw InvalidValue("expected the form \(word)\(open)NAME\(end):ADDRESS") }
         rest = inner[close...].dropFirst(2)
         return inner[..<close]
     }

@@ -169,4 +169,4 @@ def test_a_server_that_knows_no_top_is_told_in_one_line(reference: Server) -> No
         [str(kiln_binary()), "top", "--server", reference.name],
         capture_output=True, timeout=30, check=False, stdin=subprocess.DEVNULL)
     assert done.returncode == 1 and done.stdout == b""
-    assert done.stderr.decode().count("\n") == 1 and "refused: ERROR" in done.stderr.decode()
+    assert done.stderr.decode().count("\n") == 1 and "replied ERROR" in done.stderr.decode()
