@@ -18,6 +18,7 @@ import pytest
 
 from blackbox import forwarded
 from blackbox.keeping import found, store
+from blackbox.pausing import pause, resume
 from blackbox.servers import IS_SANITIZED, Server, kiln_binary, kind_under_test
 from blackbox.waiting import wait_until
 
@@ -288,8 +289,10 @@ def test_the_cache_adapts_when_another_program_fills_the_file_system(mount_tmpfs
     with Node("-e", folder / "items") as node:
         node.fill("small:", "x" * 10_000, range(2000))
         assert "smaller than its limit" not in node.log()
+        pause(node.process)  # It allocates ahead, so the free space could shrink after it was measured.
         with (folder / "other").open("wb") as other:
             os.posix_fallocate(other.fileno(), 0, shutil.disk_usage(folder).free - (4 << 20))
+        resume(node.process)
         node.await_log("the cache is smaller than its limit of 64 MiB")
         node.fill("small:", "x" * 10_000, range(2000, 6000))
         check_that_large_values_evict_little(node, range(6000))

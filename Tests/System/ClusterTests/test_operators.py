@@ -70,7 +70,7 @@ def test_changes_are_told_as_what_they_are(tmp_path: Path) -> None:
         assert "was not pinned" in run_kiln("hotkeys", "unpin", "k", *server).stdout
         assert run_kiln("drain", "n1", *server).returncode == 0
         wait_until(lambda: members(cluster.nodes[0])["n1"]["weight_in_force"] == 0, "it is drained")
-        assert re.search(r"n1 .* drained; weight 3 by", run_kiln("members", *server).stdout)
+        assert re.search(r"n1 .* drained; weight set to 3 by", run_kiln("members", *server).stdout)
         texts = [event["text"] for event in cluster.nodes[0].verb("events")["events"]]
         assert any(text.endswith("n1 changed weight from 1 to 3") for text in texts)
         assert any(text.endswith("n1 is drained and owns no keys") for text in texts)

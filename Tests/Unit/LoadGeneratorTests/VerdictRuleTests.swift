@@ -85,7 +85,7 @@ import Testing
         #expect(verdict.isValid)
         #expect(
             verdict.warnings.map { $0.prefix(12) } == [
-                "3 operations", "2 operations", "7 operations", "the generato",
+                "3 operations", "2 operations", "7 scheduled ", "the generato",
             ])
         #expect(verdict.warnings[0] == "3 operations failed, the first one: ERROR")
     }
