@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from blackbox.pausing import is_paused
 from blackbox.waiting import wait_until
 from image import Container, Image
 
@@ -118,6 +119,7 @@ def test_the_health_check_finds_a_node_that_hangs(image: Image, pages: str) -> N
     with Container(image, ["serve"], KILN_INSECURE="true", KILN_HTTP_LISTEN=pages) as container:
         wait_until(lambda: container.run(*image.health).returncode == 0, "the node is healthy")
         os.kill(container.first, signal.SIGSTOP)
+        wait_until(lambda: is_paused(container.first), "the node has stopped")
         assert container.run(*image.health).returncode != 0
         os.kill(container.first, signal.SIGCONT)
         wait_until(lambda: container.run(*image.health).returncode == 0, "the node is healthy again")
