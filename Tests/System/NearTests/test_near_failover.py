@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import signal
 import socket
 import socketserver
 import tempfile
@@ -12,7 +13,6 @@ from pathlib import Path
 import pytest
 
 from blackbox.near import NearNode
-from blackbox.pausing import pause, resume
 from blackbox.waiting import wait_until
 from near_tools import ServingNearNode
 
@@ -29,12 +29,12 @@ def client_class(package):
 
 @contextlib.contextmanager
 def paused(node):
-    pause(node.process)
+    node.process.send_signal(signal.SIGSTOP)
     try:
         os.waitid(os.P_PID, node.process.pid, os.WSTOPPED)
         yield
     finally:
-        resume(node.process)
+        node.process.send_signal(signal.SIGCONT)
 
 
 @contextlib.contextmanager
