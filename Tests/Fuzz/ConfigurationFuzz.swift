@@ -20,3 +20,10 @@ func fuzzConfiguration(_ start: UnsafePointer<UInt8>, _ count: Int) -> CInt {
     }
     return 0
 }
+
+#if FUZZING
+    /// Replaces the translation of memcached.conf, which needs the whole command line parser.
+    enum MemcachedFile {
+        static func translation(of lines: [String]) -> [String]? { nil }
+    }
+#endif

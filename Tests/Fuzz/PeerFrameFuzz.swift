@@ -101,14 +101,14 @@ private func checkOpening(_ stream: UnsafeRawBufferPointer, isNewest: Bool) {
 /// Checks that truncating a payload does not change the elements before the cut.
 private func checkHandOff(_ payload: UnsafeRawBufferPointer) {
     guard let header = HandOffHeader(payload.bytes) else { return }
-    var writer = ByteWriter(capacity: HandOffHeader.byteCount)
+    var writer = ByteWriter(capacity: header.count)
     header.encode(into: &writer)
     precondition(
-        payload.prefix(HandOffHeader.byteCount).elementsEqual(writer.unsafeBytes),
+        payload.prefix(header.count).elementsEqual(writer.unsafeBytes),
         "\(header) is written differently")
     let ends = elementEnds(header, payload)
-    let rest = payload.count - HandOffHeader.byteCount
-    let cut = HandOffHeader.byteCount + Int(header.number % UInt64(rest + 1))
+    let rest = payload.count - header.count
+    let cut = header.count + Int(header.number % UInt64(rest + 1))
     let part = elementEnds(header, UnsafeRawBufferPointer(rebasing: payload[..<cut]))
     precondition(part.elementsEqual(ends.prefix { $0 <= cut }), "\(part) of \(ends) before \(cut)")
 }
@@ -118,7 +118,7 @@ private func elementEnds(_ header: HandOffHeader, _ payload: UnsafeRawBufferPoin
     // Kind, lengths and version.
     let leastBytes = header.isShort ? 4 : HandOffElement.headerBytes
     var reader = HandOffReader(header, written: Instant(nanoseconds: 1))
-    var end = HandOffHeader.byteCount
+    var end = header.count
     var ends = [end]
     while true {
         switch reader.next(in: payload.bytes) {

@@ -230,12 +230,15 @@ final class ShardHarness {
         case .flushAll:
             shard.flush(at: now)
             reply.bytes.append(ReplyText.ok)
-        default:
+        case .set, .add, .replace, .append, .prepend, .cas, .incr, .decr, .touch, .delete,
+            .metaGet, .metaSet, .metaDelete, .metaArithmetic, .metaDebug:
             withKey(of: command, in: line) { key in
                 result = shard.execute(
                     command, line: line, key: key, hash: KeyHash(of: key),
                     value: line.extracting(value), at: moment, reply: &reply)
             }
+        // A node answers all other commands itself, so they never reach a shard.
+        default: reply.bytes.append("ERROR\r\n")
         }
     }
 
