@@ -20,7 +20,8 @@ let sanitized: [SwiftSetting] =
 let switched: [SwiftSetting] =
     Context.environment["KILN_TEST_SWITCHES"] == nil ? [] : [.define("KILN_TEST_SWITCHES")]
 
-/// Tests are not optimised, even in a release build: it takes longer than it saves.
+/// Tests, the command line and the admin pages are not optimised, even in a release build: it takes
+/// longer than it saves. None of them runs while a node serves a request.
 let unoptimised = strict + [.unsafeFlags(["-Onone"])]
 
 /// Binary searches and the like.
@@ -168,7 +169,7 @@ let package = Package(
                 + ["tools", "charts", "hotkeys", "usage", "nodes", "page"].map {
                     .embedInCode("Dashboard/\($0).js")
                 },
-            swiftSettings: strict),
+            swiftSettings: unoptimised),
         module("KilnNode", ["CacheNode", "NodeTransport", "NodeViews", logging]),
         // Rank 9
         .executableTarget(
@@ -178,7 +179,7 @@ let package = Package(
                 "Console", "HotKeys", "Placement", "Routing", "TLS", "TextFiles", "CLinux",
                 argumentParser,
                 logging,
-            ], swiftSettings: strict),
+            ], swiftSettings: unoptimised),
         // Benchmarks
         .executableTarget(
             name: "kiln-micro",
