@@ -1,6 +1,6 @@
 # Every task of the project by name; each is a script in scripts/ that can be run by itself.
 
-.PHONY: test-asan test-tsan fuzz-night help build package package-test run demo test check clients bench bench-peers lint setup install completions manuals asan tsan fuzz simulate soak mutants torture torture-teeth soak-node
+.PHONY: test-asan test-tsan fuzz-night help build package package-test run demo test check clients apps bench bench-peers lint setup install completions manuals asan tsan fuzz simulate soak mutants torture torture-teeth soak-node
 .DEFAULT_GOAL := help
 
 ARGS ?=
@@ -40,6 +40,9 @@ bench-peers:  ## measure Kiln, memcached and Redis side by side; writes Benchmar
 
 clients:  ## run client libraries' test suites against memcached and a cluster, and compare; ARGS=limits runs one
 	scripts/client-suites $(ARGS)
+
+apps:  ## run MediaWiki, Django and PHP on Kiln and on memcached while servers fail; ARGS="--plays kill --rounds 20"
+	scripts/apps $(ARGS)
 
 lint: setup  ## run only the style checks
 	scripts/lint

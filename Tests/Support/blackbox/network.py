@@ -70,6 +70,7 @@ class Network:
             self._inside(self.hub, "ip link add name hub0 type bridge")
             self._inside(self.hub, f"ip address add {_NETWORK}.254/24 dev hub0")
             self._inside(self.hub, "ip link set hub0 up")
+            self._add_filter(self.hub)
             for number, name in enumerate(self.names):
                 self._connect(number, name)
         except BaseException:
@@ -83,6 +84,9 @@ class Network:
         self._inside(self.hub, f"ip link set {port} master hub0 up")
         self._inside(name, f"ip address add {self.address(number)}/24 dev eth0")
         self._inside(name, "ip link set eth0 up")
+        self._add_filter(name)
+
+    def _add_filter(self, name: str) -> None:
         self._inside(name, "nft add table inet cut")
         chain = "{ type filter hook input priority 0 ; }"
         self._inside(name, f"nft add chain inet cut input {chain}")
@@ -111,6 +115,12 @@ class Network:
         """Nothing passes between two groups of nodes, either way."""
         self.deafen(one, other)
         self.deafen(other, one)
+
+    def isolate(self, number: int) -> None:
+        """Drops all packets between one node and the other nodes and clients, either way."""
+        self._inside(self.names[number], "nft add rule inet cut input iifname eth0 drop")
+        for name in [*self.names[:number], *self.names[number + 1 :], self.hub]:
+            self._inside(name, f"nft add rule inet cut input ip saddr {self.address(number)} drop")
 
     def block_datagrams(self) -> None:
         """UDP reaches no node any more, TCP does."""
@@ -149,7 +159,7 @@ class Network:
     def heal(self) -> None:
         """Everybody hears everybody again."""
         self._end_detour()
-        for name in self.names:
+        for name in [self.hub, *self.names]:
             self._inside(name, "nft flush chain inet cut input")
 
     @contextmanager
@@ -211,18 +221,19 @@ class NetworkNode(Node):
 
 
 class NetworkCluster(Cluster):
-    """Nodes with disks and a cluster key, each in its namespace."""
+    """Nodes with disks and a cluster key, each in its namespace. `{node}` in a flag becomes the node's name."""
 
-    def __init__(self, count: int, key_file: Path):
+    def __init__(self, count: int, key_file: Path, *flags: str):
         self.network = Network(count)
         try:
-            super().__init__([1] * count, "--cluster-key-file", str(key_file))
+            super().__init__([1] * count, "--cluster-key-file", str(key_file), *flags)
         except BaseException:
             self.network.close()
             raise
 
     def _start(self, number: int) -> Node:
-        flags = ["-t", "1", "-m", "64", "--node-name", f"n{number}", *self.flags]
+        flags = ["-t", "1", "-m", "64", "--node-name", f"n{number}"]
+        flags += [flag.replace("{node}", f"n{number}") for flag in self.flags]
         flags += ["--data-dir", str(self.directory / f"n{number}")]
         others = [node.peer for node in self.nodes if node.is_running()]
         if others:

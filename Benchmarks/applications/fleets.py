@@ -1,0 +1,155 @@
+"""Three Kiln nodes or three memcached, each in its own network namespace, behind one interface."""
+
+import os
+from abc import ABC, abstractmethod
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path
+
+from blackbox.cluster import Node
+from blackbox.faults import await_balance
+from blackbox.network import Network, NetworkCluster
+from blackbox.servers import Server
+
+SIZE = 3
+PORT = 11211
+ADDRESSES = [f"{Network.address(number)}:{PORT}" for number in range(SIZE)]
+#: A node counts a command where it executes it, so the sum over all nodes counts each request once.
+COMMAND_COUNTERS = (
+    *("cmd_get", "cmd_set", "cmd_touch", "delete_hits", "delete_misses"),
+    *("incr_hits", "incr_misses", "decr_hits", "decr_misses"),
+)
+
+
+class Fleet(ABC):
+    """The servers in an application's list. Use it from inside `network.inside()`."""
+
+    network: Network
+
+    def __init__(self) -> None:
+        self._counts: Counter[str] = Counter()
+        self._last_seen: dict[Server, Counter[str]] = {}
+
+    @property
+    @abstractmethod
+    def servers(self) -> Sequence[Server]: ...
+
+    @abstractmethod
+    def restart(self, number: int) -> None:
+        """Stops a server with SIGTERM if it is running, and starts it again at the same address."""
+
+    @abstractmethod
+    def await_health(self) -> None:
+        """Waits until an operator would go on to the next server."""
+
+    @abstractmethod
+    def leader(self) -> int | None: ...
+
+    @abstractmethod
+    def close(self) -> None: ...
+
+    def flush(self) -> None:
+        for server in self.servers:
+            with server.connect() as connection:
+                reply = connection.ask_line(b"flush_all\r\n")
+            if reply != b"OK":
+                raise RuntimeError(f"{server.name} answered flush_all with {reply!r}")
+
+    def save_counts(self, number: int) -> None:
+        """Adds a server's requests to the totals. Call it before the server stops and loses its counters."""
+        server = self.servers[number]
+        general = server.statistics()
+        cluster = server.statistics("cluster") if isinstance(server, Node) else {}
+        seen = Counter(
+            requests=sum(int(general[name]) for name in COMMAND_COUNTERS) + int(cluster.get("cluster_copy_reads", 0)),
+            forwarded=int(cluster.get("cluster_forwarded_requests", 0)),
+        )
+        self._counts += seen - self._last_seen.get(server, Counter())
+        self._last_seen[server] = seen
+
+    def take_counts(self) -> tuple[int, int]:
+        """Returns the numbers of all requests and of forwarded requests since the previous call."""
+        for number, server in enumerate(self.servers):
+            if not server.is_running():
+                raise RuntimeError(f"{server.name} has exited:\n{server.log()[-2000:]}")
+            self.save_counts(number)
+        counts, self._counts = self._counts, Counter()
+        return counts["requests"], counts["forwarded"]
+
+
+class KilnFleet(Fleet):
+    """A cluster with data directories, and with default settings unless `flags` changes them."""
+
+    def __init__(self, directory: Path, flags: Sequence[str]) -> None:
+        super().__init__()
+        key = directory / "cluster.key"
+        key.touch(0o600)
+        key.write_text(os.urandom(32).hex())
+        self._cluster = NetworkCluster(SIZE, key, *flags)
+        self.network = self._cluster.network
+
+    @property
+    def servers(self) -> Sequence[Server]:
+        return self._cluster.nodes
+
+    def restart(self, number: int) -> None:
+        self._cluster.restart(number)
+
+    def await_health(self) -> None:
+        await_balance(self._cluster)
+
+    def leader(self) -> int:
+        return self._cluster.leader()
+
+    def close(self) -> None:
+        self._cluster.stop()
+
+
+class NetworkMemcached(Server):
+    """A memcached in the namespace of one of the network's nodes."""
+
+    def __init__(self, network: Network, number: int) -> None:
+        self._namespace = network.names[number]
+        with network.inside():
+            super().__init__("memcached", loopback=network.address(number))
+
+    def _command(self) -> list[str]:
+        return [
+            *("ip", "netns", "exec", self._namespace, os.environ.get("MEMCACHED_BINARY", "memcached")),
+            *("-l", self.loopback, "-p", str(PORT), "-U", "0", "-u", "root", "-t", "1", "-m", "64"),
+        ]
+
+
+class MemcachedFleet(Fleet):
+    """Independent servers."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.network = Network(SIZE)
+        self._servers: list[Server] = []
+        try:
+            for number in range(SIZE):
+                self._servers.append(NetworkMemcached(self.network, number))
+        except BaseException:
+            self.close()
+            raise
+
+    @property
+    def servers(self) -> Sequence[Server]:
+        return self._servers
+
+    def restart(self, number: int) -> None:
+        self._servers[number].stop()
+        self._servers[number] = NetworkMemcached(self.network, number)
+
+    def await_health(self) -> None:
+        """Returns at once: a memcached is ready when it accepts connections."""
+
+    def leader(self) -> None:
+        return None
+
+    def close(self) -> None:
+        for server in self._servers:
+            server.process.kill()
+            server.stop()
+        self.network.close()

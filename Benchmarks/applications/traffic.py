@@ -1,0 +1,218 @@
+"""Web servers, browsers, and the visitors that request pages."""
+
+import ctypes
+import http.client
+import json
+import os
+import random
+import signal
+import socket
+import subprocess
+import threading
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, ClassVar
+from urllib.parse import urlencode
+
+from blackbox.servers import PR_SET_PDEATHSIG
+from blackbox.waiting import wait_until
+
+from .fleets import ADDRESSES
+from .records import ClientError, Page
+
+WEB = Path(__file__).with_name("web")
+#: A page fails after this time. It is longer than gunicorn's limit of 30 s for a request.
+PAGE_TIMEOUT_SECONDS = 40.0
+_LIBC = ctypes.CDLL(None)
+
+
+class PageFailed(Exception):
+    """The application did not deliver the page."""
+
+
+class WebServer:
+    """A process that serves HTTP. Its port is free because the network namespace is private."""
+
+    def __init__(self, command: list[str], port: int, directory: Path, **variables: str) -> None:
+        self.port = port
+        self._command = command
+        self._log = directory / f"web-{port}.log"
+        self._environment = {
+            **os.environ,
+            "CACHE_SERVERS": ",".join(ADDRESSES),
+            "SITE_DIRECTORY": str(directory),
+            **variables,
+        }
+
+    def start(self) -> None:
+        with self._log.open("ab") as log:
+            self.process = subprocess.Popen(
+                self._command,
+                cwd=self._log.parent,
+                env=self._environment,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                preexec_fn=lambda: _LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGKILL),
+            )
+        wait_until(self._accepts, f"{self._command[0]} accepts connections", 60)
+
+    def stop(self) -> None:
+        if hasattr(self, "process"):
+            self.process.terminate()
+            self.process.wait()
+
+    def _accepts(self) -> bool:
+        if self.process.poll() is not None:
+            raise RuntimeError(f"{self._command} has exited:\n{self._log.read_text()[-2000:]}")
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", self.port)) == 0
+
+
+def php_worker(port: int, directory: Path, *arguments: str, **variables: str) -> WebServer:
+    """Returns one PHP process. Like a worker of PHP-FPM, it keeps persistent connections between requests."""
+    return WebServer(["php", "-q", "-S", f"127.0.0.1:{port}", *arguments], port, directory, **variables)
+
+
+class Browser:
+    """One user's cookies."""
+
+    def __init__(self, name: str, port: int, round_number: int) -> None:
+        self.name = name
+        self.is_logged_in = False
+        #: The number of pages that the user's session must have counted.
+        self.views = 0
+        self.port = port
+        self._round_number = round_number
+        self._cookies: dict[str, str] = {}
+
+    def request(self, path: str, method: str = "GET", **fields: object) -> tuple[int, str]:
+        """Returns the status and the body."""
+        headers = {
+            "Cookie": "; ".join(f"{name}={value}" for name, value in self._cookies.items()),
+            "Content-Type": "application/x-www-form-urlencoded",
+            "X-Round": str(self._round_number),
+        }
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=PAGE_TIMEOUT_SECONDS)
+        try:
+            if method == "GET":
+                connection.request(method, f"{path}?{urlencode(fields)}", headers=headers)
+            else:
+                connection.request(method, path, urlencode(fields), headers)
+            response = connection.getresponse()
+            body = response.read().decode(errors="replace")
+        except (OSError, http.client.HTTPException) as error:
+            raise PageFailed(f"no response: {error}") from error
+        finally:
+            connection.close()
+        for cookie in response.headers.get_all("Set-Cookie", []):
+            name, _, value = cookie.partition(";")[0].partition("=")
+            self._cookies[name] = value
+        return response.status, body
+
+    def load(self, page: Page, path: str, **fields: object) -> dict[str, Any]:
+        """Requests a page of one of the sites in web/, and records the report that these send as JSON."""
+        status, body = self.request(path, "GET", **fields)
+        try:
+            report: dict[str, Any] = json.loads(body)
+        except ValueError:
+            raise PageFailed(f"HTTP {status}: {body[:100]!r}") from None
+        page.origin_reads += report.get("origin_reads", 0)
+        for error in report.get("errors", []):
+            server = ADDRESSES.index(error["server"])
+            page.errors.append(ClientError(server, error["command"], error["reason"], error["began"]))
+        if status != 200:
+            raise PageFailed(report["failure"])
+        return report
+
+    def check_login(self, page: Page, shown_name: str | None) -> None:
+        """Records a logout if the page did not recognise a user who had logged in."""
+        if self.is_logged_in and shown_name != self.name:
+            self.is_logged_in = False
+            page.is_logout = True
+
+
+class Application(ABC):
+    """A site and the behaviour of its users."""
+
+    name: ClassVar[str]
+    title: ClassVar[str]
+    pages_per_second: ClassVar[float]
+    #: The number of pages that can be in progress at once.
+    visitors: ClassVar[int] = 4
+    users_per_visitor: ClassVar[int] = 1
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.web_servers: list[WebServer] = []
+        self.browsers: list[list[Browser]] = []
+
+    @abstractmethod
+    def install(self) -> None:
+        """Creates the site's data, and fills `web_servers`."""
+
+    @abstractmethod
+    def warm(self) -> None:
+        """Fills an empty cache and logs the users in."""
+
+    @abstractmethod
+    def visit(self, browser: Browser, page: Page, chance: random.Random) -> None:
+        """Requests one page, and records what it showed."""
+
+    def reset_clients(self) -> None:  # noqa: B027
+        """Makes cache clients use all servers again, if they remember failures between pages."""
+
+    def start(self) -> None:
+        self.directory.mkdir()
+        self.install()
+        for server in self.web_servers:
+            server.start()
+
+    def stop(self) -> None:
+        for server in self.web_servers:
+            server.stop()
+
+    def begin_round(self, number: int) -> None:
+        ports = [self.web_servers[visitor % len(self.web_servers)].port for visitor in range(self.visitors)]
+        self.browsers = [
+            [Browser(f"User{visitor}x{user}", port, number) for user in range(self.users_per_visitor)]
+            for visitor, port in enumerate(ports)
+        ]
+        self.warm()
+
+    def unrecorded_page(self) -> Page:
+        return Page(self.name, time.monotonic())
+
+
+@contextmanager
+def visiting(applications: Sequence[Application], load: float, seed: str, pages: list[Page]) -> Iterator[None]:
+    """Requests pages of all applications during the block, and waits for the last ones after it."""
+    stop = threading.Event()
+
+    def keep_visiting(application: Application, visitor: int) -> None:
+        chance = random.Random(f"{seed} {application.name} {visitor}")
+        interval = application.visitors / (application.pages_per_second * load)
+        pause = chance.uniform(0, interval)
+        while not stop.wait(pause):
+            page = Page(application.name, time.monotonic())
+            try:
+                application.visit(chance.choice(application.browsers[visitor]), page, chance)
+            except PageFailed as failure:
+                page.failure = str(failure)
+            page.seconds = time.monotonic() - page.began
+            pages.append(page)
+            pause = max(0.0, chance.uniform(0.5, 1.5) * interval - page.seconds)
+
+    visitors = [(application, visitor) for application in applications for visitor in range(application.visitors)]
+    with ThreadPoolExecutor(len(visitors)) as threads:
+        running = [threads.submit(keep_visiting, *visitor) for visitor in visitors]
+        try:
+            yield
+        finally:
+            stop.set()
+    for visitor in running:
+        visitor.result()

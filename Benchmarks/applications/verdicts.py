@@ -1,0 +1,90 @@
+"""The rules that decide whether a kill or a cut harmed an application more than it may."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from .records import ClientError, Round
+
+#: The judged plays, each with the time in which a node may still send writes to the victim. A killed process resets
+#: its connections at once. A cut shows only after a request has been sent and has waited for 0.4 s.
+IN_FLIGHT_SECONDS = {"kill": 0.25, "cut": 1.0}
+
+
+def describe(played: Round, error: ClientError) -> str:
+    outage = played.outages[0]
+    server = "the victim" if error.server == outage.victim else "another server"
+    return f"{error.command} on {server} at {error.began - outage.began:+.2f} s: {error.reason}"
+
+
+def is_from_absent_server(played: Round, error: ClientError) -> bool:
+    """Returns true if the victim was down, or if the error only reports a connection that the outage broke."""
+    outage = played.outages[0]
+    if error.server != outage.victim or error.is_reply:
+        return False
+    return error.began < outage.ended or not error.is_timeout
+
+
+def was_in_flight(played: Round, error: ClientError) -> bool:
+    """Returns true for a write that may have been sent to the victim before its outage was noticed."""
+    if error.command == "get":
+        return False
+    is_early = error.began < played.outages[0].began + IN_FLIGHT_SECONDS[played.play]
+    return "outcome unknown" in error.reason or (error.is_timeout and is_early)
+
+
+def wiki_stays_broken(played: Round, ignore_timeouts: bool) -> list[str]:
+    failures = [page.failure for page in played.pages_of("mediawiki") if page.began > played.recovered and page.failure]
+    return failures[:1]
+
+
+def living_servers_given_up(played: Round, ignore_timeouts: bool) -> list[str]:
+    return [
+        describe(played, error)
+        for page in played.pages_of("wordpress")
+        for error in page.errors
+        if not is_from_absent_server(played, error)
+        and error.command != "delete"
+        and not was_in_flight(played, error)
+        and not (ignore_timeouts and error.is_timeout)
+    ]
+
+
+def pages_failed_by_living_servers(played: Round, ignore_timeouts: bool) -> list[str]:
+    return [
+        describe(played, error)
+        for page in played.pages_of("django")
+        for error in page.errors
+        if not is_from_absent_server(played, error) and "outcome unknown" not in error.reason
+    ]
+
+
+@dataclass(frozen=True)
+class Rule:
+    """Something that must never happen to an application on Kiln."""
+
+    application: str
+    title: str
+    find: Callable[[Round, bool], list[str]]
+
+    def violations(self, rounds: list[Round], servers: str, ignore_timeouts: bool) -> list[str]:
+        return [
+            f"{played.play} {played.number}: {text}"
+            for played in rounds
+            if played.servers == servers and played.play in IN_FLIGHT_SECONDS
+            for text in self.find(played, ignore_timeouts)
+        ]
+
+
+RULES = [
+    Rule("mediawiki", "MediaWiki stays broken after the outage", wiki_stays_broken),
+    Rule(
+        "wordpress",
+        "pecl-memcache gives up a living server, except on a delete or a write in flight",
+        living_servers_given_up,
+    ),
+    Rule(
+        "django",
+        "a Django page fails on a living server's reply, except `outcome unknown`",
+        pages_failed_by_living_servers,
+    ),
+]

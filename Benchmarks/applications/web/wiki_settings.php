@@ -1,0 +1,29 @@
+<?php
+// MediaWiki's settings: the installer's file, the lines that its manual gives for memcached, and the measurements.
+
+$siteDirectory = getenv('SITE_DIRECTORY');
+require "$siteDirectory/LocalSettings.php";
+
+$wgMainCacheType = CACHE_MEMCACHED;
+$wgParserCacheType = CACHE_MEMCACHED;
+$wgMessageCacheType = CACHE_MEMCACHED;
+$wgSessionCacheType = CACHE_MEMCACHED;
+$wgMemCachedServers = explode(',', getenv('CACHE_SERVERS'));
+
+// A few keys decide how an outage ends. The prefix moves them to other servers in each round.
+$wgCachePrefix = "wiki{$_SERVER['HTTP_X_ROUND']}";
+
+// Debian's defaults would write to /var.
+$wgCacheDirectory = "$siteDirectory/cache";
+$wgDBerrorLog = false;
+$wgDebugLogGroups = ['DBQuery' => "$siteDirectory/queries-{$_SERVER['SERVER_PORT']}.log"];
+$wgDebugDumpSql = true;
+$wgShowExceptionDetails = true;
+$wgScriptPath = '';
+$wgResourceBasePath = '';
+
+// Background jobs would add database reads that have nothing to do with the cache.
+$wgJobRunRate = 0;
+// The editor logs in and edits more often than a person would.
+$wgPasswordAttemptThrottle = [];
+$wgRateLimits = [];
