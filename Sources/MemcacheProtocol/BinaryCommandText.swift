@@ -42,6 +42,13 @@ extension Command {
         writer.append(ReplyText.lineEnd)
     }
 
+    /// Returns true if ``appendLine(key:to:)`` makes a meta get of this binary request.
+    ///
+    /// `isText` is true if its key needs no base64.
+    public func becomesMetaGet(isText: Bool) -> Bool {
+        verb == .touch || !isText && (verb == .gets || verb == .gats)
+    }
+
     private func appendFlags(to writer: inout ByteWriter) {
         switch verb {
         case .gets: writer.append(" f c v")

@@ -1,4 +1,4 @@
-// The hot keys of a routing table, in a form compact enough to check on every request.
+// The cluster's hot keys, in a form compact enough to check on every request.
 public import Primitives
 
 /// Maps the hashes of hot keys to the members that may have copies.

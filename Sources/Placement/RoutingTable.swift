@@ -41,10 +41,6 @@ public struct RoutingTable: Sendable {
     public let ownIndex: Int?
     /// The number of arcs.
     public let arcCount: Int
-    /// The time until which this node may serve its arcs.
-    public private(set) var serveLeaseEnd: Instant
-    /// The hot keys, with the members that may have copies.
-    public private(set) var hotSet: HotSet
 
     /// The key placement method.
     public let kind: RingSettings.Kind
@@ -72,14 +68,9 @@ public struct RoutingTable: Sendable {
     ///
     /// - Throws: ``PlacementError`` if the topology is invalid, which cannot happen for a validated
     ///   topology.
-    public init(
-        _ topology: Topology, for own: NodeID, serveLeaseEnd: Instant = Instant(nanoseconds: 0),
-        hotSet: HotSet = HotSet()
-    ) throws(PlacementError) {
+    public init(_ topology: Topology, for own: NodeID) throws(PlacementError) {
         let layout = topology.layout
         self.topology = topology
-        self.serveLeaseEnd = serveLeaseEnd
-        self.hotSet = hotSet
         epoch = topology.epoch
         ownIndex = topology.memberIndex(of: own)
         arcCount = layout.marks.count
@@ -199,20 +190,6 @@ public struct RoutingTable: Sendable {
             newest = max(newest, record.epoch)
         }
         return UInt64(newest)
-    }
-
-    /// Returns a copy of the table with a new serve lease expiry.
-    public func extended(serveLeaseEnd: Instant) -> RoutingTable {
-        var table = self
-        table.serveLeaseEnd = serveLeaseEnd
-        return table
-    }
-
-    /// Returns a copy of the table with a new set of hot keys.
-    public func withHotSet(_ hotSet: HotSet) -> RoutingTable {
-        var table = self
-        table.hotSet = hotSet
-        return table
     }
 
     /// Returns the arc with this index.

@@ -84,9 +84,37 @@ extension ClusterRouter {
         line.send(behind: &reply, &forwarder, host)
     }
 
-    /// Moves `reply` into the connection's queue, behind the replies that are still pending.
-    public mutating func holdBack(_ reply: inout ReplyBuffer, of connection: ConnectionNumber) {
-        if reply.count > 0 { forwarder.replies.append(&reply, to: connection, host) }
+    /// Forwards a binary request as the equivalent text command, or refuses it if `member` is nil.
+    public mutating func forward(
+        binary request: KeyedCommand, to member: Int?, isToHolder: Bool,
+        of connection: inout RoutedConnection, behind reply: inout ReplyBuffer
+    ) {
+        guard case .binary(let received, let head) = request.form else {
+            preconditionFailure("a text command is forwarded as it was received")
+        }
+        let (verb, key) = (received.command.pointee.verb, request.key)
+        let failure = ForwardFailure(received.command.pointee)
+        guard let member else {
+            return head.pointee.appendWithheld(
+                key.bytes, isChange: failure.isOfChange, to: &reply.bytes)
+        }
+        let isText = Command.isText(key.bytes)
+        guard isText || forwarder.takesEncodedKey(of: key.count, member) else {
+            return head.pointee.appendError(
+                .temporaryFailure, text: "the key's node runs a release that takes no such key",
+                to: &reply.bytes)
+        }
+        let text = request.translated(received)
+        let queue = queue(of: &connection)
+        defer { withExtendedLifetime(text) {} }
+        awaitResponse(head.pointee, key, of: queue, behind: &reply)
+        // Only a plain `gets` may share a frame with other reads.
+        var command = PeerCommand(
+            head.pointee.opcode.verb ?? verb, request.hash,
+            verb == .gets && !isText ? .metaMiss : failure)
+        command.isToHolder = isToHolder
+        command.mayFill = received.command.pointee.becomesMetaGet(isText: isText)
+        forward(command, text.unsafeBytes, to: member, of: queue, behind: &reply)
     }
 
     // MARK: Copies
@@ -129,93 +157,7 @@ extension ClusterRouter {
         for hash in hashes { deferred.recall(hash) }
     }
 
-    // MARK: Writes that wait for invalidation
-
-    /// Returns true if a command must wait until the copies of its key are invalidated.
-    ///
-    /// - Precondition: The shard's lock is held.
-    public func mustWait(
-        _ command: Command, _ key: RawSpan, _ hash: KeyHash,
-        in shard: inout ShardInstance, at moment: Moment
-    ) -> Bool {
-        host.useSessions(at: moment.clocks.instant) {
-            shard.mustWait(command, key: key, hash: hash, $0, at: moment)
-        }
-    }
-
-    /// Returns true if an earlier command on this connection and key is still deferred.
-    ///
-    /// This is always false for another node's unordered reads. That node's clients share one link,
-    /// so the deferred command may belong to a different client.
-    public func mustWait(behindEarlier hash: KeyHash, of connection: ConnectionNumber) -> Bool {
-        guard request(of: connection)?.isUnordered != true,
-            let queue = replies.connections.find(connection)
-        else { return false }
-        return queue.pointee.deferred.contains { $0.hash == hash }
-    }
-
-    /// Adds a deferred command to a shard's queue; the caller must hold the shard's lock.
-    ///
-    /// - Returns: The result to pass to ``expect(_:_:isPart:of:behind:)`` after releasing the lock.
-    public mutating func enqueue(
-        _ text: [UInt8], key: RawSpan, _ hash: KeyHash, isPart: Bool,
-        of connection: ConnectionNumber, in shard: inout ShardInstance
-    ) -> Deferral {
-        let request = request(of: connection)
-        // Another node's multi-key reads and unordered reads never wait for an invalidation, so
-        // this key is reported as a miss.
-        if let request, isPart || request.isUnordered { return .skipped }
-        let deadline = request?.deadline ?? Instant(nanoseconds: .max)
-        return deferred.enqueue(text, key: key, hash, until: deadline, in: &shard)
-    }
-
-    /// Reserves a reply slot for a deferred command, or rejects the command if it was not queued.
-    ///
-    /// - Returns: False if the only way to report the failure is to close the connection.
-    public mutating func expect(
-        _ deferral: Deferral, _ command: PeerCommand, isPart: Bool,
-        of connection: ConnectionNumber, behind reply: inout ReplyBuffer
-    ) -> Bool {
-        let request = request(of: connection)?.identifier
-        guard case .deferred(let ticket) = deferral else {
-            let error: StaticString = "SERVER_ERROR too many commands wait for this key\r\n"
-            if deferral == .skipped
-                || command.failure.refuse(error: error, repeating: command.echo, into: &reply.bytes)
-            {
-                return true
-            }
-            // Do not close a peer's link, because many clients share it. Refuse the request
-            // instead, which makes the peer close only the affected client's connection.
-            if request != nil { served?.refusal = .withheld }
-            return request != nil
-        }
-        if isGathering { sendGathered(behind: &reply) }
-        if request == nil { holdBack(&reply, of: connection) } else { served?.isDeferred = true }
-        let place = DeferredReply(
-            connection: connection, command: command, request: request, isPart: isPart)
-        deferred.expect(place, ticket: ticket, &forwarder)
-        hasDeferred = true
-        return true
-    }
-
-    /// Schedules a key to be deleted once its copies are invalidated.
-    ///
-    /// This removes the old value after a rejected write. Returns false if the key has no copies.
-    public mutating func deleteLater(
-        _ key: RawSpan, _ hash: KeyHash, in shard: inout ShardInstance
-    ) -> Bool {
-        deferred.deleteLater(key, hash, in: &shard, at: now.instant)
-    }
-
     // MARK: Fills
-
-    /// Collects the fill leases that a command won or ended; the shard's lock must be held.
-    public mutating func collectFills(
-        from shard: inout ShardInstance, for connection: ConnectionNumber
-    ) {
-        let request = request(of: connection)?.identifier
-        fills.collect(from: &shard, for: connection, request: request, forwarder)
-    }
 
     /// Suspends a meta get whose client asked to wait while another client fills the key.
     ///
@@ -244,17 +186,18 @@ extension ClusterRouter {
         return true
     }
 
-    /// Suspends a classic get for up to `milliseconds` while another client fills its key.
+    /// Suspends a classic or binary get for up to `milliseconds` while its key is being filled.
     ///
     /// Returns false if this client is the one filling the key.
     public mutating func awaitFill(
-        _ verb: Verb, _ key: UnsafeRawBufferPointer, _ hash: KeyHash, milliseconds: UInt32,
-        of connection: ConnectionNumber, behind reply: inout ReplyBuffer
+        _ get: KeyedCommand, milliseconds: UInt32, of connection: ConnectionNumber,
+        behind reply: inout ReplyBuffer
     ) -> Bool {
-        guard !fills.isFilling(hash, connection, at: now.instant) else { return false }
+        guard !fills.isFilling(get.hash, connection, at: now.instant) else { return false }
+        if let head = get.head { awaitResponse(head, get.key, of: connection, behind: &reply) }
         let read = WaitingRead(
-            text: WaitingRead.question(for: key), key: Array(key), hash: hash,
-            deadline: end(ofWait: milliseconds), classic: verb, failure: .end)
+            text: WaitingRead.question(for: get.key), key: Array(get.key), hash: get.hash,
+            deadline: end(ofWait: milliseconds), classic: get.parsed.verb, failure: .end)
         begin(read, losing: nil, of: connection, &reply)
         return true
     }
@@ -284,16 +227,5 @@ extension ClusterRouter {
     public mutating func endWait(of connection: ConnectionNumber, isAtOnce: Bool = true) {
         fills.reads.askOnceMore(connection)
         if isAtOnce { fills.reads.giveUp(connection, &forwarder) }
-    }
-
-    // MARK: Hand-offs
-
-    /// Throttles a client that changes keys faster than a hand-off can send them.
-    ///
-    /// For a forwarded command this delays the reply instead of pausing the link, which other
-    /// clients share.
-    public mutating func slowDown(_ connection: ConnectionNumber) {
-        guard replies.isPeer(connection) else { return slowed.pause(connection, &forwarder) }
-        served?.isSlowed = true
     }
 }

@@ -2,10 +2,11 @@
 //
 //     frames arrive ────▶ replies complete requests; coherence replies are queued
 //     iteration begins ─▶ read the clock and lease; store and invalidate copies; resume peers
-//     commands ─────────▶ `route`: serve locally, read a copy, forward to the owner, or refuse
+//     commands ─────────▶ `place`, then `execute` here, or `route` to a copy or the owner
 //     iteration ends ───▶ invalidations, fills, retries, hand-offs; then each link's timeouts
 //
 //     Forwarder         forwarded requests, retries and timeouts; contains `ReplyOrder`
+//     FlushBarrier      commands that wait for an earlier flush
 //     GatheredLine      a multi-key retrieval whose keys have several owners
 //     CopyKeeper        copies of other nodes' keys
 //     DeferredCommands  writes that wait until copies of this node's keys are invalidated
@@ -32,6 +33,7 @@ public struct ClusterRouter: ~Copyable {
     var fills: LoopFills
     var handOffs: LoopHandOffs
     var slowed = SlowedClients()
+    @usableFromInline var barrier = FlushBarrier()
 
     let host: any RouterHost
     /// The node's boot ID.
@@ -41,7 +43,7 @@ public struct ClusterRouter: ~Copyable {
     /// It is held by pointer so that a key lookup does no reference counting on the routing table.
     public private(set) var gate: UnsafeMutablePointer<ServeGate>?
     /// The time of the current event loop iteration.
-    private(set) var now = ClockReading(instant: Instant(nanoseconds: 0), unixSeconds: 0)
+    @usableFromInline var now = ClockReading(instant: Instant(nanoseconds: 0), unixSeconds: 0)
     /// The request that is currently being executed on behalf of another node, if any.
     public internal(set) var served: ServedRequest?
     /// Other nodes' replies about copies and fills, queued until the loop has read the clock.
@@ -53,6 +55,14 @@ public struct ClusterRouter: ~Copyable {
     public internal(set) var isGathering = false
     /// True while a command from this event loop waits for its key's copies to be invalidated.
     public internal(set) var hasDeferred = false
+    /// True if the node is configured for a cluster, even if it has not joined yet.
+    public let isClustered: Bool
+    /// True if the event loop must call ``beginTurn(at:)`` and ``finishTurn(hasRoom:)``.
+    ///
+    /// On a standalone node this becomes true only once a connection needs a reply queue.
+    public internal(set) var isActive: Bool
+    /// True if writes wait until the copies of their key are invalidated; only tests turn this off.
+    public var waitsForCopies = true
     private var effectsDone = 0
 
     /// Creates the router of an event loop, with no routing table, links or connections.
@@ -61,14 +71,17 @@ public struct ClusterRouter: ~Copyable {
     ///   - host: The event loop's access to its node.
     ///   - id: The node's ID.
     ///   - bootID: The node's boot ID.
+    ///   - isClustered: False for a standalone node, which serves every key.
     ///   - balance: How to choose among the nodes that can answer a read.
     ///   - parser: Parses the commands that other nodes refuse and send back.
     public init(
-        _ host: any RouterHost, id: NodeID, bootID: UInt64, balance: ReadBalance = .twoChoices,
-        parser: RequestParser = RequestParser()
+        _ host: any RouterHost, id: NodeID, bootID: UInt64, isClustered: Bool = true,
+        balance: ReadBalance = .twoChoices, parser: RequestParser = RequestParser()
     ) {
         self.host = host
         self.bootID = bootID
+        self.isClustered = isClustered
+        isActive = isClustered
         forwarder = Forwarder(of: id, parser: parser)
         copies = CopyKeeper(host, balance)
         deferred = DeferredCommands(host)
@@ -122,8 +135,8 @@ public struct ClusterRouter: ~Copyable {
         return true
     }
 
-    /// Removes a connection, ends its fill leases, and returns the change in buffered bytes.
-    public mutating func disconnect(_ connection: ConnectionNumber) -> Int {
+    /// Removes a reply queue, ends its fill leases, and returns the change in buffered bytes.
+    mutating func disconnect(_ connection: ConnectionNumber) -> Int {
         fills.disconnect(connection, &forwarder)
         return forwarder.disconnect(connection)
     }
@@ -136,6 +149,10 @@ public struct ClusterRouter: ~Copyable {
         gate?.pointee.begin(host.lease, at: now.instant)
         forwarder.begin(at: now.instant)
     }
+
+    /// Sets the time of an iteration in which the router is not active.
+    @inlinable
+    public mutating func idle(at now: ClockReading) { self.now = now }
 
     /// Begins an event loop iteration; call this after the iteration's last `recv`.
     public mutating func beginTurn(at now: ClockReading) {

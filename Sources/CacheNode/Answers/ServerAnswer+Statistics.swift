@@ -53,6 +53,7 @@ extension ServerAnswer {
     private mutating func answerDetail() {
         // Prefixes reveal parts of keys, so refuse them if key dumps are disabled.
         guard shared.live.dumpEnabled.load(ordering: .relaxed) else {
+            isRefused = true
             return text.append(ReplyText.detailNotAllowed)
         }
         switch words.dropFirst().first {

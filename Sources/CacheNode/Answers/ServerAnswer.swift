@@ -27,6 +27,8 @@ struct ServerAnswer: ~Copyable {
     let words: [String]
     var text = ByteWriter(capacity: 4096)
     var rest: Rest?
+    /// True if `stats detail` is disabled, so ``text`` is an error.
+    var isRefused = false
 
     /// The prefix of the keys that the client may see.
     var visiblePrefix: [UInt8] { client.pointee.limits?.visiblePrefix ?? [] }

@@ -1,5 +1,6 @@
 // Timeouts for connections that stall in the middle of a command or reply.
 internal import DataPlane
+internal import Routing
 internal import Glibc
 internal import TLS
 
@@ -26,7 +27,7 @@ extension Connection {
         let wanted: Int
         switch phase {
         case .commands: wanted = neededBytes
-        case .uploading: wanted = upload?.pointee.upload.destination.count ?? 0
+        case .uploading: wanted = upload?.pointee.value.destination.count ?? 0
         case .swallowing: wanted = swallowBytes
         // Login has a separate timeout.
         case .login, .streaming, .closing, .closed: return false

@@ -90,17 +90,13 @@ struct Connection: ~Copyable {
     var limits: Account? { didSet { needsPermissionCheck = limits != nil } }
     /// True if the next valid command must pass `checkPermission` before it is executed.
     var needsPermissionCheck = false
-    /// The ID of this connection's reply queue in the router; nil until the queue is first needed.
-    var routed: ConnectionNumber?
+    /// The router's handle for this connection.
+    var routing: RoutedConnection
     /// True if command execution is paused.
     ///
-    /// Either too many replies are pending, or the sending peer has a newer routing table than this
-    /// node.
+    /// Too many replies are pending, the next command waits for a flush, or the sending peer has a
+    /// newer routing table than this node.
     var isPaused = false
-    /// The sequence number of the flush that blocks the next command, and the deadline for waiting.
-    var awaitedFlush: (number: UInt64, end: Instant)?
-    /// True if the next command has already waited for a flush and must not wait for another.
-    var hasAwaitedFlush = false
     /// The time of the last received bytes, in seconds of the node's clock.
     var lastActiveSecond: UInt32
     /// The second in which the current partial command began; 0 if there is none.
@@ -131,10 +127,12 @@ struct Connection: ~Copyable {
     /// The deadline for TLS and login, in seconds of the node's clock; 0 once both are done.
     var admissionSecond: UInt32 = 0
 
+    /// Creates a connection that will be stored at `address`.
     init(
-        descriptor: Int32, number: Int, listener: Int, peer: PeerAddress, second: UInt32,
-        node: NodeID? = nil
+        at address: ConnectionPointer? = nil, descriptor: Int32, number: Int, listener: Int,
+        peer: PeerAddress, second: UInt32, node: NodeID? = nil
     ) {
+        routing = RoutedConnection(UInt(bitPattern: address), isPeer: node != nil)
         isPeer = node != nil
         self.node = node
         self.descriptor = descriptor
@@ -144,6 +142,9 @@ struct Connection: ~Copyable {
         interest = EPOLLIN.rawValue
         lastActiveSecond = second
     }
+
+    /// The ID of this connection's reply queue in the router; nil until the queue is first needed.
+    var routed: ConnectionNumber? { routing.queue }
 
     /// True if no commands may run, because replies are unread or the connection is paused.
     var isBlocked: Bool { output != nil || isPaused }

@@ -1,4 +1,4 @@
-// Sends each connection's replies in command order, whichever node produces them.
+// Carries out the router's decisions about each connection's replies: send, pause, resume, close.
 internal import DataPlane
 internal import Glibc
 internal import NodeTransport
@@ -8,23 +8,9 @@ internal import Routing
 extension LoopClients {
     /// Returns the number of a connection's reply queue in the router, creating the queue if
     /// needed.
+    @inline(__always)
     mutating func replyQueue(of connection: ConnectionPointer) -> ConnectionNumber {
-        if let number = connection.pointee.routed { return number }
-        if !isRouting { router.readLease(at: now) }
-        isRouting = true
-        let number = router.replies.connect(
-            UInt(bitPattern: connection), isPeer: connection.pointee.isPeer)
-        connection.pointee.routed = number
-        return number
-    }
-
-    /// Moves the buffered replies into a connection's reply queue and returns the queue.
-    mutating func prepareQueue(_ connection: ConnectionPointer) -> ConnectionNumber {
-        let queue = replyQueue(of: connection)
-        assignReplyBuffer(for: connection)
-        router.holdBack(&reply, of: queue)
-        router.replies.review(queue)
-        return queue
+        router.queue(of: &connection.pointee.routing)
     }
 
     /// Returns the connection with this number, or nil if it has closed.
@@ -69,51 +55,31 @@ extension LoopClients {
         }
     }
 
-    /// Queues the buffered replies behind the replies that other nodes still owe this connection.
-    ///
-    /// - Returns: False if no replies are outstanding, so the buffer can be sent now.
-    mutating func holdBack(_ connection: ConnectionPointer) -> Bool {
-        guard let number = connection.pointee.routed, router.replies.hasOutstanding(number) else {
-            return false
-        }
-        router.holdBack(&reply, of: number)
-        replyOwner = nil
-        if router.replies.isFull(number) { connection.pointee.isPaused = true }
-        return true
-    }
-
-    /// Drops a closed connection's reply queue and releases its fill leases to other clients.
-    mutating func dropQueue(_ connection: ConnectionPointer) {
-        guard let number = connection.pointee.routed else { return }
-        memory.addUnreadBytes(router.disconnect(number))
-        connection.pointee.routed = nil
-    }
-
-    /// Closes a connection whose `noreply` command has failed.
-    ///
-    /// Later commands are neither executed nor answered, because the client would take any reply as
-    /// proof that all earlier commands succeeded.
+    /// Reports the failure of a `noreply` command that the node answers itself.
     mutating func cutOff(_ connection: ConnectionPointer) {
-        deliver()
-        if let number = connection.pointee.routed { sendReplies(number) }
-        close(connection)
+        assignReplyBuffer(for: connection)
+        router.cutOff(&connection.pointee.routing, behind: &reply)
+        closeCutConnections()
     }
 
-    /// Closes the connections on which a forwarded `noreply` command has failed.
+    /// Closes the connections that the router has cut.
     ///
     /// The loop calls this before it executes anything, so no command runs after a known failure.
     @inline(__always)
     mutating func closeCutConnections() {
-        if !router.replies.cut.isEmpty { closeCutConnectionsNow() }
+        if router.hasCutConnections { closeCutConnectionsNow() }
     }
 
     @inline(never)
     private mutating func closeCutConnectionsNow() {
-        for number in router.replies.cut {
+        for number in router.cutConnections {
             guard let connection = connection(number) else { continue }
             // The reply buffer may hold half of a frame for another node, which must not be sent.
-            let isBufferFree = replyOwner == nil || replyOwner == connection
-            if isBufferFree { cutOff(connection) } else { close(connection) }
+            if replyOwner == nil || replyOwner == connection {
+                deliver()
+                sendReplies(number)
+            }
+            close(connection)
         }
     }
 
@@ -129,14 +95,6 @@ extension LoopClients {
         else { return }
         connection.pointee.phase = .closing
         router.endWait(of: queue)
-    }
-
-    /// Resumes a paused connection if enough of its pending replies have arrived.
-    mutating func resumeIfPossible(_ connection: ConnectionPointer) {
-        guard connection.pointee.isPaused else { return }
-        if connection.pointee.routed.map({ router.mayResume($0) }) ?? true {
-            resumeReads(connection)
-        }
     }
 
     /// Unpauses a connection and schedules its buffered commands for the next iteration.

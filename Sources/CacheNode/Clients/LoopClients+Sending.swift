@@ -26,8 +26,10 @@ extension LoopClients {
         guard let connection = replyOwner else { return }
         replyOwner = nil
         guard reply.count > 0 else { return }
-        if connection.pointee.routed != nil && holdBack(connection) { return }
-        sendComposed(to: connection)
+        switch router.release(&reply, of: connection.pointee.routing) {
+        case .send: sendComposed(to: connection)
+        case .queued(let isFull): if isFull { connection.pointee.isPaused = true }
+        }
     }
 
     /// Sends the reply buffer without checking for replies pending from other nodes.

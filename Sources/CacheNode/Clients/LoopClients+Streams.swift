@@ -25,20 +25,35 @@ extension LoopClients {
     /// Sends a request to the control thread once earlier commands finish, and relays the answer.
     ///
     /// If `success` is given, it replaces the answer to a successful request.
+    ///
+    /// - Returns: False if the control thread has too many requests.
+    @discardableResult
     mutating func ask(
         _ question: ControlQuery, _ connection: ConnectionPointer,
         isSilent: Bool = false, success: [UInt8]? = nil
-    ) {
+    ) -> Bool {
         let request = ControlRequest(question, loop: number)
         var stream = AnswerStream(request: request, isSilent: isSilent, success: success)
         if hasOutstanding(connection) {
             stream.question = request
         } else if shared.cluster?.post(.request(request)) != true {
             question.giveUp(in: shared.cluster)
-            if isSilent { return cutOff(connection) }
-            return reply.bytes.append("SERVER_ERROR too many requests under way\r\n")
+            return failRequest("too many requests under way", connection, isSilent)
         }
         start(stream, for: connection)
+        return true
+    }
+
+    /// Reports that the node could not carry out a client's request, and returns false.
+    mutating func failRequest(
+        _ reason: String, _ connection: ConnectionPointer, _ isSilent: Bool
+    ) -> Bool {
+        if isSilent {
+            cutOff(connection)
+        } else {
+            reply.bytes.append(text: "SERVER_ERROR \(reason)\r\n")
+        }
+        return false
     }
 
     /// Sends the next chunk of each streamed reply whose client is ready for more.

@@ -44,10 +44,6 @@ struct LoopClients: ~Copyable {
     /// Forwards requests to other nodes and keeps each connection's replies in order.
     var router: ClusterRouter
     let host: LoopHost
-    /// True if the router must run in every event loop iteration.
-    ///
-    /// A standalone node sets this only once a connection needs a reply queue.
-    var isRouting: Bool
     var memory: ClientMemory
     var encryption: LoopEncryption
     /// The events collected for `watch` clients in this event loop iteration.
@@ -66,12 +62,16 @@ struct LoopClients: ~Copyable {
         host = LoopHost(shared, loop: loop, parser)
         router = ClusterRouter(
             host, id: shared.cluster?.member.id ?? NodeID(0), bootID: shared.cluster?.bootID ?? 0,
-            balance: shared.configuration.balance, parser: parser)
-        isRouting = shared.cluster != nil
+            isClustered: shared.cluster != nil, balance: shared.configuration.balance,
+            parser: parser)
+        router.waitsForCopies = !UnsafeSwitches.active.contains(.answersBeforeRound)
         memory = ClientMemory(shared.configuration)
         encryption = LoopEncryption(shared)
         tap = WatchTap(shared.watchers, shared.prefixes)
     }
+
+    /// True if the router must run in every event loop iteration.
+    var isRouting: Bool { router.isActive }
 
     /// All connections, newest first.
     ///
@@ -143,8 +143,8 @@ struct LoopClients: ~Copyable {
         let identifier = shared.connectionNumbers.wrappingAdd(1, ordering: .relaxed).newValue
         connection.initialize(
             to: Connection(
-                descriptor: descriptor, number: identifier, listener: listener, peer: peer,
-                second: now.second, node: node?.node))
+                at: connection, descriptor: descriptor, number: identifier, listener: listener,
+                peer: peer, second: now.second, node: node?.node))
         if let stream = node?.tls, let workspace = encryption.workspace {
             stream.move(to: workspace)
             connection.pointee.tls = stream
@@ -194,13 +194,13 @@ struct LoopClients: ~Copyable {
         if !encryption.waiting.isEmpty { encryption.waiting.removeAll { $0 == connection } }
         if replyOwner == connection { dropReplies() }
         dropOutput(connection)
-        if let upload = connection.pointee.takeUpload() { upload.abandon(shards: shards) }
+        if let upload = connection.pointee.takeUpload() { router.abandonUpload(upload.value) }
         if let stream = connection.pointee.stream {
-            let isCut = connection.pointee.routed.map(router.replies.cut.contains) ?? false
+            let isCut = connection.pointee.routed.map(router.cutConnections.contains) ?? false
             if isCut { stream.cancel(shared) } else { stream.abandon(shared) }
         }
         dropStream(connection)
-        dropQueue(connection)
+        memory.addUnreadBytes(router.disconnect(&connection.pointee.routing))
         Glibc.close(connection.pointee.descriptor)
         if let previous = connection.pointee.previous {
             previous.pointee.next = connection.pointee.next

@@ -241,15 +241,6 @@ extension BatchEntry {
         }
     }
 
-    /// The lowest item version that is still valid for this key.
-    var notBefore: Version {
-        switch step {
-        case .key(let step): step.notBefore
-        case .metaKey(let step), .command(let step), .binary(let step): step.notBefore
-        default: .lowest
-        }
-    }
-
     /// True if `END` follows this entry.
     var endsRetrieval: Bool {
         switch step {

@@ -59,14 +59,14 @@ extension DataLoop {
     /// Executes a request as the equivalent text command and responds with success or an error.
     private mutating func answerAsText(_ command: Command, _ head: BinaryHead, _ window: Int) {
         let start = clients.reply.bytes.count
-        answer(command, window: window)
+        let isAccepted = answer(command, window: window)
         let text = Array(clients.reply.bytes.unsafeBytes[start...])
         _ = clients.reply.truncate(to: start)
         let connection = windows[window].connection
         if var stream = connection.pointee.stream as? AnswerStream<ControlQuery, ControlAnswer> {
             stream.head = head
             connection.pointee.stream = stream
-        } else if text.starts(with: "SERVER_ERROR".utf8) || text.starts(with: "CLIENT_ERROR".utf8) {
+        } else if !isAccepted {
             text.withUnsafeBytes { head.appendError(line: $0, to: &clients.reply.bytes) }
         } else {
             head.appendSuccess(to: &clients.reply.bytes)
@@ -86,7 +86,7 @@ extension DataLoop {
             return head.appendError(.notFound, to: &clients.reply.bytes)
         }
         let start = clients.reply.bytes.count
-        answer(command, window: window)
+        let isAccepted = answer(command, window: window)
         let connection = windows[window].connection
         if var stream = connection.pointee.stream as? AnswerStream<ControlQuery, ControlAnswer> {
             stream.head = head
@@ -95,7 +95,7 @@ extension DataLoop {
         }
         let text = Array(clients.reply.bytes.unsafeBytes[start...])
         _ = clients.reply.truncate(to: start)
-        if words == ["detail", "dump"], !text.starts(with: "CLIENT_ERROR".utf8) {
+        if words == ["detail", "dump"], isAccepted {
             head.appendStatistic(
                 Array("detailed".utf8).span.bytes, text.span.bytes, to: &clients.reply.bytes)
             return head.appendStatistic(RawSpan(), RawSpan(), to: &clients.reply.bytes)

@@ -76,7 +76,7 @@ extension DataLoop {
             beginLogin(windows[window].connection)
         case .noop, .version, .statistics, .flush, .quit: appendAnswer(window, slot)
         case .delete
-        where traffic.flushes.allowsWildcardDeletes
+        where traffic.allowsWildcardDeletes
             && batch.commands[slot].deletesPrefix(in: windows[window].bytes):
             appendAnswer(window, slot)
         default:
@@ -104,18 +104,7 @@ extension DataLoop {
             return false
         }
         let key = bytes(of: command.pointee.key, window)
-        let hash = KeyHash(of: key.bytes)
-        // Buffer the whole value if it must be forwarded or must wait for a flush.
-        connection.pointee.neededBytes = needed
-        guard !traffic.flushes.isInFlight,
-            case .here(let notBefore) = place(key, hash, connection, byRead: false)
-        else { return false }
-        let (started, head) = (command.pointee, batch.heads[slot])
-        runBatch()
-        guard connection.pointee.phase == .commands else { return true }
-        guard announceUpload(hash) else { return false }
-        startUpload(window, started, key: key, hash, notBefore: notBefore, for: head)
-        return true
+        return startUpload(window, slot, key, KeyHash(of: key.bytes), bytes: needed)
     }
 
     /// Returns a binary request's key as a slice of the received input.
@@ -132,7 +121,8 @@ extension DataLoop {
         let key = self.bytes(of: batch.commands[slot].key, window)
         let hash = KeyHash(of: key.bytes)
         guard let keyBytes = KeyBytes(key) else { return }
-        let place = place(key, hash, connection, of: slot)
+        let place = clients.router.place(
+            batch.commands + slot, key, hash, of: &connection.pointee.routing)
         let lineStart = UInt32(truncatingIfNeeded: windows[window].parsed)
         guard case .here(let notBefore) = place else {
             let line = windows[window].parsed..<windows[window].parsed &+ bytes

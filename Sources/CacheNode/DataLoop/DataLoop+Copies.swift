@@ -14,13 +14,10 @@ extension DataLoop {
     mutating func retrieveCopy(
         _ entry: UnsafeMutablePointer<BatchEntry>, _ copy: CopyKey, _ connection: ConnectionPointer
     ) {
-        let key = copy.key.bytes
-        let (verb, hash, time) = (entry.pointee.verb, entry.pointee.hash, now)
-        let route = answer(entry, key, copy.held, connection) {
-            shard, leases, reply in
-            shard.readCopy(
-                verb, key: key.bytes, hash: hash, under: leases, at: time, reply: &reply)
-        }
+        let read = KeyedCommand(
+            .retrieval(entry.pointee.verb, exptime: 0, isPart: !copy.isOnly), key: copy.key.bytes,
+            hash: entry.pointee.hash)
+        let route = answer(entry, read, copy.held, connection)
         if let route {
             entry.pointee.step =
                 route == .refused(.moved)
@@ -41,28 +38,16 @@ extension DataLoop {
         _ entry: UnsafeMutablePointer<BatchEntry>, _ copy: CopyCommand,
         _ connection: ConnectionPointer
     ) {
-        let window = windows[Int(entry.pointee.window)]
-        let key = copy.key.bytes
-        let line = UnsafeRawBufferPointer(start: window.base, count: window.count)
-        let (hash, time) = (entry.pointee.hash, now)
-        let command = batch.commands + Int(copy.command)
-        let route = answer(entry, key, copy.held, connection) {
-            shard, leases, reply in
-            guard shard.hasCopy(key.bytes, hash, under: leases, at: time.instant) else {
-                return false
-            }
-            shard.execute(
-                command.pointee, line: line.bytes, key: key.bytes, hash: hash,
-                value: RawSpan(), at: Moment(time, notBefore: .lowest), reply: &reply)
-            return true
-        }
+        let line = received(entry, copy.command, copy.lineStart)
+        let read = KeyedCommand(.text(line), key: copy.key.bytes, hash: entry.pointee.hash)
+        let route = answer(entry, read, copy.held, connection)
         if let route {
             entry.pointee.step =
                 route == .refused(.moved)
                 ? .withheld(WithheldCommand(command: copy.command, reason: .moved))
                 : .forward(
                     ForwardedCommand(
-                        start: copy.lineStart, byteCount: UInt32(command.pointee.lineCount),
+                        start: copy.lineStart, byteCount: UInt32(line.command.pointee.lineCount),
                         node: copy.held.owner, command: copy.command, isToHolder: false))
             return executeBetweenNodes(entry, connection)
         }
@@ -71,36 +56,26 @@ extension DataLoop {
 
     /// Answers a binary read from a local copy; returns false if there is none.
     mutating func answerFromCopy(
-        _ entry: UnsafeMutablePointer<BatchEntry>, _ command: Command, _ head: BinaryHead,
+        _ entry: UnsafeMutablePointer<BatchEntry>, _ read: KeyedCommand,
         _ connection: ConnectionPointer
     ) -> Bool {
-        let (key, hash, time) = (entry.pointee.key, entry.pointee.hash, now)
-        guard let held = clients.router.heldKey(key.bytes, hash) else { return false }
-        let route = answer(entry, key, held, connection) {
-            shard, leases, reply in
-            guard shard.hasCopy(key.bytes, hash, under: leases, at: time.instant) else {
-                return false
-            }
-            _ = shard.execute(
-                head, command, key: key.bytes, hash: hash, value: RawSpan(),
-                at: Moment(time, notBefore: .lowest), reply: &reply)
-            return true
-        }
-        return route == nil
+        guard let held = clients.router.heldKey(read.key.bytes, read.hash) else { return false }
+        return answer(entry, read, held, connection) == nil
     }
 
-    /// Answers a read with `body`, or returns the route to use if `body` finds no copy.
+    /// Answers a read from a local copy, or returns the route to use if there is none.
     @inline(__always)
     private mutating func answer(
-        _ entry: UnsafeMutablePointer<BatchEntry>, _ key: UnsafeRawBufferPointer,
-        _ held: HeldKey, _ connection: ConnectionPointer,
-        _ body: (inout ShardInstance, LeaseCells, inout ReplyBuffer) -> Bool
+        _ entry: UnsafeMutablePointer<BatchEntry>, _ read: KeyedCommand, _ held: HeldKey,
+        _ connection: ConnectionPointer
     ) -> KeyRoute? {
-        let hash = entry.pointee.hash
+        let (key, hash, time) = (read.key, read.hash, now)
         let (before, region) = (clients.reply.count, clients.region(of: connection))
         let route = clients.router.readCopy(key, hash, held, of: connection.pointee.routed) {
             guard let leases = traffic.leases else { return false }
-            return shards.withShard(shards.shard(of: hash)) { body(&$0, leases, &clients.reply) }
+            return shards.withShard(shards.shard(of: hash)) {
+                read.readCopy(in: &$0, under: leases, at: time, reply: &clients.reply)
+            }
         } awaited: {
             // Publish the copy in the client's shared memory as soon as the copy arrives.
             if let region { clients.host.awaited.note(hash, for: region) }

@@ -37,14 +37,13 @@ extension DataLoop {
         clients.closeCutConnections()
         guard connection.pointee.phase != .closed else { return }
         clients.assignReplyBuffer(for: connection)
-        if clients.router.hasDeferred && deferBehind(entry, connection) { return }
         switch entry.pointee.step {
         case .key(let key):
-            retrieve(entry, key)
+            retrieve(entry, key, connection)
         case .metaKey(let command):
-            retrieveMeta(entry, command)
+            retrieveMeta(entry, command, connection)
         case .command(let command):
-            execute(entry, command)
+            executeText(entry, command, connection)
         case .node(let command):
             answer(batch.commands[Int(command)], window: Int(entry.pointee.window))
         case .failure(let command):
@@ -60,11 +59,7 @@ extension DataLoop {
                 noteExecuted(entry.pointee.verb)
             }
         case .binary(let request):
-            if entry.pointee.verb == .gets {
-                retrieveBinary(entry, request)
-            } else {
-                executeBinary(entry, request)
-            }
+            executeBinary(entry, request, connection)
         case .binaryElsewhere(let request):
             executeElsewhere(entry, request, connection)
         case .binaryAnswer(let command):
@@ -84,25 +79,27 @@ extension DataLoop {
     }
 
     @inline(__always)
-    private mutating func retrieve(_ entry: UnsafeMutablePointer<BatchEntry>, _ local: LocalKey) {
-        let (verb, hash, isClustered) = (entry.pointee.verb, entry.pointee.hash, isClustered)
-        let moment = Moment(now, notBefore: local.notBefore)
+    private mutating func retrieve(
+        _ entry: UnsafeMutablePointer<BatchEntry>, _ local: LocalKey,
+        _ connection: ConnectionPointer
+    ) {
+        let (verb, hash) = (entry.pointee.verb, entry.pointee.hash)
         let isSample = sampling.detector.countDown()
         let before = isSample ? clients.reply.count : 0
-        var outcome = Deferral.notHeld
-        var result = CommandResult.miss
-        shards.withShard(Int(entry.pointee.shard)) { shard in
-            if isClustered && shard.rounds.isActive && verb != .get && verb != .gets {
-                outcome = deferIfHeld(&shard, entry)
-                guard case .notHeld = outcome else { return }
-            }
-            result = shard.retrieve(
-                verb, key: local.key.bytes.bytes, hash: hash, exptime: Int64(local.exptime),
-                at: moment, reply: &clients.reply)
-            if !shard.watching.isEmpty { watch(&shard, entry, moment.clocks) }
+        let execution = shards.withShard(Int(entry.pointee.shard)) { shard in
+            let command = KeyedCommand(
+                .retrieval(verb, exptime: local.exptime, isPart: !local.isOnly),
+                key: local.key.bytes, hash: hash)
+            let execution = clients.router.execute(
+                command, of: &connection.pointee.routing, notBefore: local.notBefore, in: &shard,
+                reply: &clients.reply)
+            if !shard.watching.isEmpty { watch(&shard, entry, execution) }
+            return execution
         }
-        if isSample { takeSample(entry, local.key.bytes, result, replyStart: before) }
-        guard case .notHeld = outcome else { return expectReply(to: entry, outcome) }
+        if isSample { takeSample(entry, local.key.bytes, execution.result, replyStart: before) }
+        guard case .done(let result) = execution else {
+            return finish(entry, execution, connection)
+        }
         if hasFillRules && result.outcome == .miss && local.isOnly
             && (verb == .get || verb == .gets) && waitAfterMiss(entry)
         {
@@ -114,101 +111,83 @@ extension DataLoop {
         }
     }
 
-    /// Runs the fast path for `mg key v`.
-    ///
-    /// It falls back to the general path if the reply must report the item's fill lease.
+    /// Executes `mg key v`, which cannot grow the index.
     @inline(__always)
     private mutating func retrieveMeta(
-        _ entry: UnsafeMutablePointer<BatchEntry>, _ local: LocalCommand
+        _ entry: UnsafeMutablePointer<BatchEntry>, _ local: LocalCommand,
+        _ connection: ConnectionPointer
     ) {
-        let hash = entry.pointee.hash
-        let moment = Moment(now, notBefore: local.notBefore)
         let before = clients.reply.count
-        let result = shards.withShard(Int(entry.pointee.shard)) { shard in
-            let result = shard.retrieveMeta(
-                key: local.key.bytes.bytes, hash: hash, at: moment, reply: &clients.reply)
-            if !shard.watching.isEmpty { watch(&shard, entry, moment.clocks) }
-            return result
+        let line = received(entry, local.command, local.lineStart)
+        let execution = shards.withShard(Int(entry.pointee.shard)) { shard in
+            let execution = clients.router.execute(
+                KeyedCommand(.plainMetaGet(line), key: local.key.bytes, hash: entry.pointee.hash),
+                of: &connection.pointee.routing, notBefore: local.notBefore, in: &shard,
+                reply: &clients.reply)
+            if !shard.watching.isEmpty { watch(&shard, entry, execution) }
+            return execution
         }
-        guard let result else { return execute(entry, local) }
         if sampling.detector.countDown() {
             takeSample(
-                entry, local.key.bytes, result, batch.commands + Int(local.command),
+                entry, local.key.bytes, execution.result, batch.commands + Int(local.command),
                 replyStart: before)
         }
+        guard case .done = execution else { return finish(entry, execution, connection) }
         noteExecuted(.metaGet)
     }
 
-    private mutating func execute(
-        _ entry: UnsafeMutablePointer<BatchEntry>, _ local: LocalCommand
+    private mutating func executeText(
+        _ entry: UnsafeMutablePointer<BatchEntry>, _ local: LocalCommand,
+        _ connection: ConnectionPointer
     ) {
-        execute(entry, local, nil)
+        let line = received(entry, local.command, local.lineStart)
+        _ = execute(entry, local, as: .text(line), connection)
     }
 
-    /// Executes a command on a key that this node owns, replying in binary if `head` is given.
+    /// Executes a text or binary command on a key that this node owns.
     @inline(__always)
     mutating func execute(
-        _ entry: UnsafeMutablePointer<BatchEntry>, _ local: LocalCommand, _ head: BinaryHead?
-    ) {
-        let window = windows[Int(entry.pointee.window)]
-        let key = local.key.bytes
-        let line = UnsafeRawBufferPointer(start: window.base, count: window.count)
-        let (hash, isClustered) = (entry.pointee.hash, isClustered)
-        let moment = Moment(now, notBefore: local.notBefore)
-        let command = batch.commands + Int(local.command)
-        let value = UnsafeRawBufferPointer(
-            start: window.base + (Int(local.lineStart) &+ command.pointee.lineCount),
-            count: command.pointee.valueCount)
+        _ entry: UnsafeMutablePointer<BatchEntry>, _ local: LocalCommand,
+        as form: KeyedCommand.Form, _ connection: ConnectionPointer
+    ) -> Execution {
+        let command = KeyedCommand(form, key: local.key.bytes, hash: entry.pointee.hash)
         let isSample = sampling.detector.countDown()
         let before = isSample ? clients.reply.count : 0
-        let start = clients.reply.bytes.count
-        var outcome = Deferral.notHeld
-        var result = CommandResult.miss
-        var isFallingBehind = false
-        shards.withShard(Int(entry.pointee.shard)) { shard in
-            if isClustered && shard.rounds.isActive {
-                outcome = deferIfHeld(&shard, entry)
-                guard case .notHeld = outcome else { return }
-            }
-            let mark = growth.mark(of: shard, shared.clock)
-            if let head {
-                result = shard.execute(
-                    head, command.pointee, key: key.bytes, hash: hash, value: value.bytes,
-                    at: moment, reply: &clients.reply)
-            } else {
-                result = shard.execute(
-                    command.pointee, line: line.bytes, key: key.bytes, hash: hash,
-                    value: value.bytes, at: moment, reply: &clients.reply)
-            }
+        let execution = shards.withShard(Int(entry.pointee.shard)) { shard in
+            let mark =
+                entry.pointee.verb == .gets
+                ? IndexGrowth.Mark() : growth.mark(of: shard, shared.clock)
+            let execution = clients.router.execute(
+                command, of: &connection.pointee.routing, notBefore: local.notBefore, in: &shard,
+                reply: &clients.reply)
             if mark.buckets != 0 { growth.record(shard, since: mark, shared.clock, counters) }
-            if shard.fills.hasPendingEvents {
-                clients.router.collectFills(
-                    from: &shard, for: clients.replyQueue(of: window.connection))
-            }
-            if shard.isHandingOff && command.pointee.verb != .metaGet {
-                isFallingBehind = shard.isFallingBehind(key.bytes, hash)
-            }
-            if !shard.watching.isEmpty { watch(&shard, entry, moment.clocks) }
+            if !shard.watching.isEmpty { watch(&shard, entry, execution) }
+            return execution
         }
-        if isSample { takeSample(entry, key, result, command, replyStart: before) }
-        guard case .notHeld = outcome else { return expectReply(to: entry, outcome) }
-        noteExecuted(entry.pointee.verb)
-        if isFallingBehind { clients.router.slowDown(clients.replyQueue(of: window.connection)) }
-        if head == nil && result.fill == .lost && command.pointee.meta.waitMilliseconds > 0 {
-            _ = awaitFill(command, text(of: entry), lostFrom: start, window.connection)
+        if isSample {
+            takeSample(
+                entry, command.key, execution.result, batch.commands + Int(local.command),
+                replyStart: before)
         }
+        if case .done = execution {
+            noteExecuted(entry.pointee.verb)
+        } else {
+            finish(entry, execution, connection)
+        }
+        return execution
     }
 
     /// Collects a command's events for `watch` clients; the shard's lock must be held.
     @inline(never)
-    mutating func watch(
+    private mutating func watch(
         _ shard: inout ShardInstance, _ entry: UnsafeMutablePointer<BatchEntry>,
-        _ time: ClockReading
+        _ execution: Execution
     ) {
+        guard execution.hasRun else { return }
         let connection = windows[Int(entry.pointee.window)].connection
         clients.tap.collect(
             &shard, entry.pointee.verb, entry.pointee.key,
-            descriptor: connection.pointee.descriptor, at: time)
+            descriptor: connection.pointee.descriptor, at: now)
     }
 
     private mutating func fail(_ slot: Int, window: Int) {
@@ -240,46 +219,11 @@ extension DataLoop {
             guard let count = Base64.decode(sent.bytes, into: space) else { return }
             key = UnsafeRawBufferPointer(rebasing: space[0..<count])
         }
-        let hash = KeyHash(of: key.bytes)
-        let connection = windows[window].connection
-        // Only these commands replace a value unconditionally.
-        let replaces = command.verb == .set || command.verb == .metaSet
-        let place = place(key, hash, connection)
-        guard case .here(let notBefore) = place else {
-            if replaces, case .other(let owner) = place {
-                deleteRefused(key, hash, at: owner, connection)
-            }
-            return
-        }
-        let (time, isClustered) = (now, isClustered)
-        shards.withShard(shards.shard(of: hash)) { shard in
-            if isClustered && replaces
-                && clients.router.deleteLater(key.bytes, hash, in: &shard)
-            {
-                return
-            }
-            shard.refuseLargeValue(
-                command, key: key.bytes, hash: hash, at: Moment(time, notBefore: notBefore))
-            if !shard.watching.isEmpty {
-                clients.tap.collect(
-                    &shard, command.verb, key,
-                    descriptor: windows[window].connection.pointee.descriptor, at: time)
-            }
-        }
-    }
-
-    /// Asks the owner to delete the item that an oversized value would have replaced.
-    ///
-    /// The client gets its error only after the deletion, so that its next read on any node cannot
-    /// return the stale value.
-    private mutating func deleteRefused(
-        _ key: UnsafeRawBufferPointer, _ hash: KeyHash, at owner: Int,
-        _ connection: ConnectionPointer
-    ) {
-        let line = Command.quietDeletion(of: key)
-        line.withUnsafeBytes {
-            forward(PeerCommand(.metaDelete, hash, .silent), $0, to: owner, for: connection)
-        }
+        let (connection, time) = (windows[window].connection, now)
+        clients.router.refuseOversize(
+            command, key: key, KeyHash(of: key.bytes), of: &connection.pointee.routing,
+            behind: &clients.reply
+        ) { clients.tap.collectIfWatched(&$0, command.verb, key, of: connection, at: time) }
     }
 
     /// Forwards the keys gathered for other nodes and ends the retrieval's reply.

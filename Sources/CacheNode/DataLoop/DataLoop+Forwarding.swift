@@ -8,56 +8,6 @@ internal import Routing
 internal import Storage
 
 extension DataLoop {
-    /// Returns where a key is served, according to this loop's routing table.
-    @inline(__always)
-    func place(
-        _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ connection: ConnectionPointer
-    ) -> KeyPlace {
-        guard isClustered else { return .here(notBefore: .lowest) }
-        return clusterPlace(key, hash, isPeer: connection.pointee.isPeer)
-    }
-
-    /// Returns where a retrieval key is served, treating a read as a miss while its key is being
-    /// flushed.
-    @inline(__always)
-    func place(
-        _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ connection: ConnectionPointer,
-        byRead isRead: @autoclosure () -> Bool
-    ) -> KeyPlace {
-        guard isClustered else { return .here(notBefore: .lowest) }
-        let isRead = isRead()
-        if traffic.flushes.isInFlight && isRead && !connection.pointee.isPeer
-            && traffic.flushes.covers(key)
-        {
-            return .withheld
-        }
-        return clusterPlace(key, hash, isPeer: connection.pointee.isPeer).seen(byRead: isRead)
-    }
-
-    /// Returns where a batched command is served, or `.flushing` if a write must wait for a flush.
-    @inline(__always)
-    func place(
-        _ key: UnsafeRawBufferPointer, _ hash: KeyHash, _ connection: ConnectionPointer,
-        of slot: Int
-    ) -> KeyPlace {
-        guard isClustered else { return .here(notBefore: .lowest) }
-        let isRead = batch.commands[slot].isCopyRead
-        if traffic.flushes.isInFlight && !isRead
-            && traffic.mustWaitForFlush(connection, traffic.flushes.covers(key))
-        {
-            return .flushing
-        }
-        return place(key, hash, connection, byRead: isRead)
-    }
-
-    @inline(never)
-    private func clusterPlace(
-        _ key: UnsafeRawBufferPointer, _ hash: KeyHash, isPeer: Bool
-    ) -> KeyPlace {
-        guard let gate = clients.router.gate else { return .withheld }
-        return KeyPlace(ServeGate.verdict(gate, key.bytes, hash), isPeer: isPeer)
-    }
-
     // MARK: Adding to the batch
 
     /// Returns the route for a command whose key this node cannot serve now, or nil if the client
@@ -70,7 +20,7 @@ extension DataLoop {
     ) -> KeyRoute? {
         let connection = windows[window].connection
         if case .flushing = place {
-            traffic.waitForFlush(connection, &clients)
+            connection.pointee.isPaused = true
             return nil
         }
         let route = clients.router.route(
@@ -228,7 +178,9 @@ extension DataLoop {
         let command = batch.commands + Int(forwarded.command)
         noteExecuted(entry.pointee.verb)
         if command.pointee.meta.waitMilliseconds > 0,
-            awaitFill(command, Array(text), lostFrom: nil, connection)
+            clients.router.awaitFill(
+                command.pointee, Array(text), lostFrom: nil,
+                of: clients.replyQueue(of: connection), behind: &clients.reply)
         {
             return
         }
@@ -246,9 +198,10 @@ extension DataLoop {
             clients.router.refuseCommand(reason, isPart: isPart)
         } else {
             let command = peerCommand(of: entry, isPart: isPart)
-            guard command.failure.refuse(repeating: command.echo, into: &clients.reply.bytes) else {
-                return clients.cutOff(connection)
-            }
+            guard
+                clients.router.refuse(
+                    command, of: &connection.pointee.routing, behind: &clients.reply)
+            else { return clients.closeCutConnections() }
         }
         guard isPart, case .withheldKey(let key) = entry.pointee.step else {
             return noteExecuted(entry.pointee.verb)
@@ -265,7 +218,9 @@ extension DataLoop {
 
     /// Returns the router's description of a batch entry, which may be a command or a retrieval
     /// key.
-    func peerCommand(of entry: UnsafeMutablePointer<BatchEntry>, isPart: Bool) -> PeerCommand {
+    private func peerCommand(of entry: UnsafeMutablePointer<BatchEntry>, isPart: Bool)
+        -> PeerCommand
+    {
         let (verb, hash) = (entry.pointee.verb, entry.pointee.hash)
         guard let command = entry.pointee.command else {
             return PeerCommand(verb, hash, ForwardFailure(verb, isPart: isPart))

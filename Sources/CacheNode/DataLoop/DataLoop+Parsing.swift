@@ -112,7 +112,7 @@ extension DataLoop {
         case .set, .add, .replace, .append, .prepend, .cas, .metaSet:
             return appendStorage(window, slot)
         case .incr, .decr, .touch, .delete, .metaGet, .metaDelete, .metaArithmetic, .metaDebug:
-            if traffic.flushes.allowsWildcardDeletes && !windows[window].connection.pointee.isPeer
+            if traffic.allowsWildcardDeletes && !windows[window].connection.pointee.isPeer
                 && batch.commands[slot].deletesPrefix(in: windows[window].bytes)
             {
                 appendNode(window, slot)
@@ -142,12 +142,12 @@ extension DataLoop {
         let exptime = command.pointee.exptime
         let ends = !command.pointee.continues
         let wasContinuing = connection.pointee.continuing != nil
-        if traffic.flushes.isInFlight && !wasContinuing && verb != .get && verb != .gets
-            && traffic.mustWaitForFlush(
-                connection,
-                traffic.flushes.coversAny(of: batch.commands[slot], in: windows[window].bytes))
+        if !wasContinuing
+            && clients.router.mustWaitForFlush(
+                command, in: windows[window].bytes, of: &connection.pointee.routing)
         {
-            return traffic.waitForFlush(connection, &clients)
+            connection.pointee.isPaused = true
+            return
         }
         if !ends && !wasContinuing {
             connection.pointee.continuing = LongRetrieval(verb: verb, exptime: exptime)
@@ -189,7 +189,9 @@ extension DataLoop {
             let hash = KeyHash(of: UnsafeRawBufferPointer(start: start, count: count).bytes)
             let isLast = ends && key.count == 0
             let bytes = UnsafeRawBufferPointer(start: start, count: count)
-            let place = place(bytes, hash, connection, byRead: verb == .get || verb == .gets)
+            let place = clients.router.place(
+                bytes, hash, isRead: verb == .get || verb == .gets,
+                isPeer: connection.pointee.isPeer)
             let isOnly = isLast && isFirst
             isFirst = false
             guard case .here(let notBefore) = place else {
@@ -244,25 +246,7 @@ extension DataLoop {
                 return false
             }
             guard let (key, hash) = key(of: slot, window) else { return true }
-            guard !traffic.flushes.isInFlight,
-                case .here(let notBefore) = place(
-                    key, hash, windows[window].connection, byRead: false)
-            else {
-                // Buffer the whole value: it will be forwarded, rejected or held for a flush.
-                windows[window].connection.pointee.neededBytes = needed
-                return false
-            }
-            let started = command.pointee
-            runBatch()
-            guard windows[window].connection.pointee.phase == .commands else { return true }
-            guard announceUpload(hash) else {
-                // Other nodes hold copies of the key, so buffer the value until those are
-                // invalidated.
-                windows[window].connection.pointee.neededBytes = needed
-                return false
-            }
-            startUpload(window, started, key: key, hash, notBefore: notBefore)
-            return true
+            return startUpload(window, slot, key, hash, bytes: needed)
         }
         let end = windows[window].base + (start + needed - 2)
         let isWhole =
@@ -277,7 +261,8 @@ extension DataLoop {
 
     private mutating func appendKeyed(_ window: Int, _ slot: Int, bytes: Int) {
         guard let (key, hash) = key(of: slot, window), let keyBytes = KeyBytes(key) else { return }
-        let place = place(key, hash, windows[window].connection, of: slot)
+        let place = clients.router.place(
+            batch.commands + slot, key, hash, of: &windows[window].connection.pointee.routing)
         guard case .here(let notBefore) = place else {
             let line = windows[window].parsed..<windows[window].parsed &+ bytes
             guard let route = route(slot, key, hash, place, window, line) else { return }

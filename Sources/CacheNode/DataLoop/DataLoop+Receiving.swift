@@ -4,6 +4,7 @@ internal import DataPlane
 internal import Glibc
 internal import NodeTransport
 internal import Primitives
+internal import Routing
 
 extension DataLoop {
     /// The minimum growth of a connection's private input buffer, in bytes.
@@ -89,7 +90,7 @@ extension DataLoop {
     /// Receives a part of a large value straight into storage.
     private mutating func receiveUpload(_ connection: ConnectionPointer) {
         guard let upload = connection.pointee.upload else { return }
-        let destination = upload.pointee.upload.destination
+        let destination = upload.pointee.value.destination
         let left = destination.count - upload.pointee.received
         let count = withUnsafeMutablePointer(to: &upload.pointee.tail) { tail in
             let rest = UnsafeMutableRawPointer(tail) + upload.pointee.tailReceived

@@ -7,7 +7,10 @@ internal import Primitives
 
 extension DataLoop {
     /// Executes a command without a key; its replies go to the connection of `window`.
-    mutating func answer(_ command: MemcacheProtocol.Command, window: Int) {
+    ///
+    /// - Returns: False if the command is a flush or `stats detail` and was rejected.
+    @discardableResult
+    mutating func answer(_ command: MemcacheProtocol.Command, window: Int) -> Bool {
         let connection = windows[window].connection
         let line = UnsafeRawBufferPointer(start: windows[window].base, count: windows[window].count)
         noteExecuted(command.verb)
@@ -18,18 +21,19 @@ extension DataLoop {
             clients.reply.bytes.append(KilnVersion.memcached)
             clients.reply.bytes.append("\r\n")
         case .quit: connection.pointee.phase = .closing
-        case .flushAll: traffic.flushAll(command, connection, &clients)
-        case .delete, .metaDelete: deletePrefix(command, line, connection)
+        case .flushAll: return traffic.flushAll(command, connection, &clients)
+        case .delete, .metaDelete: return deletePrefix(command, line, connection)
         case .refreshCerts: refreshSecrets(command, connection)
         case .lock, .unlock: askForLock(command, line, connection)
-        default: answerNodeCommand(command, connection, command.words(in: line))
+        default: return answerNodeCommand(command, connection, command.words(in: line))
         }
+        return true
     }
 
     /// Answers a command that inspects or configures the node.
     private mutating func answerNodeCommand(
         _ command: MemcacheProtocol.Command, _ connection: ConnectionPointer, _ words: [String]
-    ) {
+    ) -> Bool {
         let answer = ServerAnswer(
             to: command, words, of: connection, shared, at: now, loop: number)
         answer.text.withBytes { clients.reply.bytes.append($0) }
@@ -37,12 +41,13 @@ extension DataLoop {
         case .stream(let stream): clients.start(stream, for: connection)
         case .question(let question): clients.ask(question, connection)
         case .flush(let prefix, let success):
-            traffic.flush(prefix, connection, isSilent: false, success: success, &clients)
+            return traffic.flush(prefix, connection, isSilent: false, success: success, &clients)
         case .end(let reason):
             connection.pointee.phase = .closing
             connection.pointee.closeReason = reason
         case nil: break
         }
+        return !answer.isRefused
     }
 
     /// Handles `refresh_certs`; the client waits while another thread reloads the files.
@@ -82,7 +87,7 @@ extension DataLoop {
     private mutating func deletePrefix(
         _ command: MemcacheProtocol.Command, _ line: UnsafeRawBufferPointer,
         _ connection: ConnectionPointer
-    ) {
+    ) -> Bool {
         let key = UnsafeRawBufferPointer(rebasing: line[command.key])
         let isSilent = command.verb == .delete && command.noreply
         guard key.count > 1 else {
@@ -100,7 +105,7 @@ extension DataLoop {
         }
         var success = ByteWriter(capacity: 64)
         command.appendDeleted(line: line.bytes, key: key.bytes, to: &success)
-        traffic.flush(
+        return traffic.flush(
             Array(key.dropLast()), connection, isSilent: isSilent,
             success: Array(success.unsafeBytes), &clients)
     }

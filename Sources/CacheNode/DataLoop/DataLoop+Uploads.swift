@@ -1,81 +1,52 @@
 // Receives large values directly into storage and commits them in command order.
-internal import Coherence
 internal import DataPlane
 internal import HotKeys
 internal import MemcacheProtocol
 internal import NodeTransport
-internal import Placement
 internal import Primitives
 internal import Routing
-internal import Storage
 
 extension DataLoop {
-    /// Tells a key's shard that a large value is about to be received directly into storage.
-    ///
-    /// - Returns: False if that is not allowed, because other nodes hold copies of the key.
-    func announceUpload(_ hash: KeyHash) -> Bool {
-        guard isClustered else { return true }
-        return shards.withShard(shards.shard(of: hash)) { shard in
-            guard !shard.rounds.isKept(hash) else { return false }
-            shard.rounds.beginUpload(hash)
-            return true
-        }
-    }
-
     /// Starts receiving the rest of a large value directly into storage.
     ///
-    /// A binary request is converted to the equivalent text command.
+    /// - Returns: False if all `bytes` of the command must be buffered instead.
     mutating func startUpload(
-        _ window: Int, _ command: Command, key: UnsafeRawBufferPointer, _ hash: KeyHash,
-        notBefore: Version, for head: BinaryHead? = nil
-    ) {
+        _ window: Int, _ slot: Int, _ key: UnsafeRawBufferPointer, _ hash: KeyHash, bytes: Int
+    ) -> Bool {
         let connection = windows[window].connection
-        let shard = shards.shard(of: hash)
-        let time = now
-        let lineStart = windows[window].parsed
-        let received = Array(
-            UnsafeRawBufferPointer(
-                start: windows[window].base + lineStart, count: command.lineCount))
-        let keyBytes = Array(key)
-        // The saved line starts at offset 0, so shift the command's ranges to match.
-        let (moved, line) =
-            head == nil
-            ? (command.moved(by: -lineStart), received)
-            : command.lineOfText(keyBytes, traffic.parser)
-        clients.assignReplyBuffer(for: connection)
-        let start = clients.reply.bytes.count
-        var upload: Upload?
-        shards.withShard(shard) { instance in
-            upload = instance.beginUpload(
-                moved, line: line.span.bytes, key: keyBytes.span.bytes, hash: hash,
-                at: Moment(time, notBefore: notBefore), reply: &clients.reply)
-            if !instance.watching.isEmpty {
-                clients.tap.collect(
-                    &instance, command.verb, key, descriptor: connection.pointee.descriptor,
-                    at: time)
-            }
-        }
-        windows[window].parsed += command.lineCount
-        guard let upload = upload.take() else {
-            if isClustered { shards.withShard(shard) { $0.rounds.endUpload(hash) } }
-            connection.pointee.phase = .swallowing
-            connection.pointee.swallowBytes = command.valueCount + (head == nil ? 2 : 0)
-            if let head { clients.reply.translate(from: start, AwaitedResponse(head, key: key)) }
-            return
-        }
-        let pending = UnsafeMutablePointer<PendingUpload>.allocate(capacity: 1)
-        pending.initialize(
-            to: PendingUpload(
-                upload: upload, command: moved, line: line, key: keyBytes, hash: hash, shard: shard,
-                request: head.map { ($0, received) })
+        let isBinary = connection.pointee.detectedProtocol == .binary
+        connection.pointee.neededBytes = bytes
+        guard let notBefore = clients.router.placeUpload(key, hash) else { return false }
+        // Running the batch leaves its commands and decoded keys in place.
+        runBatch()
+        guard connection.pointee.phase == .commands else { return true }
+        let (command, time) = (batch.commands[slot], now)
+        let received = ReceivedCommand(
+            batch.commands + slot, in: windows[window].bytes, at: windows[window].parsed)
+        let write = KeyedCommand(
+            isBinary ? .binary(received, batch.heads + slot) : .text(received), key: key, hash: hash
         )
-        connection.pointee.upload = pending
-        connection.pointee.phase = .uploading
-        pending.pointee.copyReceived(
-            UnsafeRawBufferPointer(
-                start: windows[window].base + windows[window].parsed,
-                count: windows[window].count - windows[window].parsed))
-        windows[window].parsed = windows[window].count
+        clients.assignReplyBuffer(for: connection)
+        let start = clients.router.beginUpload(write, notBefore: notBefore, reply: &clients.reply) {
+            clients.tap.collectIfWatched(&$0, command.verb, key, of: connection, at: time)
+        }
+        switch consume start {
+        case .mustBuffer: return false
+        case .failed:
+            windows[window].parsed += command.lineCount
+            connection.pointee.phase = .swallowing
+            connection.pointee.swallowBytes = bytes - command.lineCount
+        case .begun(let upload):
+            let pending = UnsafeMutablePointer<PendingUpload>.allocate(capacity: 1)
+            pending.initialize(to: PendingUpload(value: upload))
+            connection.pointee.upload = pending
+            connection.pointee.phase = .uploading
+            let valueStart = windows[window].parsed + command.lineCount
+            pending.pointee.copyReceived(
+                UnsafeRawBufferPointer(rebasing: windows[window].bytes[valueStart...]))
+            windows[window].parsed = windows[window].count
+        }
+        return true
     }
 
     /// Executes the command whose value has arrived in full.
@@ -85,95 +56,35 @@ extension DataLoop {
         else { return }
         connection.pointee.phase = .commands
         clients.assignReplyBuffer(for: connection)
-        let time = now
         let isWhole = done.tail == (UInt8(ascii: "\r"), UInt8(ascii: "\n"))
-        // The key may have moved to another owner since the command line arrived.
-        let hash = done.hash
-        let place: KeyPlace = done.key.withUnsafeBytes { self.place($0, hash, connection) }
         if !isWhole {
             // Close the connection, since the following input may still be part of the value.
             connection.pointee.phase = .closing
             connection.pointee.closeReason = .error
         }
-        let isEnded = done.key.withUnsafeBytes { traffic.flushes.covers($0) }
-        let isFlushed = isWhole && traffic.mustWaitForFlush(connection, isEnded)
-        guard !isFlushed, case .here(let notBefore) = place else {
-            return redirect(done, to: place, connection, isWhole: isWhole, isFlushed: isFlushed)
-        }
-        let (command, key, request) = (done.command, done.key, done.request)
-        let start = clients.reply.bytes.count
-        let finished = done.finish(
-            shards: shards, isWhole: isWhole, notBefore: notBefore, at: time,
-            reply: &clients.reply, tap: &clients.tap, descriptor: connection.pointee.descriptor)
-        if !finished && command.reportsErrors {
-            clients.reply.bytes.append("CLIENT_ERROR bad data chunk\r\n")
-        }
-        if let request {
+        let (command, key, hash, time) = (done.value.command, done.value.key, done.value.hash, now)
+        let verb = done.value.request?.head.opcode.verb ?? command.verb
+        let end = clients.router.finishUpload(
+            done.value, isWhole: isWhole, of: &connection.pointee.routing, behind: &clients.reply
+        ) { shard in
             key.withUnsafeBytes {
-                clients.reply.translate(from: start, AwaitedResponse(request.head, key: $0))
+                clients.tap.collectIfWatched(&shard, command.verb, $0, of: connection, at: time)
             }
         }
-        if sampling.detector.countDown() { takeSample(of: command, hash, key, connection) }
-        noteExecuted(request?.head.opcode.verb ?? command.verb)
-    }
-
-    /// Handles a fully received large value that cannot be stored here now.
-    ///
-    /// The write is forwarded if the key has a new owner, or delayed if the key is being flushed.
-    private mutating func redirect(
-        _ done: consuming PendingUpload, to place: KeyPlace, _ connection: ConnectionPointer,
-        isWhole: Bool, isFlushed: Bool
-    ) {
-        let (command, hash, key, request) = (done.command, done.hash, done.key, done.request)
-        let value = isWhole ? Array(UnsafeRawBufferPointer(done.upload.destination)) : []
-        let text = isWhole ? done.line + value + [13, 10] : []
-        done.abandon(shards: shards)
-        if isFlushed {
-            // Put the command back in the input, to run normally after the flush.
-            let again = request.map { $0.bytes + value } ?? text
-            again.withUnsafeBytes {
+        switch end {
+        case .executed:
+            if sampling.detector.countDown() { takeSample(of: command, hash, key, connection) }
+            noteExecuted(verb)
+        case .forwarded: noteExecuted(command.verb)
+        case .refused: break
+        case .flushing(let input):
+            input.withUnsafeBytes {
                 guard let start = $0.baseAddress else { return }
                 connection.pointee.input.append(start, count: $0.count)
             }
-            return traffic.waitForFlush(connection, &clients)
-        }
-        if let request {
-            let queue = clients.prepareQueue(connection)
-            let response = key.withUnsafeBytes { AwaitedResponse(request.head, key: $0) }
-            clients.router.replies.awaitResponse(response, of: queue)
-            if forward(text, command, hash, place, connection) { return }
-            clients.router.replies.awaitResponse(nil, of: queue)
-            return request.head.appendError(
-                .temporaryFailure, text: "no serve lease", to: &clients.reply.bytes)
-        }
-        if isWhole && forward(text, command, hash, place, connection) { return }
-        let failure = ForwardFailure(command)
-        if failure == .close { connection.pointee.phase = .closing }
-        if failure == .error { clients.reply.bytes.append(ForwardFailure.withheld) }
-    }
-
-    /// Forwards a write whose key changed owner while the value was arriving.
-    ///
-    /// - Returns: False if no node can accept the write.
-    private mutating func forward(
-        _ text: [UInt8], _ command: Command, _ hash: KeyHash, _ place: KeyPlace,
-        _ connection: ConnectionPointer
-    ) -> Bool {
-        let owner: Int?
-        switch place {
-        case .other(let index): owner = index
-        case .unsettled: owner = clients.router.gate?.pointee.table.ownIndex
-        case .here, .withheld, .stale, .moved, .flushing: owner = nil
-        }
-        guard let owner else { return false }
-        noteExecuted(command.verb)
-        text.withUnsafeBytes {
-            forward(
-                PeerCommand(command.verb, hash, ForwardFailure(command)), $0, to: owner,
-                for: connection)
+            connection.pointee.isPaused = true
         }
         clients.closeCutConnections()
         traffic.carryOut(&clients)
-        return true
     }
 }

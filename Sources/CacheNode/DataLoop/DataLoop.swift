@@ -150,7 +150,7 @@ struct DataLoop: ~Copyable {
         // Read the clock after the iteration's last `recv`, so that no request is checked against a
         // time before its arrival.
         clients.now = shared.clock.reading
-        if clients.isRouting { traffic.beginTurn(&clients) }
+        if clients.isRouting { traffic.beginTurn(&clients) } else { clients.router.idle(at: now) }
         if clients.hasRunnableStream { clients.runStreams() }
         if !clients.yielded.isEmpty { continueYielded() }
         let connections = windowCount

@@ -107,17 +107,4 @@ extension PeerTraffic {
         let isHeard = link?.isHeard(at: clients.now.instant) ?? false
         clients.router.forwarder.links.mark(id, isSuspect: isSuspect, isHeard: isHeard)
     }
-
-    /// Returns true if a key may be forwarded to a node.
-    ///
-    /// Nodes running older releases reject keys whose base64 form exceeds 250 bytes.
-    func canTake(_ key: UnsafeRawBufferPointer, _ member: Int, _ clients: borrowing LoopClients)
-        -> Bool
-    {
-        guard key.count > ProtocolLimits.decodedKeyBytes, !Command.isText(key.bytes),
-            let link = clients.router.forwarder.links.number(at: member).flatMap({ links[$0] }),
-            link.state == .open
-        else { return true }
-        return link.version >= PeerVersions.longKeys
-    }
 }

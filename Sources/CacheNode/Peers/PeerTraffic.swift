@@ -25,8 +25,10 @@ struct PeerTraffic: ~Copyable {
     private let caller: PeerCaller?
     /// The links, indexed by the numbers that the router and epoll use.
     private(set) var links: [PeerLink?] = []
-    /// The flushes in flight and the clients waiting for them.
-    var flushes: LoopFlushes
+    /// The request for a delayed `flush_all` that is due but not yet complete.
+    var dueFlush: ControlRequest?
+    /// True if deleting a key that ends in `*` deletes all keys with that prefix.
+    let allowsWildcardDeletes: Bool
     /// The running count of items per key range, and the time when the next count starts.
     var census: RangeCensus?
     var nextCensus = Instant(nanoseconds: 0)
@@ -39,7 +41,7 @@ struct PeerTraffic: ~Copyable {
         number = clients.number
         self.parser = parser
         leases = clients.host.leaseCells
-        flushes = LoopFlushes(shared.configuration)
+        allowsWildcardDeletes = shared.configuration.deletesPrefixes
         caller = shared.cluster?.caller(clients.epoll, for: .data, clients.encryption.workspace)
     }
 
@@ -51,8 +53,10 @@ struct PeerTraffic: ~Copyable {
     /// Prepares the router for an event loop iteration; call it after the iteration's last `recv`.
     mutating func beginTurn(_ clients: inout LoopClients) {
         clients.router.beginTurn(at: clients.now)
+        if let flushes = shared.cluster?.flushes {
+            clients.router.reviewFlushes(flushes.progress) { flushes.prefixes }
+        }
         carryOut(&clients)
-        if let cluster = shared.cluster { reviewFlush(cluster, &clients) }
         flushReplies(&clients)
     }
 

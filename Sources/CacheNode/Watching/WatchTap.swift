@@ -66,6 +66,15 @@ struct WatchTap: ~Copyable {
         shard.events.removeAll()
     }
 
+    /// Collects the events of a connection's command if `shard` has watchers.
+    mutating func collectIfWatched(
+        _ shard: inout ShardInstance, _ verb: Verb, _ key: UnsafeRawBufferPointer,
+        of connection: ConnectionPointer, at now: ClockReading
+    ) {
+        guard !shard.watching.isEmpty else { return }
+        collect(&shard, verb, key, descriptor: connection.pointee.descriptor, at: now)
+    }
+
     /// Collects the evictions recorded since the last call.
     mutating func takeEvictions(_ shard: inout ShardInstance, at now: ClockReading) {
         guard shard.watching.contains(.evictions) else { return }

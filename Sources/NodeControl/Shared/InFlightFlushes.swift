@@ -1,29 +1,20 @@
 // Flushes requested on this node that other nodes may not have applied yet. Meanwhile, flushed
 // items must not be read, and newly stored items must not be lost to the flush.
 internal import NodeTransport
+internal import Routing
 internal import Synchronization
 
-/// The flushes of one node that are not done yet.
+/// A node's `PendingFlushes`, whose progress event loops read without a lock.
 package final class InFlightFlushes: Sendable {
-    private struct Flush {
-        let number: UInt64
-        /// Empty for `flush_all`.
-        let prefix: [UInt8]
-    }
-
-    /// The maximum number of flushes in flight, equal to the control plane's request limit.
-    private static let limit = 512
-
-    private let flushes = Mutex<[Flush]>([])
+    private let flushes = Mutex(PendingFlushes())
     private let asked = Atomic<UInt64>(0)
     private let done = Atomic<UInt64>(0)
 
     /// Records a flush request and returns its sequence number, starting at 1.
     package func begin(_ prefix: [UInt8]) -> UInt64 {
         flushes.withLock { flushes in
-            let number = asked.add(1, ordering: .acquiringAndReleasing).newValue
-            if flushes.count >= Self.limit { flushes.removeFirst() }
-            flushes.append(Flush(number: number, prefix: prefix))
+            let number = flushes.begin(prefix)
+            asked.store(number, ordering: .releasing)
             return number
         }
     }
@@ -31,9 +22,8 @@ package final class InFlightFlushes: Sendable {
     /// Records that a flush has completed or failed.
     package func end(_ number: UInt64) {
         flushes.withLock { flushes in
-            flushes.removeAll { $0.number == number }
-            let latest = asked.load(ordering: .acquiring)
-            done.store(flushes.first.map { $0.number - 1 } ?? latest, ordering: .releasing)
+            flushes.end(number)
+            done.store(flushes.progress.done, ordering: .releasing)
         }
     }
 
@@ -45,5 +35,5 @@ package final class InFlightFlushes: Sendable {
     }
 
     /// The key prefixes of the flushes in flight.
-    package var prefixes: [[UInt8]] { flushes.withLock { $0.map(\.prefix) } }
+    package var prefixes: [[UInt8]] { flushes.withLock { $0.prefixes } }
 }

@@ -18,18 +18,6 @@ internal import MemcacheProtocol
 internal import Placement
 internal import Primitives
 
-/// The result of trying to defer a command on a key that may have copies.
-public enum Deferral: Equatable, Sendable {
-    /// The key has no copies, so the command can run now.
-    case notHeld
-    /// The command was queued, and `ticket` identifies it until it has run.
-    case deferred(ticket: UInt64)
-    /// The command was rejected because too many are waiting.
-    case refused
-    /// The key is treated as a miss, because it belongs to a forwarded read that must not wait.
-    case skipped
-}
-
 /// A connection's command that is waiting on this node for its key's copies to be invalidated.
 struct DeferredCommand: Equatable, Sendable {
     let hash: KeyHash
@@ -97,7 +85,7 @@ struct DeferredCommands: ~Copyable {
     mutating func enqueue(
         _ text: [UInt8], key: RawSpan, _ hash: KeyHash, until deadline: Instant,
         in shard: inout ShardInstance
-    ) -> Deferral {
+    ) -> Execution {
         guard replies.count < Self.limit else { return .refused }
         // Read the clock again, so that a slow event loop iteration does not shorten the time that
         // holders have to acknowledge.
@@ -115,18 +103,16 @@ struct DeferredCommands: ~Copyable {
 
     /// Schedules a key to be deleted once its copies are invalidated.
     ///
-    /// This removes the old value after a rejected write. Returns false if the key has no copies.
+    /// This removes the old value after a rejected write, if no connection can wait for that.
     mutating func deleteLater(
         _ key: RawSpan, _ hash: KeyHash, in shard: inout ShardInstance, at now: Instant
-    ) -> Bool {
-        guard shard.rounds.isKept(hash) else { return false }
+    ) {
         // No client waits for this command. The `k` in its text is a placeholder for `key`.
         let command = QueuedCommand(
             ticket: DeferredResult.nobody, bytes: Array("delete k noreply\r\n".utf8),
             key: key.withUnsafeBytes { Array($0) }, deadline: Instant(nanoseconds: .max))
         shard.rounds.enqueueDeletion(command, hash, at: now, effects: &effects)
         watch(shard.index)
-        return true
     }
 
     /// Records where a deferred command's reply goes: the next slot of a client's connection, or
@@ -179,7 +165,8 @@ struct DeferredCommands: ~Copyable {
             isUnordered: false, at: forwarder.now)
         if let text = result.text(isWhole: !reply.isPart) {
             if !forwarder.hasOvertaken(request) {
-                return forwarder.replies.complete(reply.slot, of: reply.connection, with: text)
+                let shown = reply.command.failure == .silent ? [] : text
+                return forwarder.replies.complete(reply.slot, of: reply.connection, with: shown)
             }
         } else if !reply.isPart && !reply.isOvertaken {
             // Another node may own the key by now, so retry the command like a forwarded one.

@@ -154,6 +154,16 @@ extension Forwarder {
         link.pointee.beginFrame(from: start, to: output.count, of: request, at: now)
     }
 
+    /// Returns true if a member accepts a key of `count` bytes in base64.
+    ///
+    /// Nodes running older releases reject keys whose base64 form exceeds 250 bytes.
+    func takesEncodedKey(of count: Int, _ member: Int) -> Bool {
+        guard count > ProtocolLimits.decodedKeyBytes,
+            let open = links.number(at: member).flatMap({ links[$0] })?.pointee.state.open
+        else { return true }
+        return open.pointee.version >= PeerVersions.longKeys
+    }
+
     /// Rewrites a binary client's command for a peer with an older protocol, or returns nil if that
     /// is not needed.
     @inline(__always)

@@ -55,7 +55,7 @@ public struct ReplyOrder: ~Copyable {
     ///     ``ReplyProgress``.
     ///   - isPeer: True if the connection is a link from another node.
     /// - Returns: The connection's number.
-    public mutating func connect(_ client: UInt, isPeer: Bool = false) -> ConnectionNumber {
+    mutating func connect(_ client: UInt, isPeer: Bool = false) -> ConnectionNumber {
         connections.open(client, isPeer: isPeer)
     }
 
@@ -251,11 +251,7 @@ public struct ReplyOrder: ~Copyable {
     // MARK: Binary clients
 
     /// Arranges for the connection's next reply to be converted to a binary protocol response.
-    ///
-    /// Pass nil to cancel this if the request was not sent after all.
-    public mutating func awaitResponse(
-        _ response: AwaitedResponse?, of connection: ConnectionNumber
-    ) {
+    mutating func awaitResponse(_ response: AwaitedResponse, of connection: ConnectionNumber) {
         connections.find(connection)?.pointee.awaitNext(response)
     }
 }

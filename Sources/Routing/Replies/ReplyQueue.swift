@@ -269,9 +269,7 @@ struct ReplyQueue: ~Copyable {
     var awaitsResponses: Bool { responses != nil }
 
     /// Arranges for the next slot's reply to be converted to a binary protocol response.
-    ///
-    /// Pass nil to cancel this if the request was not sent after all.
-    mutating func awaitNext(_ response: AwaitedResponse?) {
+    mutating func awaitNext(_ response: AwaitedResponse) {
         let next = nextNumber
         responses = responses ?? [:]
         responses?[next] = response

@@ -176,11 +176,10 @@ func rangeTable() throws {
     #expect(table.position(of: [UInt8]().span.bytes, KeyHash(value: 3)) == nil)
 }
 
-@Test("a node knows what is its own, and what its lease and hot keys are")
+@Test("a node knows what is its own")
 func ownTable() throws {
     let topology = try Topology(founding: members(3))
-    let table = try RoutingTable(
-        topology, for: id("node-1"), serveLeaseEnd: Instant(nanoseconds: 7))
+    let table = try RoutingTable(topology, for: id("node-1"))
     #expect(table.ownIndex == 1 && table.epoch == 1)
     for number in 0..<100 {
         let route = table.route("\(number)")
@@ -188,11 +187,6 @@ func ownTable() throws {
     }
     let stranger = try RoutingTable(topology, for: id("nobody"))
     #expect((0..<100).allSatisfy { !stranger.isOwn(stranger.route("\($0)")) })
-    let extended = table.extended(serveLeaseEnd: Instant(nanoseconds: 9))
-    #expect(extended.serveLeaseEnd == Instant(nanoseconds: 9) && extended.slots == table.slots)
-    let hot = try HotSet([HotSet.Key(KeyHash(value: 5), holders: [0, 2])])
-    #expect(table.withHotSet(hot).hotSet.index(of: KeyHash(value: 5)) == 0)
-    #expect(table.hotSet.index(of: KeyHash(value: 5)) == nil)
 }
 
 @Test("a table of the most members and one of a single point")

@@ -23,14 +23,13 @@ import Testing
     /// Defers a command, if that is allowed.
     @discardableResult
     private func put(_ text: String, of connection: ConnectionNumber, isPart: Bool = false)
-        -> Deferral
+        -> Execution
     {
-        let (bytes, hash, command) = (Array(key.utf8), hash, bench.peerCommand(text))
-        let deferral = bench.router.enqueue(
-            Array(text.utf8), key: bytes.span.bytes, hash, isPart: isPart, of: connection,
-            in: &bench.host.shard)
-        let goesOn = bench.router.expect(
-            deferral, command, isPart: isPart, of: connection, behind: &bench.reply)
+        var handle = bench.handle(connection)
+        let (deferral, goesOn) = bench.withCommand(text, isPart: isPart) {
+            let deferral = bench.router.enqueue($0, of: &handle, in: &bench.host.shard)
+            return (deferral, bench.router.finish(deferral, $0, of: &handle, behind: &bench.reply))
+        }
         #expect(goesOn)
         return deferral
     }
@@ -40,7 +39,7 @@ import Testing
     private func ask(
         _ text: String, of node: ConnectionNumber, within milliseconds: Int64 = 900,
         isPart: Bool = false, isUnordered: Bool = false
-    ) -> Deferral {
+    ) -> Execution {
         let deadline = bench.now.advanced(by: .milliseconds(milliseconds))
         bench.router.beginRequest(
             77, deadline: deadline, isUnordered: isUnordered, into: &bench.reply)
@@ -61,14 +60,14 @@ import Testing
     }
 
     private func isBehind(_ client: ConnectionNumber) -> Bool {
-        bench.router.mustWait(behindEarlier: hash, of: client)
+        bench.router.isBehindDeferred(hash, bench.handle(client))
     }
 
     private func mustWait(_ text: String) -> Bool {
-        let (bytes, moment) = (Array(key.utf8), Moment(bench.clocks, notBefore: .lowest))
-        let (command, hash) = (bench.command(text), hash)
-        return bench.router.mustWait(
-            command, bytes.span.bytes, hash, in: &bench.host.shard, at: moment)
+        let moment = Moment(bench.clocks, notBefore: .lowest)
+        return bench.withCommand(text) {
+            bench.router.mustWait($0, in: &bench.host.shard, at: moment)
+        }
     }
 
     private func set(_ value: String) -> String { "set \(key) 0 0 \(value.count)\r\n\(value)\r\n" }
@@ -188,15 +187,25 @@ import Testing
         #expect(bench.take(client) == "STORED\r\n" && later == 100)
     }
 
-    @Test("a value that is refused ends the old one, when its copies have ended")
-    func deletesLater() throws {
-        let (client, bytes, other) = (bench.connect(), Array(key.utf8), Array("other".utf8))
+    @Test(
+        "an oversize value deletes the old one once its copies have ended",
+        arguments: [false, true])
+    func deletesLater(isPeer: Bool) throws {
+        let (client, sender) = (bench.connect(), bench.connect(isPeer: isPeer))
         _ = bench.run(set("a"), of: client)
-        let (hash, otherHash) = (hash, bench.hash("other"))
-        let isOther = bench.router.deleteLater(other.span.bytes, otherHash, in: &bench.host.shard)
-        let isKey = bench.router.deleteLater(bytes.span.bytes, hash, in: &bench.host.shard)
-        #expect(!isOther && isKey && bench.run("mg \(key)\r\n", of: client) == "HD\r\n")
+        var handle = bench.handle(sender)
+        bench.withCommand(set("b")) {
+            bench.router.refuseOversize(
+                $0.parsed, key: $0.key, $0.hash, of: &handle, behind: &bench.reply)
+        }
+        bench.reply.bytes.append("error\r\n")
+        let delivery = bench.router.release(&bench.reply, of: handle)
+        // Only a client's error waits for the deletion.
+        #expect(delivery == (isPeer ? .send : .queued(isFull: false)) && bench.take(sender) == "")
+        bench.reply.removeAll()
+        #expect(bench.run("mg \(key)\r\n", of: client) == "HD\r\n")
         try acknowledge()
+        #expect(bench.take(sender) == (isPeer ? "" : "error\r\n"))
         #expect(bench.run("mg \(key)\r\n", of: client) == "EN\r\n")
     }
 

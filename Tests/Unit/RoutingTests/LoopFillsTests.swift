@@ -133,11 +133,10 @@ import Testing
     @Test("a classic client that was told to fill a key does not wait for itself, once")
     func waitsNotForItself() {
         bench.host.isAlone = true
-        let (client, hash) = (bench.connect(), bench.hash("k"))
+        let client = bench.connect()
         func waits() -> Bool {
-            Array("k".utf8).withUnsafeBytes {
-                bench.router.awaitFill(
-                    .get, $0, hash, milliseconds: 50, of: client, behind: &bench.reply)
+            bench.withCommand("get k\r\n") {
+                bench.router.awaitFill($0, milliseconds: 50, of: client, behind: &bench.reply)
             }
         }
         #expect(waits() && bench.take(client) == "END\r\n")

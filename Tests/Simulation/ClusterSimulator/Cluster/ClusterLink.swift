@@ -123,15 +123,18 @@ final class ClusterPeer {
     let connection: UInt64
     let sender: LoopAddress
     let number: ConnectionNumber
+    var routing: RoutedConnection
     /// True while the connection is paused; `waiting` holds the frames received meanwhile.
     var isPaused = false
     var waiting: [ClusterFrame] = []
 
-    init(_ frame: ClusterFrame, _ number: ConnectionNumber) {
+    init(_ frame: ClusterFrame, _ router: inout ClusterRouter) {
         link = frame.link
         connection = frame.connection
         sender = frame.sender
-        self.number = number
+        var routing = RoutedConnection(1, isPeer: true)
+        number = router.queue(of: &routing)
+        self.routing = routing
     }
 }
 
@@ -142,6 +145,7 @@ final class ClusterConnection {
     let bootID: UInt64
     let loop: Int
     let number: ConnectionNumber
+    var routing: RoutedConnection
     /// True while the connection is paused; `waiting` holds the commands received meanwhile.
     var isPaused = false
     var waiting: [ClusterOperation] = []
@@ -163,12 +167,14 @@ final class ClusterConnection {
     /// The arrival time of the last replies sent.
     var lastArrival: Int64 = 0
 
-    init(client: Int, machine: Int, bootID: UInt64, loop: Int, _ number: ConnectionNumber) {
+    init(client: Int, machine: Int, bootID: UInt64, loop: Int, _ router: inout ClusterRouter) {
         self.client = client
         self.machine = machine
         self.bootID = bootID
         self.loop = loop
-        self.number = number
+        var routing = RoutedConnection(1)
+        number = router.queue(of: &routing)
+        self.routing = routing
     }
 
     /// Records the gathered keys as forwarded, given that `others` reply slots follow theirs.
@@ -192,6 +198,21 @@ enum ClusterEnd {
         switch self {
         case .client(let connection): connection.number
         case .peer(let peer): peer.number
+        }
+    }
+
+    var routing: RoutedConnection {
+        get {
+            switch self {
+            case .client(let connection): connection.routing
+            case .peer(let peer): peer.routing
+            }
+        }
+        nonmutating set {
+            switch self {
+            case .client(let connection): connection.routing = newValue
+            case .peer(let peer): peer.routing = newValue
+            }
         }
     }
 }

@@ -126,7 +126,7 @@ final class ClusterLoop {
         for old in peers where old.link === frame.link && old.connection + 2 < frame.connection {
             forget(old.number)
         }
-        let peer = ClusterPeer(frame, router.replies.connect(1, isPeer: true))
+        let peer = ClusterPeer(frame, &router)
         peers.append(peer)
         ends[peer.number] = .peer(peer)
         return peer
@@ -134,7 +134,8 @@ final class ClusterLoop {
 
     /// Forgets a connection that is closed.
     func forget(_ number: ConnectionNumber) {
-        _ = router.disconnect(number)
+        // The end keeps its handle, so that late commands find a closed queue.
+        if var routing = ends[number]?.routing { _ = router.disconnect(&routing) }
         peers.removeAll { $0.number == number }
     }
 }

@@ -38,6 +38,9 @@ final class ClusterMemory {
     /// Returns a key's shard, or the first shard for a key that is not part of the run.
     func shard(of hash: KeyHash) -> Int { (hashes.firstIndex(of: hash) ?? 0) % shards.count }
 
+    /// Returns a key's lowest valid version, as a planted bug may make the shards see it.
+    func bound(_ notBefore: Version) -> Version { ignoresBounds ? .lowest : notBefore }
+
     /// Returns the expiry of the read lease from an owner.
     func endOfLease(from owner: NodeID) -> Instant {
         leases.entries.first { $0.owner == owner }?.lease.end ?? Instant(nanoseconds: .min)

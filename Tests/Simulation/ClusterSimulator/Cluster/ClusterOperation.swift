@@ -1,6 +1,5 @@
 // A client's operations, with the observer's metadata.
 
-import Coherence
 import MemcacheProtocol
 import Primitives
 import Routing
@@ -76,9 +75,21 @@ final class ClusterOperation {
         precondition(status == .complete, "a client says \(text)")
     }
 
-    /// Returns the command in the form that a shard executes.
-    func queued(_ key: [UInt8]) -> QueuedCommand {
-        QueuedCommand(ticket: 0, bytes: text, key: key, deadline: Instant(nanoseconds: .max))
+    /// Calls `body` with the command in the form that a router executes.
+    func withCommand<Result>(
+        _ key: [UInt8], isPart: Bool = false, _ body: (KeyedCommand) -> Result
+    ) -> Result {
+        withUnsafePointer(to: command) { command in
+            text.withUnsafeBytes { input in
+                key.withUnsafeBytes { key in
+                    let form: KeyedCommand.Form =
+                        isRetrieval
+                        ? .retrieval(command.pointee.verb, exptime: 0, isPart: isPart)
+                        : .text(ReceivedCommand(command, in: input, at: 0))
+                    return body(KeyedCommand(form, key: key, hash: KeyHash(of: key.bytes)))
+                }
+            }
+        }
     }
 
     /// Returns the command in the form that a router forwards.

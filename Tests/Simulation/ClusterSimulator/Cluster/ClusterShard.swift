@@ -133,26 +133,6 @@ final class ClusterShard {
     func copy(of key: [UInt8]) -> (session: UInt64, owner: Int32)? {
         shard.remoteCopies.find(key.span.bytes, KeyHash(of: key.span.bytes))
     }
-
-    /// Answers a read from a copy; returns false if there is none that may be served.
-    func readCopy(
-        _ operation: ClusterOperation, _ key: [UInt8], under leases: LeaseCells,
-        _ now: ClockReading, _ reply: inout ReplyBuffer
-    ) -> Bool {
-        let word = key.span.bytes
-        let hash = KeyHash(of: word)
-        guard !operation.isRetrieval else {
-            return shard.readCopy(
-                operation.command.verb, key: word, hash: hash, under: leases, at: now, reply: &reply
-            )
-        }
-        guard shard.hasCopy(word, hash, under: leases, at: now.instant) else { return false }
-        let text = operation.text
-        shard.execute(
-            operation.command, line: text.span.bytes, key: word, hash: hash,
-            value: RawSpan(), at: Moment(now, notBefore: .lowest), reply: &reply)
-        return true
-    }
 }
 
 extension ShardInstance {

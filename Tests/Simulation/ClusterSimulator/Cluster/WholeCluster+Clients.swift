@@ -107,7 +107,7 @@ extension WholeCluster {
         let loop = process.loops[loop ?? choices.below(Self.loopsPerNode)]
         let connection = ClusterConnection(
             client: number, machine: index, bootID: process.bootID, loop: loop.number,
-            loop.router.replies.connect(1))
+            &loop.router)
         loop.ends[connection.number] = .client(connection)
         loop.connections.append(connection)
         clients[number].input = []

@@ -10,26 +10,38 @@ import Routing
 
 /// A command as it was executed, with the values under its key before and after.
 struct ClusterExecution {
-    private static let parser = RequestParser(limits: ProtocolLimits(valueBytes: 1 << 10))
+    /// The values under a key before a command.
+    struct Snapshot {
+        private let key: [UInt8]
+        private let clocks: ClockReading
+        /// The valid value.
+        let before: StoredValue?
+        /// The stored value, even if its version is below the key's bound.
+        private let beneath: StoredValue?
 
+        init(_ key: [UInt8], in shard: inout ShardInstance, at now: Moment) {
+            (self.key, clocks) = (key, now.clocks)
+            before = shard.peek(key, at: now)
+            beneath = shard.peek(key, at: Moment(now.clocks, notBefore: .lowest))
+        }
+
+        /// Returns the value that the command has left.
+        func after(in shard: inout ShardInstance) -> StoredValue? {
+            // A shard in an old epoch may mint a version below the new table's bound, losing the
+            // write.
+            let left = shard.peek(key, at: Moment(clocks, notBefore: .lowest))
+            return left == beneath ? before : left
+        }
+    }
+
+    /// The ticket of a deferred command; otherwise 0.
     let ticket: UInt64
-    let outcome: (result: CommandResult, isRetrieval: Bool)
     let reply: [UInt8]
     let before, after: StoredValue?
 
-    init(
-        _ command: QueuedCommand, in shard: inout ShardInstance, at now: Moment,
-        reply output: inout ReplyBuffer
-    ) {
-        ticket = command.ticket
-        before = shard.peek(command.key, at: now)
-        let whatever = Moment(now.clocks, notBefore: .lowest)
-        let (beneath, start) = (shard.peek(command.key, at: whatever), output.bytes.count)
-        outcome = shard.run(command, parser: Self.parser, at: now, reply: &output)
-        reply = Array(output.bytes.unsafeBytes[start...])
-        // A shard in an old epoch may mint a version below the new table's bound, losing the write.
-        let left = shard.peek(command.key, at: whatever)
-        after = left == beneath ? before : left
+    init(ticket: UInt64 = 0, since start: Snapshot, in shard: inout ShardInstance, reply: [UInt8]) {
+        (self.ticket, self.reply) = (ticket, reply)
+        (before, after) = (start.before, start.after(in: &shard))
     }
 }
 
@@ -52,9 +64,9 @@ extension WholeCluster {
 
     /// Checks the command that a loop has just executed without deferring it.
     mutating func judge(
-        _ operation: ClusterOperation, of end: ClusterEnd, _ loop: ClusterLoop
+        _ execution: ClusterExecution, of operation: ClusterOperation, from end: ClusterEnd,
+        _ loop: ClusterLoop
     ) throws(Finding) {
-        let execution = loop.host.executions.removeLast()
         if case .client(let connection) = end, let token = ClusterReply.fillToken(execution.reply) {
             connection.tokens.append((operation.key, token))
         }
@@ -92,7 +104,7 @@ extension WholeCluster {
 
     /// Records a command if it was deferred for invalidation.
     func note(
-        _ deferral: Deferral, of operation: ClusterOperation, _ end: ClusterEnd,
+        _ deferral: Execution, of operation: ClusterOperation, _ end: ClusterEnd,
         _ frame: ClusterFrame?, _ loop: ClusterLoop
     ) {
         guard case .deferred(let ticket) = deferral else { return }

@@ -2,6 +2,7 @@
 
 import Coherence
 import DataPlane
+import MemcacheProtocol
 import Placement
 import Primitives
 import Routing
@@ -16,7 +17,8 @@ final class NearStation {
     let host: ClusterHost
     var router: ClusterRouter
     /// The connection for other nodes' messages, and the connection for a client.
-    let peer, client: ConnectionNumber
+    let peer: ConnectionNumber
+    var client = RoutedConnection(2)
     private let id: NodeID
     /// The links to the other stations, with their station indices.
     private(set) var links: [(station: Int, number: Int, output: SendBuffer)] = []
@@ -40,14 +42,33 @@ final class NearStation {
         host = ClusterHost(memory, loop: 0, of: 1)
         host.lease = ServeLease(end: Instant(nanoseconds: .max / 2), settled: .max, delivered: .max)
         var router = ClusterRouter(host, id: id, bootID: bootID)
-        peer = router.replies.connect(1, isPeer: true)
-        client = router.replies.connect(2)
+        var link = RoutedConnection(1, isPeer: true)
+        peer = router.queue(of: &link)
         self.router = router
     }
 
     func beginTurn(at now: ClockReading) {
         host.clock = (now.instant, 0)
         router.beginTurn(at: now)
+    }
+
+    /// Executes a client's write, whose reply is discarded.
+    func execute(_ text: [UInt8], key: [UInt8]) -> Execution {
+        var command = Command(verb: .quit, lineCount: 0)
+        var reply = ReplyBuffer(capacity: 64)
+        let status = RequestParser().parse(text.span.bytes, from: 0, into: &command)
+        precondition(status == .complete, "cannot parse a generated command")
+        return withUnsafePointer(to: command) { command in
+            text.withUnsafeBytes { input in
+                key.withUnsafeBytes { key in
+                    let write = KeyedCommand(
+                        .text(ReceivedCommand(command, in: input, at: 0)), key: key,
+                        hash: KeyHash(of: key.bytes))
+                    return router.execute(
+                        write, of: &client, notBefore: .lowest, in: &shard.shard, reply: &reply)
+                }
+            }
+        }
     }
 
     /// Installs a table and adopts its epoch.

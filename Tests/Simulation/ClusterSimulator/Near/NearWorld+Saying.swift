@@ -20,18 +20,11 @@ extension NearWorld {
         let text =
             isDeletion
             ? Array("delete key-\(key)\r\n".utf8) : Self.set(key, Self.value(key, writes))
-        let (station, hash) = (stations[owner], KeyHash(of: name.span.bytes))
-        station.beginTurn(at: clock(owner))
-        if !station.router.mustWait(
-            Command(verb: isDeletion ? .delete : .set, lineCount: 0), name.span.bytes, hash,
-            in: &station.shard.shard, at: Moment(clock(owner), notBefore: .lowest))
-        {
-            run(text, on: key)
+        stations[owner].beginTurn(at: clock(owner))
+        let execution = stations[owner].execute(text, key: name)
+        if execution.hasRun {
             note(NearWrite(number: writes, key: key))
-        } else if case .deferred(let ticket) = station.router.enqueue(
-            text, key: name.span.bytes, hash, isPart: false, of: station.client,
-            in: &station.shard.shard)
-        {
+        } else if case .deferred(let ticket) = execution {
             world.coverage.add(.commandsQueued)
             waiting[owner][ticket] = NearWrite(number: writes, key: key)
         }

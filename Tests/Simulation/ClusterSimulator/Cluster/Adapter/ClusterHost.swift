@@ -2,6 +2,7 @@
 
 import Coherence
 import DataPlane
+import MemcacheProtocol
 import Placement
 import Primitives
 import Routing
@@ -56,9 +57,14 @@ final class ClusterHost: RouterHost {
         _ command: QueuedCommand, in shard: inout ShardInstance, at now: Moment,
         reply: inout ReplyBuffer
     ) -> (result: CommandResult, isRetrieval: Bool) {
-        let now = memory.ignoresBounds ? Moment(now.clocks, notBefore: .lowest) : now
-        let execution = ClusterExecution(command, in: &shard, at: now, reply: &reply)
-        executions.append(execution)
-        return execution.outcome
+        let now = Moment(now.clocks, notBefore: memory.bound(now.notBefore))
+        let snapshot = ClusterExecution.Snapshot(command.key, in: &shard, at: now)
+        let start = reply.bytes.count
+        let outcome = shard.run(command, parser: RequestParser(), at: now, reply: &reply)
+        executions.append(
+            ClusterExecution(
+                ticket: command.ticket, since: snapshot, in: &shard,
+                reply: Array(reply.bytes.unsafeBytes[start...])))
+        return outcome
     }
 }

@@ -120,35 +120,36 @@ extension WholeCluster {
         _ operation: ClusterOperation, _ notBefore: Version, isPart: Bool, _ end: ClusterEnd,
         _ frame: ClusterFrame?, _ loop: ClusterLoop
     ) throws(Finding) -> Bool {
-        let (key, hash, number) = (keys[operation.key], hashes[operation.key], end.number)
-        let (shard, moment) = (loop.shard(of: hash), Moment(loop.clocks, notBefore: notBefore))
-        if loop.router.mustWait(behindEarlier: hash, of: number)
-            || loop.router.mustWait(
-                operation.command, key.span.bytes, hash, in: &shard.shard, at: moment)
-        {
-            let deferral = loop.router.enqueue(
-                operation.text, key: key.span.bytes, hash, isPart: isPart, of: number,
-                in: &shard.shard)
-            let goesOn = loop.router.expect(
-                deferral, operation.forPeer(hash, isPart: isPart), isPart: isPart, of: number,
-                behind: &loop.reply)
-            note(deferral, of: operation, end, frame, loop)
-            if !goesOn, case .client(let connection) = end { try cutOff(connection, loop) }
-            return false
+        let (key, shard) = (keys[operation.key], loop.shard(of: hashes[operation.key]))
+        let (notBefore, start) = (loop.host.memory.bound(notBefore), loop.reply.bytes.count)
+        let snapshot = ClusterExecution.Snapshot(
+            key, in: &shard.shard, at: Moment(loop.clocks, notBefore: notBefore))
+        let execution = operation.withCommand(key, isPart: isPart) {
+            loop.router.execute(
+                $0, of: &end.routing, notBefore: notBefore, in: &shard.shard, reply: &loop.reply)
         }
-        let start = loop.reply.bytes.count
-        let result = loop.host.run(
-            operation.queued(key), in: &shard.shard, at: moment, reply: &loop.reply
-        ).result
-        if shard.shard.fills.hasPendingEvents {
-            loop.router.collectFills(from: &shard.shard, for: number)
+        if execution.hasRun {
+            let reply = Array(loop.reply.bytes.unsafeBytes[start...])
+            let seen = ClusterExecution(since: snapshot, in: &shard.shard, reply: reply)
+            try judge(seen, of: operation, from: end, loop)
+            // Simulated clients never outrun a hand-off, so throttle one at random instead.
+            if !isAtPeace, !operation.isPlainRead, delays.chance(permille: 20) {
+                loop.router.slowDown(end.number)
+            }
         }
-        // Simulated clients never outrun a hand-off, so throttle one at random instead.
-        if !isAtPeace, !operation.isPlainRead, delays.chance(permille: 20) {
-            loop.router.slowDown(number)
+        if case .done = execution { return true }
+        let goesOn = operation.withCommand(key, isPart: isPart) {
+            loop.router.finish(execution, $0, of: &end.routing, behind: &loop.reply)
         }
-        try judge(operation, of: end, loop)
-        return result.fill != .lost || !awaitFill(operation, lostFrom: start, end, loop)
+        note(execution, of: operation, end, frame, loop)
+        if case .client(let connection) = end {
+            if execution.hasRun {
+                world.coverage.add(.fillsAwaited)
+                connection.note([operation], loop)
+            }
+            if !goesOn { try cutOff(connection, loop) }
+        }
+        return false
     }
 
     private mutating func readCopy(
@@ -157,10 +158,11 @@ extension WholeCluster {
         let (key, hash) = (keys[operation.key], hashes[operation.key])
         let (shard, now) = (loop.shard(of: hash), loop.clocks)
         let seen = shard.peek(key, notBefore: .lowest, at: now)
-        let route = key.withUnsafeBytes {
-            loop.router.readCopy($0, hash, held, of: end.number) {
-                shard.readCopy(
-                    operation, key, under: loop.host.memory.leases.cells, now, &loop.reply)
+        let route = operation.withCommand(key) { read in
+            loop.router.readCopy(read.key, hash, held, of: end.number) {
+                read.readCopy(
+                    in: &shard.shard, under: loop.host.memory.leases.cells, at: now,
+                    reply: &loop.reply)
             }
         }
         if route == nil { try judgeCopy(seen, readBy: operation, end, loop) }

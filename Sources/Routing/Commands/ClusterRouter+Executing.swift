@@ -1,0 +1,244 @@
+// Executes commands on the keys that this node serves. Event loops and the simulator call these
+// same functions, for every protocol:
+//
+//     place ─▶ here ─▶ lock the shard ─▶ execute ─▶ unlock ─▶ finish, unless it is done
+//           └▶ elsewhere ─▶ route (ClusterRouter+Commands.swift)
+//
+// The functions on the path of a hit are inlinable, so that each caller gets code for its own form
+// of command. Everything that may wait is behind a call.
+public import Coherence
+public import DataPlane
+public import MemcacheProtocol
+internal import Placement
+public import Primitives
+
+extension ClusterRouter {
+    // MARK: Placing
+
+    /// Returns where a key of `get`, `gets`, `gat` or `gats` is served.
+    ///
+    /// A client's read misses while a flush of its key is in flight. For `gat` and `gats`, call
+    /// ``mustWaitForFlush(_:in:of:)`` before the line's first key.
+    @inlinable @inline(__always)
+    public func place(
+        _ key: UnsafeRawBufferPointer, _ hash: KeyHash, isRead: Bool, isPeer: Bool
+    ) -> KeyPlace {
+        guard isClustered else { return .here(notBefore: .lowest) }
+        if barrier.isInFlight && isRead && !isPeer && barrier.covers(key) { return .withheld }
+        return clusterPlace(key, hash, isPeer: isPeer).seen(byRead: isRead)
+    }
+
+    /// Returns where a single-key command is served.
+    ///
+    /// If the result is ``KeyPlace/flushing``, the caller must pause the connection and leave the
+    /// command in its input until the router resumes it.
+    @inlinable @inline(__always)
+    public mutating func place(
+        _ command: UnsafePointer<Command>, _ key: UnsafeRawBufferPointer, _ hash: KeyHash,
+        of connection: inout RoutedConnection
+    ) -> KeyPlace {
+        guard isClustered else { return .here(notBefore: .lowest) }
+        let isRead = command.pointee.isCopyRead
+        if barrier.isInFlight && !isRead
+            && mustWaitForFlush(isCovered: barrier.covers(key), &connection)
+        {
+            return .flushing
+        }
+        return place(key, hash, isRead: isRead, isPeer: connection.isPeer)
+    }
+
+    @usableFromInline @inline(never)
+    func clusterPlace(_ key: UnsafeRawBufferPointer, _ hash: KeyHash, isPeer: Bool) -> KeyPlace {
+        guard let gate else { return .withheld }
+        return KeyPlace(ServeGate.verdict(gate, key.bytes, hash), isPeer: isPeer)
+    }
+
+    /// Returns true if a retrieval line changes keys that a flush in flight covers.
+    ///
+    /// The caller must then pause the connection, as for ``KeyPlace/flushing``.
+    @inlinable @inline(__always)
+    public mutating func mustWaitForFlush(
+        _ retrieval: UnsafePointer<Command>, in input: UnsafeRawBufferPointer,
+        of connection: inout RoutedConnection
+    ) -> Bool {
+        barrier.isInFlight && retrieval.pointee.mayChangeItem
+            && mustWaitForFlush(
+                isCovered: barrier.coversAny(of: retrieval.pointee, in: input), &connection)
+    }
+
+    @usableFromInline
+    mutating func mustWaitForFlush(isCovered: Bool, _ connection: inout RoutedConnection) -> Bool {
+        // Another node's request is ordered by the flushes of the node that its client uses.
+        guard !connection.isPeer, barrier.holds(connection.queue, isCovered: isCovered) else {
+            return false
+        }
+        barrier.add(queue(of: &connection), at: now.instant)
+        return true
+    }
+
+    // MARK: Executing
+
+    /// Executes a command on a key that this node serves, unless the command must wait.
+    ///
+    /// - Parameters:
+    ///   - command: The command.
+    ///   - connection: The connection that sent it.
+    ///   - notBefore: The key's lowest valid version, from ``KeyPlace/here(notBefore:)``.
+    ///   - shard: The key's shard, whose lock is held.
+    ///   - reply: Receives the reply, without the `END` of a retrieval.
+    /// - Returns: The command's state.
+    @inlinable @inline(__always)
+    public mutating func execute(
+        _ command: KeyedCommand, of connection: inout RoutedConnection, notBefore: Version,
+        in shard: inout ShardInstance, reply: inout ReplyBuffer
+    ) -> Execution {
+        if hasDeferred, isBehindDeferred(command.hash, connection) {
+            // The earlier invalidation may already have finished on another event loop. Queuing is
+            // still safe, because a new invalidation completes at once if no node holds a copy.
+            return enqueue(command, of: &connection, in: &shard)
+        }
+        let moment = Moment(now, notBefore: notBefore)
+        if let result = command.read(in: &shard, at: moment, reply: &reply) { return .done(result) }
+        if isClustered && shard.rounds.isActive && mustWait(command, in: &shard, at: moment) {
+            return enqueue(command, of: &connection, in: &shard)
+        }
+        let start = reply.bytes.count
+        let result = command.run(in: &shard, at: moment, reply: &reply)
+        if shard.fills.hasPendingEvents { collectFills(from: &shard, for: queue(of: &connection)) }
+        if shard.isHandingOff { slowDownIfBehind(command, &connection, &shard) }
+        return result.fill == .lost && command.waitsForFill
+            ? .awaitsFill(result, replyStart: start) : .done(result)
+    }
+
+    /// Reserves the reply slot of a command that waits, or reports that it was refused.
+    ///
+    /// Call this after releasing the shard's lock, because queuing the earlier replies may need it.
+    ///
+    /// - Returns: False if the connection was cut, because the command has no reply that could
+    ///   report its failure.
+    public mutating func finish(
+        _ execution: Execution, _ command: KeyedCommand, of connection: inout RoutedConnection,
+        behind reply: inout ReplyBuffer
+    ) -> Bool {
+        let queue = queue(of: &connection)
+        switch (execution, command.head) {
+        case (.done, _): return true
+        case (.awaitsFill(_, let start), _):
+            _ = awaitFill(command.parsed, command.text, lostFrom: start, of: queue, behind: &reply)
+            return true
+        case (.deferred, let head?): awaitResponse(head, command.key, of: queue, behind: &reply)
+        case (_, let head?):
+            if command.described.failure.isOfChange {
+                head.appendError(
+                    .busy, text: "too many commands wait for this key", to: &reply.bytes)
+            } else {
+                head.appendMiss(key: command.key.bytes, to: &reply.bytes)
+            }
+            return true
+        case (_, nil): break
+        }
+        if expect(execution, command.described, isPart: command.isPart, of: queue, behind: &reply) {
+            return true
+        }
+        cutOff(&connection, behind: &reply)
+        return false
+    }
+
+    // MARK: Writes that wait for invalidation
+
+    /// Returns true if a command must wait until the copies of its key are invalidated.
+    @usableFromInline
+    func mustWait(_ command: KeyedCommand, in shard: inout ShardInstance, at now: Moment) -> Bool {
+        waitsForCopies
+            && host.useSessions(at: now.instant) {
+                shard.mustWait(
+                    command.parsed, key: command.key.bytes, hash: command.hash, $0, at: now)
+            }
+    }
+
+    /// Returns true if an earlier command on this connection and key is still deferred.
+    ///
+    /// This is always false for another node's unordered reads. That node's clients share one link,
+    /// so the deferred command may belong to a different client.
+    @usableFromInline
+    func isBehindDeferred(_ hash: KeyHash, _ connection: RoutedConnection) -> Bool {
+        guard let number = connection.queue, request(of: number)?.isUnordered != true,
+            let queue = replies.connections.find(number)
+        else { return false }
+        return queue.pointee.deferred.contains { $0.hash == hash }
+    }
+
+    /// Adds a command to the queue of its key in `shard`.
+    @usableFromInline
+    mutating func enqueue(
+        _ command: KeyedCommand, of connection: inout RoutedConnection,
+        in shard: inout ShardInstance
+    ) -> Execution {
+        let request = request(of: queue(of: &connection))
+        // Another node's multi-key reads and unordered reads never wait for an invalidation, so
+        // this key is reported as a miss.
+        if let request, command.isPart || request.isUnordered { return .skipped }
+        let deadline = request?.deadline ?? Instant(nanoseconds: .max)
+        return deferred.enqueue(
+            command.text, key: command.key.bytes, command.hash, until: deadline, in: &shard)
+    }
+
+    /// Reserves a reply slot for a deferred command, or rejects the command if it was not queued.
+    ///
+    /// - Returns: False if the only way to report the failure is to close the connection.
+    mutating func expect(
+        _ deferral: Execution, _ command: PeerCommand, isPart: Bool,
+        of connection: ConnectionNumber, behind reply: inout ReplyBuffer
+    ) -> Bool {
+        let request = request(of: connection)?.identifier
+        guard case .deferred(let ticket) = deferral else {
+            let error: StaticString = "SERVER_ERROR too many commands wait for this key\r\n"
+            if deferral == .skipped
+                || command.failure.refuse(error: error, repeating: command.echo, into: &reply.bytes)
+            {
+                return true
+            }
+            // Do not close a peer's link, because many clients share it. Refuse the request
+            // instead, which makes the peer close only the affected client's connection.
+            if request != nil { served?.refusal = .withheld }
+            return request != nil
+        }
+        if isGathering { sendGathered(behind: &reply) }
+        if request == nil { holdBack(&reply, of: connection) } else { served?.isDeferred = true }
+        let place = DeferredReply(
+            connection: connection, command: command, request: request, isPart: isPart)
+        deferred.expect(place, ticket: ticket, &forwarder)
+        hasDeferred = true
+        return true
+    }
+
+    // MARK: After a command
+
+    /// Collects the fill leases that a command won or ended; the shard's lock must be held.
+    @usableFromInline
+    mutating func collectFills(from shard: inout ShardInstance, for connection: ConnectionNumber) {
+        let request = request(of: connection)?.identifier
+        fills.collect(from: &shard, for: connection, request: request, forwarder)
+    }
+
+    /// Throttles a connection if it changes keys faster than a hand-off can send them.
+    @usableFromInline
+    mutating func slowDownIfBehind(
+        _ command: KeyedCommand, _ connection: inout RoutedConnection, _ shard: inout ShardInstance
+    ) {
+        guard command.parsed.verb != .metaGet, !command.isPart,
+            shard.isFallingBehind(command.key.bytes, command.hash)
+        else { return }
+        slowDown(queue(of: &connection))
+    }
+
+    /// Pauses a client briefly.
+    ///
+    /// For a forwarded command this delays the reply instead of pausing the link, which other
+    /// clients share. The simulator calls this at random, because its clients never outrun a
+    /// hand-off.
+    package mutating func slowDown(_ connection: ConnectionNumber) {
+        guard replies.isPeer(connection) else { return slowed.pause(connection, &forwarder) }
+        served?.isSlowed = true
+    }
+}

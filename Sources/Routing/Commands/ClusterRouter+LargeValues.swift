@@ -1,0 +1,218 @@
+// Values that are received directly into storage, and values that are too large to store.
+//
+// These functions take the shard's lock themselves. They call `observe` while they hold it, after a
+// command has run, so that the event loop can collect the shard's events for `watch` clients.
+internal import Coherence
+public import DataPlane
+public import MemcacheProtocol
+internal import Placement
+public import Primitives
+
+extension ClusterRouter {
+    // MARK: Uploads
+
+    /// Returns the lowest valid version of a key whose value may be received directly into storage.
+    ///
+    /// Returns nil if the value must be buffered, because it will be forwarded, rejected or held
+    /// for a flush.
+    public func placeUpload(_ key: UnsafeRawBufferPointer, _ hash: KeyHash) -> Version? {
+        guard !barrier.isInFlight,
+            case .here(let notBefore) = place(key, hash, isRead: false, isPeer: false)
+        else { return nil }
+        return notBefore
+    }
+
+    /// Reserves storage for the value of a text or binary write, of which only the line is needed.
+    ///
+    /// The connection's earlier commands must have been executed.
+    public mutating func beginUpload(
+        _ write: KeyedCommand, notBefore: Version, reply: inout ReplyBuffer,
+        observe: (inout ShardInstance) -> Void = { _ in }
+    ) -> ClientUpload.Start {
+        let (key, hash, start) = (Array(write.key), write.hash, reply.bytes.count)
+        let (command, line, request) = textLine(of: write, key)
+        let (moment, isClustered) = (Moment(now, notBefore: notBefore), isClustered)
+        var upload: Upload?
+        let isCopied = host.use(hash) { shard in
+            if shard.rounds.isKept(hash) { return true }
+            upload = shard.beginUpload(
+                command, line: line.span.bytes, key: key.span.bytes, hash: hash, at: moment,
+                reply: &reply)
+            if isClustered && upload != nil { shard.rounds.beginUpload(hash) }
+            observe(&shard)
+            return false
+        }
+        guard let upload = upload.take() else {
+            if isCopied { return .mustBuffer }
+            if let request { reply.translate(from: start, request.head, key: key) }
+            return .failed
+        }
+        return .begun(
+            ClientUpload(
+                upload: upload, command: command, line: line, key: key, hash: hash,
+                request: request))
+    }
+
+    /// Copies a write's command line, converting a binary request to the equivalent text command.
+    private func textLine(
+        of write: KeyedCommand, _ key: [UInt8]
+    ) -> (Command, [UInt8], (head: BinaryHead, bytes: [UInt8])?) {
+        switch write.form {
+        case .text(let line):
+            let command = line.command.pointee
+            return (command.moved(by: -line.start), line.bytes(command.lineCount), nil)
+        case .binary(let request, let head):
+            let (command, line) = request.command.pointee.lineOfText(key, forwarder.parser)
+            return (command, line, (head.pointee, request.bytes(request.command.pointee.lineCount)))
+        case .retrieval, .plainMetaGet: preconditionFailure("a read has no value to upload")
+        }
+    }
+
+    /// Executes a write whose value has arrived, or redirects it if its key cannot be written now.
+    ///
+    /// If `isWhole` is false, the value lacks its line terminator and is discarded. The connection
+    /// may have been cut afterwards (``cutConnections``).
+    public mutating func finishUpload(
+        _ done: consuming ClientUpload, isWhole: Bool, of connection: inout RoutedConnection,
+        behind reply: inout ReplyBuffer, observe: (inout ShardInstance) -> Void = { _ in }
+    ) -> ClientUpload.End {
+        let (command, key, hash, request) = (done.command, done.key, done.hash, done.request)
+        // The key may have moved to another owner, and a flush may have begun, since the command
+        // line arrived.
+        let (place, isCovered) = key.withUnsafeBytes {
+            (self.place($0, hash, isRead: false, isPeer: false), barrier.covers($0))
+        }
+        let isFlushing =
+            isWhole && barrier.isInFlight && mustWaitForFlush(isCovered: isCovered, &connection)
+        guard !isFlushing, case .here(let notBefore) = place else {
+            let value = isWhole ? Array(UnsafeRawBufferPointer(done.destination)) : []
+            let text = done.line + value + [13, 10]
+            abandonUpload(done)
+            if isFlushing { return .flushing(request.map { $0.bytes + value } ?? text) }
+            return redirect(
+                command, text, key, hash, request?.head, to: isWhole ? place : .withheld,
+                of: &connection, behind: &reply)
+        }
+        guard isWhole else {
+            abandonUpload(done)
+            if command.reportsErrors { reply.bytes.append("CLIENT_ERROR bad data chunk\r\n") }
+            return .executed
+        }
+        let (line, start, host) = (done.line, reply.bytes.count, host)
+        let moment = Moment(now, notBefore: notBefore)
+        var upload: Upload? = done.upload
+        host.use(hash) { shard in
+            guard let upload = upload.take() else { return }
+            shard.rounds.endUpload(hash)
+            shard.finishUpload(
+                upload, command, line: line.span.bytes, key: key.span.bytes, hash: hash, at: moment,
+                reply: &reply)
+            if shard.fills.hasPendingEvents {
+                collectFills(from: &shard, for: queue(of: &connection))
+            }
+            observe(&shard)
+        }
+        if let request { reply.translate(from: start, request.head, key: key) }
+        return .executed
+    }
+
+    /// Forwards or refuses a write whose key left this node while the value was arriving.
+    private mutating func redirect(
+        _ command: Command, _ text: [UInt8], _ key: [UInt8], _ hash: KeyHash, _ head: BinaryHead?,
+        to place: KeyPlace, of connection: inout RoutedConnection, behind reply: inout ReplyBuffer
+    ) -> ClientUpload.End {
+        let write = PeerCommand(command.verb, hash, ForwardFailure(command))
+        let route = route(
+            command, key.span.bytes, hash, place, isAlone: false, of: connection.queue)
+        guard case .member(let owner, _) = route else {
+            if let head {
+                head.appendWithheld(key.span.bytes, isChange: true, to: &reply.bytes)
+            } else {
+                _ = refuse(write, of: &connection, behind: &reply)
+            }
+            return .refused
+        }
+        let queue = queue(of: &connection)
+        if let head { key.withUnsafeBytes { awaitResponse(head, $0, of: queue, behind: &reply) } }
+        text.withUnsafeBytes { forward(write, $0, to: owner, of: queue, behind: &reply) }
+        return .forwarded
+    }
+
+    /// Frees the storage of a value that will not be stored.
+    public func abandonUpload(_ abandoned: consuming ClientUpload) {
+        let hash = abandoned.hash
+        var upload: Upload? = abandoned.upload
+        host.use(hash) { shard in
+            shard.rounds.endUpload(hash)
+            if let upload = upload.take() { shard.abandonUpload(upload) }
+        }
+    }
+
+    // MARK: Oversize values
+
+    /// Deletes the item that a value too large to store would have replaced.
+    ///
+    /// The caller then appends the error reply. A client gets it only after the deletion, so that
+    /// its next read on any node cannot return the stale value.
+    public mutating func refuseOversize(
+        _ command: Command, key: UnsafeRawBufferPointer, _ hash: KeyHash,
+        of connection: inout RoutedConnection, behind reply: inout ReplyBuffer,
+        observe: (inout ShardInstance) -> Void = { _ in }
+    ) {
+        // Only these commands replace a value unconditionally.
+        let replaces = command.verb == .set || command.verb == .metaSet
+        let deletion = PeerCommand(.metaDelete, hash, .silent)
+        let place = place(key, hash, isRead: false, isPeer: connection.isPeer)
+        guard case .here(let notBefore) = place else {
+            guard replaces, case .other(let owner) = place else { return }
+            let queue = queue(of: &connection)
+            return Command.quietDeletion(of: key).withUnsafeBytes {
+                forward(deletion, $0, to: owner, of: queue, behind: &reply)
+            }
+        }
+        let (host, moment) = (host, Moment(now, notBefore: notBefore))
+        let execution = host.use(hash) { shard -> Execution? in
+            if replaces, shard.rounds.isKept(hash) || isBehindDeferred(hash, connection) {
+                return deferDeletion(key, hash, isAwaited: !connection.isPeer, in: &shard)
+            }
+            shard.refuseLargeValue(command, key: key.bytes, hash: hash, at: moment)
+            if shard.fills.hasPendingEvents {
+                collectFills(from: &shard, for: queue(of: &connection))
+            }
+            observe(&shard)
+            return nil
+        }
+        guard let execution else { return }
+        _ = expect(execution, deletion, isPart: false, of: queue(of: &connection), behind: &reply)
+    }
+
+    /// Queues a key's deletion until its copies are invalidated.
+    ///
+    /// - Returns: The deferred command, or nil if the connection does not wait for it. Another
+    ///   node's request cannot wait, because its reply is the error.
+    private mutating func deferDeletion(
+        _ key: UnsafeRawBufferPointer, _ hash: KeyHash, isAwaited: Bool,
+        in shard: inout ShardInstance
+    ) -> Execution? {
+        if isAwaited {
+            let execution = deferred.enqueue(
+                Command.quietDeletion(of: key), key: key.bytes, hash,
+                until: Instant(nanoseconds: .max), in: &shard)
+            if execution != .refused { return execution }
+        }
+        deferred.deleteLater(key.bytes, hash, in: &shard, at: now.instant)
+        return nil
+    }
+}
+
+extension ReplyBuffer {
+    /// Converts the text reply written since `start` into a binary response.
+    fileprivate mutating func translate(from start: Int, _ head: BinaryHead, key: [UInt8]) {
+        let text = Array(bytes.unsafeBytes[start...])
+        bytes.truncate(to: start)
+        let response = key.withUnsafeBytes { AwaitedResponse(head, key: $0) }
+        var translated: [UInt8] = []
+        text.withUnsafeBytes { PeerReply($0).append(as: response, to: &translated) }
+        bytes.append(translated.span.bytes)
+    }
+}

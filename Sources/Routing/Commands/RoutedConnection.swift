@@ -1,0 +1,20 @@
+// A connection as the router sees it.
+
+/// The router's handle for a client connection or an incoming link; the connection stores it.
+///
+/// A connection gets a reply queue only when one of its commands first has to wait, so connections
+/// whose keys are all local cost the router nothing.
+public struct RoutedConnection: Sendable {
+    /// The event loop's nonzero identifier for the connection, returned in ``ReplyProgress``.
+    let client: UInt
+    /// True if the connection is a link from another node.
+    public let isPeer: Bool
+    /// The number of the connection's reply queue, or nil if it has none.
+    public internal(set) var queue: ConnectionNumber?
+
+    /// Creates the handle of a new connection, which the event loop identifies by `client`.
+    public init(_ client: UInt, isPeer: Bool = false) {
+        self.client = client
+        self.isPeer = isPeer
+    }
+}

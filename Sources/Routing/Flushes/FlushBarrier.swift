@@ -1,0 +1,114 @@
+// Orders a node's commands after the flushes that it received before them.
+//
+// A flush takes effect on each node when that node installs it. Until all have, a read of a flushed
+// key could return a stale item, so it misses. A write could be removed by the earlier flush, so it
+// waits. This matters when a client sends `flush_all noreply` and continues on another connection.
+public import MemcacheProtocol
+internal import Primitives
+
+/// One event loop's view of its node's flushes in flight, and the clients that wait for them.
+public struct FlushBarrier: Sendable {
+    /// A client whose next command waits for the flushes up to `number`, until `end` at most.
+    private struct Waiter {
+        let connection: ConnectionNumber
+        let number: UInt64
+        let end: Instant
+    }
+
+    /// The longest time that a flush delays commands.
+    ///
+    /// If the cluster cannot complete a flush in this time, the node resumes normal service.
+    static let timeout = Duration.seconds(1)
+
+    /// True while a flush is in flight and has not timed out.
+    public private(set) var isInFlight = false
+    /// The prefixes of the flushes in flight; `flush_all` has an empty prefix.
+    private var prefixes: [[UInt8]] = []
+    /// The sequence number of the latest flush, and the time when this loop first saw it.
+    private var latest = (number: UInt64(0), since: Instant(nanoseconds: 0))
+    /// At most one entry per connection, because a waiting connection is paused.
+    private var waiters: [Waiter] = []
+    /// The clients resumed in this iteration, whose next command has waited already.
+    ///
+    /// Without them, a steady stream of later flushes could delay a write forever.
+    private var released: [ConnectionNumber] = []
+
+    /// Records a flush that this loop has just received; `number` is from ``PendingFlushes``.
+    mutating func begin(_ prefix: [UInt8], number: UInt64, at now: Instant) {
+        isInFlight = true
+        prefixes.append(prefix)
+        latest = (number, now)
+    }
+
+    /// Returns true if a flush in flight covers the key.
+    @usableFromInline @inline(never)
+    func covers(_ key: UnsafeRawBufferPointer) -> Bool {
+        prefixes.contains { key.starts(with: $0) }
+    }
+
+    /// Returns true if a flush in flight may cover a key of a retrieval.
+    ///
+    /// If the command line is incomplete, the result is always true.
+    @usableFromInline @inline(never)
+    func coversAny(of command: borrowing Command, in input: UnsafeRawBufferPointer) -> Bool {
+        var keys = KeyList(command)
+        while let key = keys.next(in: input.bytes) {
+            if covers(UnsafeRawBufferPointer(rebasing: input[key])) { return true }
+        }
+        return command.continues
+    }
+
+    /// Returns true if a client's write must wait, given whether a flush in flight covers its key.
+    mutating func holds(_ connection: ConnectionNumber?, isCovered: Bool) -> Bool {
+        let hasWaited = released.contains { $0 == connection }
+        if hasWaited { released.removeAll { $0 == connection } }
+        if isCovered && !hasWaited { return true }
+        waiters.removeAll { $0.connection == connection }
+        return false
+    }
+
+    /// Makes a client wait for the flushes received so far.
+    mutating func add(_ connection: ConnectionNumber, at now: Instant) {
+        // The client is already waiting if a reply resumed it before the flush completed.
+        guard !waiters.contains(where: { $0.connection == connection }) else { return }
+        let end = now.advanced(by: Self.timeout)
+        waiters.append(Waiter(connection: connection, number: latest.number, end: end))
+    }
+
+    /// Updates the flushes in flight, and returns the clients whose wait is over.
+    mutating func review(
+        _ progress: PendingFlushes.Progress, _ current: () -> [[UInt8]], at now: Instant
+    ) -> [ConnectionNumber] {
+        let (asked, done) = progress
+        if asked != latest.number { latest = (asked, now) }
+        if asked > done || !prefixes.isEmpty { prefixes = current() }
+        isInFlight = asked > done && now < latest.since.advanced(by: Self.timeout)
+        guard !waiters.isEmpty || !released.isEmpty else { return [] }
+        let isOver = { (waiter: Waiter) in done >= waiter.number || now >= waiter.end }
+        let over = waiters.filter(isOver).map(\.connection)
+        waiters.removeAll(where: isOver)
+        released = isInFlight ? over : []
+        return over
+    }
+}
+
+extension ClusterRouter {
+    /// Records a cluster-wide flush that one of this loop's clients has just sent.
+    public mutating func beginFlush(_ prefix: [UInt8], number: UInt64) {
+        barrier.begin(prefix, number: number, at: now.instant)
+    }
+
+    /// Learns of the node's flushes and resumes the clients that waited; call it in every iteration
+    /// after ``beginTurn(at:)``.
+    ///
+    /// `prefixes` returns the prefixes of the flushes in flight, and is called only if there may be
+    /// any.
+    public mutating func reviewFlushes(
+        _ progress: PendingFlushes.Progress, prefixes: () -> [[UInt8]]
+    ) {
+        for connection in barrier.review(progress, prefixes, at: now.instant)
+        where replies.mayResume(connection) {
+            forwarder.effects.append(.resume(connection))
+        }
+    }
+}

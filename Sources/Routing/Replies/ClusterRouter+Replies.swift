@@ -1,0 +1,97 @@
+// Decides which replies may leave, and when a connection is cut.
+//
+// A `noreply` or quiet command that fails has no reply that could say so, and its client takes any
+// later reply as proof that the command succeeded. The router therefore cuts the connection: it
+// discards all later replies, and the event loop closes the connection before executing anything.
+public import DataPlane
+internal import MemcacheProtocol
+
+/// The fate of the replies that an event loop has built for a connection.
+public enum ReplyDelivery: Equatable, Sendable {
+    /// The replies are still in the buffer, and may be sent now.
+    case send
+    /// The replies were moved to the connection's queue; if that is full, reading must pause.
+    case queued(isFull: Bool)
+}
+
+extension ClusterRouter {
+    /// Returns the number of a connection's reply queue, creating the queue if needed.
+    @inlinable @inline(__always)
+    public mutating func queue(of connection: inout RoutedConnection) -> ConnectionNumber {
+        if let queue = connection.queue { return queue }
+        return openQueue(&connection)
+    }
+
+    @usableFromInline
+    mutating func openQueue(_ connection: inout RoutedConnection) -> ConnectionNumber {
+        if !isActive { readLease(at: now) }
+        isActive = true
+        let queue = replies.connect(connection.client, isPeer: connection.isPeer)
+        connection.queue = queue
+        return queue
+    }
+
+    /// Removes a connection, ends its fill leases, and returns the change in buffered bytes.
+    public mutating func disconnect(_ connection: inout RoutedConnection) -> Int {
+        connection.queue.take().map { disconnect($0) } ?? 0
+    }
+
+    /// Decides whether a connection's buffered replies may be sent now, and queues them if not.
+    @inlinable @inline(__always)
+    public mutating func release(
+        _ reply: inout ReplyBuffer, of connection: RoutedConnection
+    ) -> ReplyDelivery {
+        guard let queue = connection.queue, replies.hasOutstanding(queue) else { return .send }
+        holdBack(&reply, of: queue)
+        return .queued(isFull: replies.isFull(queue))
+    }
+
+    /// Moves `reply` into the connection's queue, behind the replies that are still pending.
+    public mutating func holdBack(_ reply: inout ReplyBuffer, of connection: ConnectionNumber) {
+        if reply.count > 0 { forwarder.replies.append(&reply, to: connection, host) }
+    }
+
+    /// Makes the connection's next reply slot produce the response to a binary request.
+    mutating func awaitResponse(
+        _ head: BinaryHead, _ key: UnsafeRawBufferPointer, of connection: ConnectionNumber,
+        behind reply: inout ReplyBuffer
+    ) {
+        holdBack(&reply, of: connection)
+        replies.review(connection)
+        replies.awaitResponse(AwaitedResponse(head, key: key), of: connection)
+    }
+
+    // MARK: Cutting
+
+    /// The connections that the event loop must close before it executes another command.
+    ///
+    /// The replies that are ready in their queues may still be sent.
+    @inlinable
+    public var cutConnections: [ConnectionNumber] { replies.cut }
+
+    /// True if there are ``cutConnections``.
+    @inlinable
+    public var hasCutConnections: Bool { !replies.cut.isEmpty }
+
+    /// Cuts a connection whose `noreply` or quiet command has just failed.
+    public mutating func cutOff(
+        _ connection: inout RoutedConnection, behind reply: inout ReplyBuffer
+    ) {
+        let number = queue(of: &connection)
+        holdBack(&reply, of: number)
+        guard let queue = replies.connections.find(number) else { return }
+        replies.cut(queue, behind: queue.pointee.nextNumber - 1)
+    }
+
+    /// Answers a client's text or meta command for a key that no node can serve now.
+    ///
+    /// - Returns: False if the connection was cut.
+    public mutating func refuse(
+        _ command: PeerCommand, of connection: inout RoutedConnection,
+        behind reply: inout ReplyBuffer
+    ) -> Bool {
+        if command.failure.refuse(repeating: command.echo, into: &reply.bytes) { return true }
+        cutOff(&connection, behind: &reply)
+        return false
+    }
+}
