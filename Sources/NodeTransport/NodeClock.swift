@@ -11,16 +11,27 @@ package import Storage
 package struct NodeClock: Sendable {
     /// The reading of the machine's clock at which this clock was 0.
     package let origin: Int64
+    /// The time that replaces the system's in a test; unmanaged, so that copying a clock is free.
+    private var manual: Unmanaged<ManualTime>?
 
     /// Creates a clock that continues from the previous process's clock.
     package init(origin: Int64) { self.origin = origin }
+
+    /// Creates a clock whose ``now`` and ``reading`` come from `time`, which must outlive it.
+    package init(following time: ManualTime) {
+        origin = 0
+        manual = .passUnretained(time)
+    }
 
     package init() {
         // The origin is a second in the past, so that the node never sees time 0.
         origin = Self.nanoseconds(CLOCK_BOOTTIME) - 1_000_000_000
     }
 
-    package var now: Instant { Instant(nanoseconds: Self.nanoseconds(CLOCK_BOOTTIME) - origin) }
+    package var now: Instant {
+        if let manual { return Self.reading(of: manual).instant }
+        return Instant(nanoseconds: Self.nanoseconds(CLOCK_BOOTTIME) - origin)
+    }
 
     /// The offset from this clock to CLOCK_BOOTTIME, in nanoseconds.
     package var systemDistance: Int64 { origin }
@@ -35,8 +46,15 @@ package struct NodeClock: Sendable {
     ///
     /// The date comes from the coarse system clock, because only whole seconds are needed.
     package var reading: ClockReading {
-        ClockReading(
-            instant: now, unixSeconds: Self.nanoseconds(CLOCK_REALTIME_COARSE) / 1_000_000_000)
+        if let manual { return Self.reading(of: manual) }
+        return ClockReading(
+            instant: Instant(nanoseconds: Self.nanoseconds(CLOCK_BOOTTIME) - origin),
+            unixSeconds: Self.nanoseconds(CLOCK_REALTIME_COARSE) / 1_000_000_000)
+    }
+
+    @inline(never)
+    private static func reading(of manual: Unmanaged<ManualTime>) -> ClockReading {
+        manual.takeUnretainedValue().reading
     }
 
     /// The CPU time of the calling thread; reading it is a system call.

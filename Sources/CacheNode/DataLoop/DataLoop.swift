@@ -129,18 +129,22 @@ struct DataLoop: ~Copyable {
     mutating func run() {
         withUnsafeTemporaryAllocation(of: epoll_event.self, capacity: Self.eventLimit) { events in
             guard let first = events.baseAddress else { return }
-            while !isFinished { turn(first) }
+            while !isFinished { turn(first, maySleep: true) }
         }
         for connection in clients.all { clients.close(connection) }
         clients.freeClosed()
     }
 
-    private mutating func turn(_ events: UnsafeMutablePointer<epoll_event>) {
+    /// Runs one iteration, with `events` as space for ``eventLimit`` epoll events.
+    ///
+    /// Tests call this directly, without sleeping.
+    @inline(__always)
+    mutating func turn(_ events: UnsafeMutablePointer<epoll_event>, maySleep: Bool) {
         // Let other threads on this CPU, such as a local client, run first, so that this iteration
         // finds more connections ready and forms a larger batch. The call is cheap if no thread is
         // waiting.
         if shared.configuration.threads > 1 { sched_yield() }
-        let wait = hasPendingWork || pacing.isHolding ? 0 : waitMilliseconds
+        let wait = !maySleep || hasPendingWork || pacing.isHolding ? 0 : waitMilliseconds
         let ready = epoll_wait(clients.epoll, events, Int32(Self.eventLimit), wait)
         let isQuiet = ready <= 0 && clients.yielded.isEmpty
         for position in 0..<Int(max(0, ready)) {
@@ -177,7 +181,7 @@ struct DataLoop: ~Copyable {
     }
 
     /// True if the loop has work to do without a new epoll event.
-    private var hasPendingWork: Bool {
+    var hasPendingWork: Bool {
         if case .finishing = stage { return true }
         return hasMaintenance || clients.hasPendingWork
     }
@@ -289,7 +293,7 @@ struct DataLoop: ~Copyable {
     }
 
     /// True once a stopping loop has no connections left or has reached its deadline.
-    private var isFinished: Bool {
+    var isFinished: Bool {
         switch stage {
         case .serving: false
         case .finishing(let end), .draining(let end):
