@@ -28,10 +28,8 @@ final class NodeShared: Sendable {
     /// The node's start time on the monotonic clock.
     private let started: Instant
     let processIdentifier: Int32
-    /// The number of client connections on all loops, including those just accepted.
-    let connections = Atomic<Int>(0)
-    /// Connections by client address.
-    let addresses: AddressCounts
+    let clientCount: ClientCount
+    let warnings: ClientWarnings
     /// Settings that a reload may change.
     let live = LiveSettings()
     /// Set when shutdown begins, while other nodes take over this node's keys.
@@ -39,8 +37,6 @@ final class NodeShared: Sendable {
     /// Set when the loops must stop accepting and close their connections.
     let isStopping = Atomic<Bool>(false)
     let verbosity: LogVerbosity
-    /// The source of connection numbers that are unique across loops.
-    let connectionNumbers = Atomic<Int>(0)
     /// The clients that have run `watch`.
     let watchers: WatchHub
     /// The loops' reports on hot keys.
@@ -53,12 +49,6 @@ final class NodeShared: Sendable {
     let crawler = CrawlerControl()
     /// The counts at the last `stats reset`.
     let baseline = Mutex(StatisticsBaseline())
-    /// The peer rejections already logged, so that retries are not logged again.
-    let refusals = Mutex<[String]>([])
-    /// Rate limiters for warnings about binary clients, non-memcached clients and failed logins.
-    let (binaryClients, strangers, failedLogins) = (
-        WarningLimiter(), WarningLimiter(), WarningLimiter()
-    )
     /// The state that loops share with the control thread; nil on a standalone node.
     let cluster: ClusterShared?
     /// The state of hot-key copies, both those held here and those held by other nodes.
@@ -83,7 +73,8 @@ final class NodeShared: Sendable {
         cluster: ClusterShared? = nil
     ) throws(NodeError) {
         self.configuration = configuration
-        addresses = AddressCounts(limit: configuration.connectionsPerAddress)
+        clientCount = ClientCount(addressLimit: configuration.connectionsPerAddress)
+        warnings = ClientWarnings(logger)
         prefixes = PrefixStatistics(delimiter: configuration.prefixDelimiter)
         crawler.tracksSizes.store(configuration.tracksSizes, ordering: .relaxed)
         self.cluster = cluster

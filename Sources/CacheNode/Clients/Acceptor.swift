@@ -48,18 +48,17 @@ struct Acceptor {
                 }
                 return
             }
-            if shared.connections.load(ordering: .relaxed) >= shared.connectionLimit {
+            if shared.clientCount.total >= shared.connectionLimit {
                 refuse(descriptor, isPlain: !shared.listeners[listener].usesTLS)
                 askForRoom()
                 continue
             }
             // Read the address now, because it is unavailable after the client disconnects.
             let peer = PeerAddress(farEndOf: descriptor)
-            if !shared.addresses.enter(peer) {
+            if !shared.clientCount.enter(peer) {
                 refuse(descriptor, isPlain: !shared.listeners[listener].usesTLS)
                 continue
             }
-            shared.connections.wrappingAdd(1, ordering: .relaxed)
             let loop = nextLoop
             nextLoop = (nextLoop + 1) % shared.configuration.threads
             if loop == 0 {

@@ -33,7 +33,7 @@ extension LoopClients {
         _ connection: ConnectionPointer, _ reason: String = "wrong user name or password"
     ) {
         counters.add(.authErrors, 1)
-        shared.warnOfFailedLogin(connection.pointee.peer, reason, at: now.instant)
+        shared.warnings.warnOfFailedLogin(connection.pointee.peer, reason, at: now.instant)
     }
 
     /// Applies reloaded accounts: closes connections that lost access and updates the permissions

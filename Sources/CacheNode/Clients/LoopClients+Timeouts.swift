@@ -107,6 +107,6 @@ extension LoopClients {
     /// Counts a rejected binary request and logs a rate-limited warning.
     func noteBinary(_ connection: ConnectionPointer) {
         counters.add(.protocolErrors, 1)
-        shared.warnOfBinaryClient(connection.pointee.peer, at: now.instant)
+        shared.warnings.warnOfBinaryClient(connection.pointee.peer, at: now.instant)
     }
 }

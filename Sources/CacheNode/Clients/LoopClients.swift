@@ -9,7 +9,6 @@ internal import NodeTransport
 internal import Placement
 internal import Primitives
 internal import Routing
-internal import Synchronization
 internal import TLS
 
 /// The client and peer connections that a loop serves, with their pending replies.
@@ -140,7 +139,7 @@ struct LoopClients: ~Copyable {
     ) {
         let isPeer = node != nil
         let connection = ConnectionPointer.allocate(capacity: 1)
-        let identifier = shared.connectionNumbers.wrappingAdd(1, ordering: .relaxed).newValue
+        let identifier = shared.clientCount.nextNumber()
         connection.initialize(
             to: Connection(
                 at: connection, descriptor: descriptor, number: identifier, listener: listener,
@@ -164,7 +163,7 @@ struct LoopClients: ~Copyable {
                 epoll, descriptor, EPOLLIN.rawValue, UInt64(UInt(bitPattern: connection))) == 0
         else {
             Glibc.close(descriptor)
-            if !isPeer { leave(peer) }
+            if !isPeer { shared.clientCount.leave(peer) }
             connection.deinitialize(count: 1)
             connection.deallocate()
             return
@@ -208,15 +207,9 @@ struct LoopClients: ~Copyable {
             latest = connection.pointee.next
         }
         connection.pointee.next?.pointee.previous = connection.pointee.previous
-        if !connection.pointee.isPeer { leave(connection.pointee.peer) }
+        if !connection.pointee.isPeer { shared.clientCount.leave(connection.pointee.peer) }
         counters.add(.currentConnections, -1)
         closed.append(connection)
-    }
-
-    /// Stops counting a client toward the connection limits; peer links are never counted.
-    private func leave(_ peer: PeerAddress) {
-        shared.addresses.leave(peer)
-        shared.connections.wrappingSubtract(1, ordering: .relaxed)
     }
 
     /// Frees the memory of closed connections.

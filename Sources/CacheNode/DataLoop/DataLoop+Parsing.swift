@@ -328,7 +328,7 @@ extension DataLoop {
         appendStep(.failure(command: UInt8(slot)), window, batch.commands[slot].verb)
         connection.pointee.continuing = nil
         if error.closes {
-            shared.warnOfStranger(error, connection.pointee.peer, at: now.instant)
+            shared.warnings.warnOfStranger(error, connection.pointee.peer, at: now.instant)
             runBatch()
             return endInError(window)
         }

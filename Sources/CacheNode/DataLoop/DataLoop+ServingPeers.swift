@@ -169,7 +169,7 @@ extension DataLoop {
         PeerFrame(.refused, epoch: clients.router.forwarder.epoch)
             .encode(with: Array(reason.utf8), into: &clients.reply.bytes)
         clients.deliver()
-        shared.warnOfRefusedPeer(connection.pointee.peer, reason)
+        shared.warnings.warnOfRefusedPeer(connection.pointee.peer, reason)
         clients.close(connection, .error)
     }
 }

@@ -21,7 +21,7 @@ extension DataLoop {
             windows[window].parsed += count
             refuseLogin(connection) { $0.append(text) }
             if let stranger {
-                shared.warnOfStranger(stranger, connection.pointee.peer, at: now.instant)
+                shared.warnings.warnOfStranger(stranger, connection.pointee.peer, at: now.instant)
             }
             if closes { hangUp(window) }
         case .credentials(let name, let password, let count):
