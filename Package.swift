@@ -246,7 +246,7 @@ let package = Package(
             "CacheNodeTests",
             [
                 "CacheNode", "NodeControl", "NodeTransport", "Coherence", "Placement", "Primitives",
-                "Routing", "NodeMemory",
+                "Routing", "NodeMemory", "MemcacheProtocol", "CLinux", logging,
             ]),
         tests("KilnNodeTests", ["KilnNode"]),
         // Writes a region as a node does. The Python tests of near clients also use it.
