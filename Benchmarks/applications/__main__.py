@@ -3,6 +3,7 @@
 import argparse
 import multiprocessing
 import shlex
+import signal
 import sys
 from collections.abc import Callable, Collection
 from dataclasses import asdict
@@ -93,7 +94,9 @@ def play_all(options: argparse.Namespace) -> list[Round]:
             for servers in options.servers
         ]
     # Each job needs a process to itself, because network namespaces are named after the process.
-    with multiprocessing.get_context("fork").Pool(min(options.jobs, len(jobs))) as pool:
+    # After Ctrl-C the pool sends it SIGTERM, and a second signal would interrupt its cleanup.
+    processes = min(options.jobs, len(jobs))
+    with multiprocessing.get_context("fork").Pool(processes, signal.signal, (signal.SIGINT, signal.SIG_IGN)) as pool:
         longest_first = sorted(jobs, key=lambda job: -len(job.rounds))
         played = [one for rounds in pool.imap_unordered(run, longest_first) for one in rounds]
     return sorted(played, key=lambda one: (list(PLAYS).index(one.play), one.number))

@@ -14,7 +14,7 @@ from common.report import progress
 from .fleets import SIZE, Fleet, KilnFleet, MemcachedFleet
 from .records import Outage, Page, Round
 from .sites import Django, PhpSessions, WordPressCache
-from .traffic import Application, visiting
+from .traffic import Application, PageFailed, visiting
 from .wiki import MediaWiki
 
 APPLICATIONS: dict[str, type[Application]] = {
@@ -25,6 +25,8 @@ SERVERS = {"kiln": "Kiln", "memcached": "memcached"}
 LEAD_SECONDS = 2.0
 #: Seconds of traffic after all clients have returned to all servers.
 FINAL_SECONDS = 4.0
+#: On a busy machine a client can time out while it warms the cache.
+WARMING_ATTEMPTS = 3
 
 
 @dataclass(frozen=True)
@@ -106,12 +108,23 @@ PLAYS: dict[str, Callable[[Fleet, Job, int], list[Outage]]] = {
 }
 
 
+def prepare(fleet: Fleet, applications: list[Application], number: int) -> None:
+    """Empties and warms the cache of a healthy fleet, so that no round inherits another's damage."""
+    for attempt in range(1, WARMING_ATTEMPTS + 1):
+        fleet.await_health()
+        fleet.flush()
+        try:
+            for application in applications:
+                application.begin_round(number)
+            return
+        except PageFailed as failure:
+            if attempt == WARMING_ATTEMPTS:
+                raise
+            progress(f"warming the cache again, because a page failed: {failure}")
+
+
 def play_round(fleet: Fleet, applications: list[Application], job: Job, number: int) -> Round:
-    """Starts from a healthy fleet with a freshly warmed cache, so that no round inherits another's damage."""
-    fleet.await_health()
-    fleet.flush()
-    for application in applications:
-        application.begin_round(number)
+    prepare(fleet, applications, number)
     fleet.take_counts()
     pages: list[Page] = []
     with visiting(applications, job.load, f"{job.play} {number}", pages):

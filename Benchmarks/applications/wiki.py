@@ -1,5 +1,6 @@
 """Debian's MediaWiki on SQLite, with an anonymous reader and an editor."""
 
+import html
 import json
 import os
 import random
@@ -110,7 +111,7 @@ class MediaWiki(Application):
     def _fetch(self, browser: Browser, path: str, method: str, **fields: object) -> str:
         status, body = browser.request(path, method, **fields)
         if status != 200:
-            exception = re.search(r"\w+(?:Exception|Error): [^<\n]{0,100}", body)
+            exception = re.search(r"\w+(?:Exception|Error): [^<\n]{0,100}", html.unescape(body))
             raise PageFailed(f"HTTP {status}: {exception[0] if exception else 'no exception shown'}")
         return body
 
