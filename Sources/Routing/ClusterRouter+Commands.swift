@@ -216,11 +216,6 @@ extension ClusterRouter {
         fills.ask(connection, at: now, &forwarder)
     }
 
-    /// Returns true if a connection is waiting for another client to fill a key.
-    public func awaitsFill(_ connection: ConnectionNumber) -> Bool {
-        fills.reads.read(of: connection) != nil
-    }
-
     /// Stops waiting for another client's fill, because this client has stopped sending.
     ///
     /// If `isAtOnce` is false, the read is answered after the next reply from the key's owner.

@@ -100,7 +100,7 @@ extension ServerAnswer {
             return text.append(
                 "SERVER_ERROR kiln: only a node of weight 0 in a cluster shares memory\r\n")
         }
-        rest = .stream(RegionStream(for: client.pointee.account))
+        rest = .stream(RegionStream(for: client.state.access.account))
     }
 
     /// Answers `kiln usage [PREFIX]`.

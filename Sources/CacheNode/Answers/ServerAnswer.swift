@@ -31,7 +31,7 @@ struct ServerAnswer: ~Copyable {
     var isRefused = false
 
     /// The prefix of the keys that the client may see.
-    var visiblePrefix: [UInt8] { client.pointee.limits?.visiblePrefix ?? [] }
+    var visiblePrefix: [UInt8] { client.state.access.limits?.visiblePrefix ?? [] }
 
     init(
         to command: Command, _ words: [String], of client: ConnectionPointer, _ shared: NodeShared,

@@ -83,7 +83,7 @@ extension Connection {
 
     /// Sends the TLS closure alert, unless a reply is still incomplete.
     func endSession() {
-        guard output == nil else { return }
+        guard state.output == nil else { return }
         tls?.end(descriptor)
     }
 }

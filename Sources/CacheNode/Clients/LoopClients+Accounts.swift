@@ -8,23 +8,14 @@ internal import Primitives
 internal import Synchronization
 
 extension LoopClients {
-    /// Returns the phase that a connection enters after a streamed reply ends.
-    ///
-    /// If the stream was waiting for a password check, this completes the login.
-    mutating func phaseAfterStream(_ connection: ConnectionPointer) -> ConnectionPhase {
-        guard shared.accounts != nil, !connection.pointee.isPeer,
-            connection.pointee.account == nil
-        else { return .commands }
-        let login = connection.pointee.stream as? AnswerStream<AuthQuestion, AuthAnswer>
+    /// Completes a login with the auth worker's answer.
+    func finishLogin(_ connection: ConnectionPointer, _ answer: AuthAnswer?) {
         // The accounts file may have been reloaded during the password check.
-        guard let account = login?.answer?.account.flatMap({ shared.accounts?.successor(of: $0) })
-        else {
-            recordFailedLogin(connection)
-            connection.pointee.refusals += 1
-            return connection.pointee.refusals >= TextLogin.refusalLimit ? .closing : .login
+        if let account = answer?.account.flatMap({ shared.accounts?.successor(of: $0) }) {
+            return connection.state.admit(account)
         }
-        connection.pointee.admit(account)
-        return .commands
+        recordFailedLogin(connection)
+        connection.state.refuseLogin()
     }
 
     /// Counts and logs a failed login, omitting the user name because it may be a mistyped
@@ -45,13 +36,13 @@ extension LoopClients {
         encryption.accountGeneration = generation
         shared.regions?.review(accounts)
         for connection in all {
-            guard let account = connection.pointee.account else { continue }
+            guard let account = connection.state.access.account else { continue }
             let successor = accounts.successor(of: account)
-            let stream = connection.pointee.stream
+            let stream = connection.state.stream?.pointee
             let isWatching = stream is WatchStream || stream is DumpStream
-            let isKept = !connection.pointee.hasRegion || region(of: connection) != nil
+            let isKept = !connection.state.access.hasRegion || region(of: connection) != nil
             if let successor, isKept, !isWatching || successor.rights.contains(.stats) {
-                connection.pointee.admit(successor)
+                connection.state.admit(successor)
             } else {
                 close(connection)
             }
@@ -72,7 +63,7 @@ extension LoopClients {
         // The reply is short, so this fails only if the client stopped reading long ago.
         guard isSent else { return close(connection, .error) }
         counters.add(.bytesWritten, count)
-        connection.pointee.hasRegion = true
+        connection.state.noteRegionSent()
     }
 
     /// Returns the shared-memory region of a connection's account.
@@ -88,19 +79,10 @@ extension LoopClients {
     ) -> SharedRegion? {
         guard !connection.pointee.isPeer else { return nil }
         let generation = regions.generation.load(ordering: .acquiring)
-        if connection.pointee.regionGeneration != generation {
-            connection.pointee.region = regions.find(connection.pointee.account)
-            connection.pointee.regionGeneration = generation
+        if connection.state.access.regionGeneration != generation {
+            connection.state.cacheRegion(
+                regions.find(connection.state.access.account), generation: generation)
         }
-        return connection.pointee.region
-    }
-}
-
-extension Connection {
-    /// Assigns an account and its restrictions to the connection.
-    mutating func admit(_ account: Account) {
-        self.account = account
-        limits = account.isLimited ? account : nil
-        if phase == .login { phase = .commands }
+        return connection.state.access.region
     }
 }

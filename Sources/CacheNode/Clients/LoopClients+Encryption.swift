@@ -6,9 +6,6 @@ internal import TLS
 
 /// A loop's state for its encrypted connections.
 struct LoopEncryption {
-    /// Seconds that a new client has to complete the TLS handshake and login.
-    static let admissionSeconds: UInt32 = 5
-
     /// The workspace shared by the loop's TLS sessions; nil if TLS is off.
     let workspace: TLSWorkspace?
     /// Connections with input left in their TLS session, which epoll will not report.
@@ -82,13 +79,13 @@ extension LoopClients {
     mutating func noteReceived(_ count: Int, _ connection: ConnectionPointer) -> Bool {
         if count > 0 {
             counters.add(.bytesRead, count)
-            connection.pointee.lastActiveSecond = now.second
+            connection.state.noteInput(at: now.second)
             return true
         }
         if count < 0 && (errno == EAGAIN || errno == EINTR) { return false }
         if count == 0 && hasOutstanding(connection) {
             // The client has stopped sending but may still read its pending replies.
-            connection.pointee.phase = .closing
+            connection.state.beginClosing()
             setInterest(connection, 0)
             return false
         }
@@ -99,7 +96,7 @@ extension LoopClients {
     // MARK: Input buffered by TLS
 
     /// True if some connection is ready to process input buffered in its TLS session.
-    var canDecrypt: Bool { encryption.waiting.contains { !$0.pointee.isBusy } }
+    var canDecrypt: Bool { encryption.waiting.contains { !$0.state.isBusy } }
 
     /// Removes and returns the connections with buffered TLS input; called once per iteration.
     mutating func takeUnread() -> [ConnectionPointer] {
@@ -111,19 +108,11 @@ extension LoopClients {
 
     /// Returns true if a connection can process its buffered TLS input now; requeues it if busy.
     mutating func canProcessBufferedInput(_ connection: ConnectionPointer) -> Bool {
-        guard connection.pointee.phase != .closed, connection.pointee.phase != .closing,
+        guard !connection.state.isClosed, !connection.state.isClosing,
             connection.pointee.tls?.hasUnread == true
         else { return false }
-        guard connection.pointee.isBusy || connection.pointee.isBatched else { return true }
+        guard connection.state.isBusy || connection.state.isBatched else { return true }
         encryption.waiting.append(connection)
         return false
     }
-}
-
-extension Connection {
-    /// True if the connection cannot accept more input now.
-    var isBusy: Bool { isBlocked || hasYielded || phase == .streaming }
-
-    /// The connection's memory footprint, excluding buffers.
-    var ownBytes: Int { MemoryLayout<Connection>.stride + (tls == nil ? 0 : TLSStream.memoryBytes) }
 }

@@ -21,7 +21,7 @@ extension LoopClients {
     }
 
     private func bytes(of connection: ConnectionPointer, _ holding: Holding) -> Int {
-        guard let output = connection.pointee.output else { return 0 }
+        guard let output = connection.state.output else { return 0 }
         switch holding {
         case .copies:
             let waiting = connection.pointee.routed.map { router.replies.byteCount(of: $0) }
@@ -47,7 +47,7 @@ extension LoopClients {
         var worst: (connection: ConnectionPointer, bytes: Int)?
         for connection in all {
             let bytes = bytes(of: connection, holding)
-            guard bytes > worst?.bytes ?? 0, let output = connection.pointee.output,
+            guard bytes > worst?.bytes ?? 0, let output = connection.state.output,
                 now.second &- output.pointee.progressSecond >= Self.pauseSeconds
                     || !sparesReaders && !connection.pointee.isPeer
             else { continue }
@@ -80,10 +80,8 @@ extension LoopClients {
             closeLargest(.pins, sparesReaders: memory.sparesReaders)
         {}
         for connection in all {
-            guard connection.pointee.phase == .uploading, !connection.pointee.isPeer,
-                let upload = connection.pointee.upload
-            else { continue }
-            let seconds = Int(now.second) - Int(connection.pointee.partialSecond)
+            guard !connection.pointee.isPeer, let upload = connection.state.upload else { continue }
+            let seconds = Int(now.second) - Int(connection.state.partial.startSecond)
             guard seconds >= Self.pauseSeconds,
                 upload.pointee.received < seconds * Self.shortageRate
             else { continue }
@@ -109,7 +107,7 @@ extension LoopClients {
             var worst = connection
             // Skip connections whose input is about to be parsed.
             for other in all
-            where !other.pointee.isPeer && !other.pointee.isBatched && !other.pointee.hasYielded
+            where !other.pointee.isPeer && !other.state.isBatched && !other.state.hasYielded
                 && other.pointee.input.capacity > worst.pointee.input.capacity
             {
                 worst = other
@@ -129,8 +127,8 @@ extension LoopClients {
             noteInput(connection)
         }
         // Do not send the error if the client could mistake it for part of another reply.
-        guard connection.pointee.output == nil, !hasOutstanding(connection),
-            connection.pointee.detectedProtocol != .binary
+        guard connection.state.output == nil, !hasOutstanding(connection),
+            connection.state.detectedProtocol != .binary
         else { return }
         let text: StaticString = "SERVER_ERROR out of memory reading request\r\n"
         connection.pointee.sendFinalMessage(

@@ -35,23 +35,24 @@ extension LoopClients {
         guard let connection = ConnectionPointer(bitPattern: progress.client) else { return }
         guard !progress.isTooLong else { return close(connection, .error) }
         // If the socket is full, send the remaining replies once it becomes writable.
-        guard connection.pointee.output == nil else { return }
+        guard connection.state.output == nil else { return }
         if progress.hasReplies { deliver() }
-        while progress.hasReplies, connection.pointee.output == nil,
-            connection.pointee.phase != .closed
+        while progress.hasReplies, connection.state.output == nil,
+            !connection.state.isClosed
         {
             progress = router.replies.takeReplies(of: number, into: &reply.bytes)
             memory.addUnreadBytes(progress.growth)
             sendComposed(to: connection)
         }
-        guard connection.pointee.phase != .closed else { return }
+        guard !connection.state.isClosed else { return }
         if progress.mustClose { return close(connection) }
-        guard connection.pointee.output == nil else { return }
-        if connection.pointee.isPaused && router.mayResume(number) { resumeReads(connection) }
+        guard connection.state.output == nil else { return }
+        if connection.state.isPaused && router.mayResume(number) { resumeReads(connection) }
         guard progress.isIdle else { return }
-        if connection.pointee.phase == .streaming { hasRunnableStream = true }
-        if connection.pointee.phase == .closing && !connection.pointee.isBatched {
-            close(connection)
+        switch connection.state.nextStep(hasOutstanding: false) {
+        case .close: close(connection)
+        case .stream: hasRunnableStream = true
+        case .wait, .stayPaused, .read: break
         }
     }
 
@@ -90,26 +91,16 @@ extension LoopClients {
     /// Such a client has probably disconnected, and would otherwise keep occupying a slot.
     mutating func endWaitIfGone(_ connection: ConnectionPointer) {
         // Keep waiting if the client sent more commands after the read.
-        guard let queue = connection.pointee.routed, router.awaitsFill(queue),
+        guard let queue = connection.pointee.routed,
             connection.pointee.input.count == 0, connection.pointee.isAtEndOfInput
         else { return }
-        connection.pointee.phase = .closing
+        connection.state.beginClosing()
         router.endWait(of: queue)
     }
 
     /// Unpauses a connection and schedules its buffered commands for the next iteration.
     mutating func resumeReads(_ connection: ConnectionPointer) {
-        connection.pointee.isPaused = false
-        connection.pointee.lastActiveSecond = now.second
-        // A connection with unread replies resumes once they are sent.
-        guard connection.pointee.output == nil else { return }
-        if connection.pointee.phase == .closing && !connection.pointee.isBatched
-            && !hasOutstanding(connection)
-        {
-            return close(connection)
-        }
-        setInterest(connection, connection.pointee.readInterest)
-        if connection.pointee.phase == .streaming { hasRunnableStream = true }
-        scheduleBufferedCommands(connection)
+        connection.state.resume(at: now.second)
+        proceed(connection)
     }
 }

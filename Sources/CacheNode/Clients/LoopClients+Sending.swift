@@ -28,13 +28,13 @@ extension LoopClients {
         guard reply.count > 0 else { return }
         switch router.release(&reply, of: connection.pointee.routing) {
         case .send: sendComposed(to: connection)
-        case .queued(let isFull): if isFull { connection.pointee.isPaused = true }
+        case .queued(let isFull): if isFull { connection.state.pause(for: .replies) }
         }
     }
 
     /// Sends the reply buffer without checking for replies pending from other nodes.
     mutating func sendComposed(to connection: ConnectionPointer) {
-        if connection.pointee.output != nil { return keep(connection, from: 0) }
+        if connection.state.output != nil { return keep(connection, from: 0) }
         if reply.splices.isEmpty && connection.pointee.tls == nil {
             let bytes = reply.bytes.unsafeBytes
             let count = send(
@@ -82,21 +82,16 @@ extension LoopClients {
     /// Saves the unsent replies, starting at byte `sent`, and blocks the connection until they are
     /// sent.
     private mutating func keep(_ connection: ConnectionPointer, from sent: Int) {
-        if let output = connection.pointee.output {
+        if let output = connection.state.output {
             let base = output.pointee.bytes.count
             output.pointee.bytes.append(contentsOf: reply.bytes.unsafeBytes)
             for splice in reply.splices { output.pointee.splices.append(splice.shifted(by: base)) }
         } else {
-            let output = UnsafeMutablePointer<PendingOutput>.allocate(capacity: 1)
-            output.initialize(
-                to: PendingOutput(
+            connection.state.block(
+                on: PendingOutput(
                     bytes: Array(reply.bytes.unsafeBytes), splices: reply.splices, sent: sent,
                     progressSecond: now.second))
-            connection.pointee.output = output
-            // Keep receiving an unfinished command line, because the client may not read any
-            // replies until it has sent the whole line.
-            let isInLine = connection.pointee.continuing != nil
-            setInterest(connection, EPOLLOUT.rawValue | (isInLine ? EPOLLIN.rawValue : 0))
+            setInterest(connection, connection.state.interest)
             counters.add(.blockedConnections, 1)
         }
         memory.addUnreadBytes(reply.bytes.count)
@@ -108,10 +103,10 @@ extension LoopClients {
             pinned = max(bytes, segments * shared.shards.segmentBytes)
         }
         memory.pinnedBytes += pinned
-        connection.pointee.output?.pointee.pinnedBytes += pinned
+        connection.state.output?.pointee.pinnedBytes += pinned
         reply.removeAll()
         // Never close a peer link for unread replies, because many clients depend on it.
-        if let output = connection.pointee.output, !connection.pointee.isPeer,
+        if let output = connection.state.output, !connection.pointee.isPeer,
             output.pointee.bytes.count > Self.outputLimitBytes
         {
             let place = connection.pointee.peer.placeText
@@ -123,7 +118,7 @@ extension LoopClients {
 
     /// Continues sending once the socket is writable again.
     mutating func resume(_ connection: ConnectionPointer) {
-        guard let output = connection.pointee.output else { return }
+        guard let output = connection.state.output else { return }
         let result = output.pointee.bytes.withUnsafeBytes { bytes in
             connection.pointee.transmit(bytes, output.pointee.splices, from: output.pointee.sent)
         }
@@ -135,23 +130,15 @@ extension LoopClients {
         guard output.pointee.sent == output.pointee.total else { return }
         dropOutput(connection)
         if let number = connection.pointee.routed { router.replies.review(number) }
-        if connection.pointee.phase == .closing && !hasOutstanding(connection) {
-            return close(connection)
-        }
-        setInterest(connection, connection.pointee.readInterest)
-        if connection.pointee.phase == .streaming { hasRunnableStream = true }
-        if !connection.pointee.isPaused { scheduleBufferedCommands(connection) }
+        proceed(connection)
     }
 
     /// Frees a connection's pending output after it was sent or the connection closed.
     mutating func dropOutput(_ connection: ConnectionPointer) {
-        guard let output = connection.pointee.output else { return }
-        connection.pointee.output = nil
-        memory.addUnreadBytes(-output.pointee.bytes.count)
-        memory.pinnedBytes -= output.pointee.pinnedBytes
-        unpin(output.pointee.splices)
-        output.deinitialize(count: 1)
-        output.deallocate()
+        guard let output = connection.state.takeOutput() else { return }
+        memory.addUnreadBytes(-output.bytes.count)
+        memory.pinnedBytes -= output.pinnedBytes
+        unpin(output.splices)
         counters.add(.blockedConnections, -1)
     }
 

@@ -12,13 +12,11 @@ extension LoopClients {
 
     /// Starts streaming a command's reply, after the replies to earlier commands.
     mutating func start(_ stream: any ReplyStream, for connection: ConnectionPointer) {
-        assert(connection.pointee.stream == nil, "the connection is already streaming a reply")
-        connection.pointee.stream = stream
-        connection.pointee.phase = .streaming
+        guard connection.state.beginStream(stream) else { return stream.abandon(shared) }
         streams.append(connection)
         hasRunnableStream = true
-        if !connection.pointee.isBlocked {
-            setInterest(connection, connection.pointee.readInterest)
+        if !connection.state.isBlocked {
+            setInterest(connection, connection.state.interest)
         }
     }
 
@@ -60,7 +58,7 @@ extension LoopClients {
     mutating func runStreams() {
         hasRunnableStream = false
         for connection in streams
-        where connection.pointee.phase == .streaming && !connection.pointee.isBlocked
+        where connection.state.isStreaming && !connection.state.isBlocked
             && !hasOutstanding(connection)
         {
             run(connection)
@@ -69,15 +67,15 @@ extension LoopClients {
 
     private mutating func run(_ connection: ConnectionPointer) {
         assignReplyBuffer(for: connection)
-        let step = connection.pointee.stream?.produce(shared, at: now, into: &reply.bytes)
-        if let region = (connection.pointee.stream as? RegionStream)?.region {
+        let step = connection.state.stream?.pointee.produce(shared, at: now, into: &reply.bytes)
+        if let region = (connection.state.stream?.pointee as? RegionStream)?.region {
             handOver(region, to: connection)
         } else {
             deliver()
         }
-        guard connection.pointee.phase == .streaming else { return }
+        guard connection.state.isStreaming else { return }
         switch step {
-        case .more: if !connection.pointee.isBlocked { hasRunnableStream = true }
+        case .more: if !connection.state.isBlocked { hasRunnableStream = true }
         case .waiting: return
         case .ended, nil: end(connection)
         case .failed: close(connection, .error)
@@ -86,29 +84,18 @@ extension LoopClients {
 
     /// Ends a connection's stream and resumes reading its commands.
     private mutating func end(_ connection: ConnectionPointer) {
-        let phase = phaseAfterStream(connection)
-        dropStream(connection)
-        connection.pointee.phase = phase
-        // Restart the partial-command and idle timeouts.
-        connection.pointee.partialSecond = 0
-        connection.pointee.lastActiveSecond = now.second
-        if phase == .closing && !connection.pointee.isBlocked { return close(connection) }
-        guard !connection.pointee.isBlocked else { return }
-        setInterest(connection, EPOLLIN.rawValue)
-        scheduleBufferedCommands(connection)
-    }
-
-    mutating func dropStream(_ connection: ConnectionPointer) {
-        guard connection.pointee.stream != nil else { return }
-        connection.pointee.stream = nil
+        let login = connection.state.stream?.pointee as? AnswerStream<AuthQuestion, AuthAnswer>
+        connection.state.endStream(at: now.second)
         streams.removeAll { $0 == connection }
+        if connection.state.isLoggingIn { finishLogin(connection, login?.answer) }
+        proceed(connection)
     }
 
     /// Handles input or a disconnect on a connection that is being sent a stream.
     mutating func receiveInStream(_ connection: ConnectionPointer, _ events: UInt32) {
         if events & (EPOLLHUP.rawValue | EPOLLERR.rawValue) != 0 {
             // The client is gone, but run its last command anyway, since it may release a lock.
-            if connection.pointee.stream?.watchesClient == false
+            if connection.state.stream?.pointee.watchesClient == false
                 && !hasOutstanding(connection)
             {
                 run(connection)
@@ -116,7 +103,7 @@ extension LoopClients {
             return close(connection)
         }
         if events & EPOLLRDHUP.rawValue != 0 { return finishSending(connection) }
-        guard events & EPOLLIN.rawValue != 0, connection.pointee.stream?.discardsInput == true
+        guard events & EPOLLIN.rawValue != 0, connection.state.stream?.pointee.discardsInput == true
         else {
             return
         }
@@ -132,7 +119,7 @@ extension LoopClients {
     /// The client may have disconnected, or may have closed only its sending side, as `nc` does.
     private mutating func finishSending(_ connection: ConnectionPointer) {
         guard connection.pointee.tls == nil else { return close(connection) }
-        connection.pointee.hasFinishedSending = true
+        connection.state.finishSending()
         setInterest(connection, 0)
         // On a Unix socket, epoll itself tells a disconnect from a half-close.
         if connection.pointee.peer.isUnix { return }

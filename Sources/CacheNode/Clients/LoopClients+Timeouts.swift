@@ -18,21 +18,18 @@ extension LoopClients {
         closeClientsOverBufferLimit()
         closeClientsPinningMemory()
         for connection in all {
-            if hasMissedLoginDeadline(connection, second)
-                || connection.pointee.hasStalled(at: second)
-                || connection.pointee.isTooSlow(at: second)
-            {
+            let timeout = connection.state.timeout(
+                at: second, idleSeconds: limit, isHandshaking: connection.pointee.isHandshaking,
+                hasOutstanding: hasOutstanding(connection))
+            switch timeout {
+            case .admission, .stall, .slowCommand:
                 counters.add(.clientsGivenUp, 1)
                 refuseUnfinishedBinary(connection)
                 close(connection, .error)
-                continue
-            }
-            // A client that is receiving a stream or a long reply is not idle.
-            if connection.pointee.phase == .streaming || connection.pointee.isBlocked { continue }
-            if connection.pointee.isPeer || hasOutstanding(connection) { continue }
-            if limit > 0 && second &- connection.pointee.lastActiveSecond >= limit {
+            case .idle:
                 counters.add(.idleKicks, 1)
                 close(connection, .idleTimeout)
+            case nil: break
             }
         }
     }
@@ -44,7 +41,7 @@ extension LoopClients {
     private func noteReaders(_ second: UInt32) {
         guard memory.unreadBytes > 0 || memory.pinnedBytes > 0 else { return }
         for connection in all {
-            guard let output = connection.pointee.output else { continue }
+            guard let output = connection.state.output else { continue }
             let queued = kiln_queued_bytes(connection.pointee.descriptor)
             if queued < output.pointee.queuedBytes { output.pointee.progressSecond = second }
             output.pointee.queuedBytes = queued
@@ -53,31 +50,14 @@ extension LoopClients {
 
     // MARK: Unauthenticated connections
 
-    /// Returns true if a connection has not yet completed its TLS handshake or login.
-    private func isUnauthenticated(_ connection: ConnectionPointer) -> Bool {
-        guard connection.pointee.admissionSecond != 0 else { return false }
-        let isKnown = shared.accounts == nil || connection.pointee.account != nil
-        guard isKnown && connection.pointee.tls?.isReady != false else { return true }
-        connection.pointee.admissionSecond = 0
-        return false
-    }
-
-    /// Returns true if a connection has missed the deadline for its TLS handshake or login.
-    private func hasMissedLoginDeadline(_ connection: ConnectionPointer, _ second: UInt32) -> Bool {
-        guard isUnauthenticated(connection) else { return false }
-        // Do not time out a client while the node is checking its password.
-        return second >= connection.pointee.admissionSecond
-            && connection.pointee.phase != .streaming
-    }
-
     /// Closes the unauthenticated connections of the host that has the most of them.
     ///
     /// Connections opened in the current second are spared.
     mutating func makeRoom() {
         var strangers: [PeerAddress.Host?: [ConnectionPointer]] = [:]
         for connection in all {
-            guard isUnauthenticated(connection), connection.pointee.phase != .streaming,
-                now.second &+ LoopEncryption.admissionSeconds > connection.pointee.admissionSecond
+            let isHandshaking = connection.pointee.isHandshaking
+            guard connection.state.isDispensable(at: now.second, isHandshaking: isHandshaking)
             else { continue }
             strangers[connection.pointee.peer.host, default: []].append(connection)
         }
@@ -93,9 +73,9 @@ extension LoopClients {
         let input = UnsafeRawBufferPointer(
             start: connection.pointee.input.base, count: connection.pointee.input.count)
         let isAtCommand =
-            connection.pointee.phase == .commands || connection.pointee.phase == .login
+            connection.state.readsCommands || connection.state.isLoggingIn
         guard input.first == BinaryHeader.requestMagic, isAtCommand,
-            connection.pointee.detectedProtocol == .text, connection.pointee.output == nil,
+            connection.state.detectedProtocol == .text, connection.state.output == nil,
             !hasOutstanding(connection)
         else { return }
         var refusal = ByteWriter(capacity: 256)

@@ -85,23 +85,34 @@ struct LoopClients: ~Copyable {
     /// Removes and returns the connections with buffered commands to run.
     mutating func takeYielded() -> [ConnectionPointer] {
         defer { yielded.removeAll(keepingCapacity: true) }
-        for connection in yielded { connection.pointee.hasYielded = false }
+        for connection in yielded { connection.state.endYield() }
         return yielded
     }
 
     /// Schedules a connection's buffered commands to run without waiting for more input.
-    mutating func scheduleBufferedCommands(_ connection: ConnectionPointer) {
-        guard connection.pointee.phase != .streaming, !connection.pointee.isBatched,
-            !connection.pointee.hasYielded, connection.pointee.input.count > 0
-        else { return }
-        connection.pointee.hasYielded = true
+    private mutating func scheduleBufferedCommands(_ connection: ConnectionPointer) {
+        guard connection.pointee.input.count > 0, connection.state.scheduleCommands() else {
+            return
+        }
         yielded.append(connection)
+    }
+
+    /// Continues serving a connection after a pause, a stream or a wait for the client to read.
+    mutating func proceed(_ connection: ConnectionPointer) {
+        switch connection.state.nextStep(hasOutstanding: hasOutstanding(connection)) {
+        case .wait: return
+        case .close: return close(connection)
+        case .stayPaused: break
+        case .stream: hasRunnableStream = true
+        case .read: scheduleBufferedCommands(connection)
+        }
+        setInterest(connection, connection.state.interest)
     }
 
     /// Defers a connection's remaining commands to the next iteration, so that others get served.
     mutating func yieldTurn(_ connection: ConnectionPointer) {
         counters.add(.connectionYields, 1)
-        connection.pointee.hasYielded = true
+        connection.state.yieldTurn()
         yielded.append(connection)
     }
 
@@ -140,23 +151,17 @@ struct LoopClients: ~Copyable {
         let isPeer = node != nil
         let connection = ConnectionPointer.allocate(capacity: 1)
         let identifier = shared.clientCount.nextNumber()
+        let isEncrypted = !isPeer && shared.listeners[listener].usesTLS
+        let state = ConnectionState(
+            isPeer: isPeer, speaking: isPeer ? .ascii : shared.listeners[listener].spoken,
+            logsIn: !isPeer && shared.accounts != nil, startsTLS: isEncrypted, at: now.second)
         connection.initialize(
             to: Connection(
                 at: connection, descriptor: descriptor, number: identifier, listener: listener,
-                peer: peer, second: now.second, node: node?.node))
+                peer: peer, node: node?.node, state))
         if let stream = node?.tls, let workspace = encryption.workspace {
             stream.move(to: workspace)
             connection.pointee.tls = stream
-        }
-        let isEncrypted = !isPeer && shared.listeners[listener].usesTLS
-        let logsIn = !isPeer && shared.accounts != nil
-        if logsIn { connection.pointee.phase = .login }
-        if !isPeer {
-            connection.pointee.detectedProtocol = DetectedProtocol(
-                shared.listeners[listener].spoken)
-        }
-        if isEncrypted || logsIn {
-            connection.pointee.admissionSecond = now.second + LoopEncryption.admissionSeconds
         }
         guard !isStopping, !isEncrypted || beginSession(connection),
             kiln_epoll_add(
@@ -183,22 +188,24 @@ struct LoopClients: ~Copyable {
     ///
     /// This iteration's epoll events and unparsed input may still point to the connection.
     mutating func close(_ connection: ConnectionPointer, _ reason: CloseReason? = nil) {
-        guard connection.pointee.phase != .closed else { return }
+        guard !connection.state.isClosed else { return }
+        let unfinished = connection.state.close(reason)
         tap.noteClosed(
             connection.pointee.peer, descriptor: connection.pointee.descriptor,
-            reason ?? connection.pointee.closeReason)
+            connection.state.closeReason)
         if connection.pointee.tls != nil { connection.pointee.endSession() }
-        connection.pointee.phase = .closed
         if !yielded.isEmpty { yielded.removeAll { $0 == connection } }
         if !encryption.waiting.isEmpty { encryption.waiting.removeAll { $0 == connection } }
         if replyOwner == connection { dropReplies() }
         dropOutput(connection)
-        if let upload = connection.pointee.takeUpload() { router.abandonUpload(upload.value) }
-        if let stream = connection.pointee.stream {
+        switch consume unfinished {
+        case .nothing: break
+        case .upload(let upload): router.abandonUpload(upload.value)
+        case .stream(let stream):
             let isCut = connection.pointee.routed.map(router.cutConnections.contains) ?? false
             if isCut { stream.cancel(shared) } else { stream.abandon(shared) }
+            streams.removeAll { $0 == connection }
         }
-        dropStream(connection)
         memory.addUnreadBytes(router.disconnect(&connection.pointee.routing))
         Glibc.close(connection.pointee.descriptor)
         if let previous = connection.pointee.previous {

@@ -12,6 +12,9 @@ struct PendingUpload: ~Copyable {
 
     /// True once the value and its terminator have arrived.
     var isComplete: Bool { tailReceived == 2 && received == value.destination.count }
+
+    /// True if the value is followed by `\r\n`, so it had the announced size.
+    var hasTerminator: Bool { tail == (13, 10) }
 }
 
 extension PendingUpload {
@@ -38,15 +41,5 @@ extension PendingUpload {
         let left = value.destination.count - received
         received += min(count, left)
         tailReceived += max(0, count - left)
-    }
-}
-
-extension Connection {
-    /// Removes and returns the large value that the connection is receiving.
-    mutating func takeUpload() -> PendingUpload? {
-        guard let pending = upload else { return nil }
-        upload = nil
-        defer { pending.deallocate() }
-        return pending.move()
     }
 }

@@ -34,7 +34,7 @@ extension DataLoop {
         case .quit:
             noteExecuted(.quit)
             head.appendSuccess(to: &clients.reply.bytes)
-            connection.pointee.phase = .closing
+            connection.state.beginClosing()
         case .get, .getWithKey: retrieveNodes(head, connection)
         default:
             noteExecuted(.metaNoop)
@@ -62,15 +62,22 @@ extension DataLoop {
         let isAccepted = answer(command, window: window)
         let text = Array(clients.reply.bytes.unsafeBytes[start...])
         _ = clients.reply.truncate(to: start)
-        let connection = windows[window].connection
-        if var stream = connection.pointee.stream as? AnswerStream<ControlQuery, ControlAnswer> {
-            stream.head = head
-            connection.pointee.stream = stream
-        } else if !isAccepted {
+        if answersLater(head, window) { return }
+        if !isAccepted {
             text.withUnsafeBytes { head.appendError(line: $0, to: &clients.reply.bytes) }
         } else {
             head.appendSuccess(to: &clients.reply.bytes)
         }
+    }
+
+    /// Returns true if the request waits for the control thread, and makes that answer binary.
+    private func answersLater(_ head: BinaryHead, _ window: Int) -> Bool {
+        guard let stream = windows[window].connection.state.stream,
+            var answer = stream.pointee as? AnswerStream<ControlQuery, ControlAnswer>
+        else { return false }
+        answer.head = head
+        stream.pointee = answer
+        return true
     }
 
     /// The `stats` subcommands that are unavailable over the binary protocol, because memcached
@@ -87,12 +94,7 @@ extension DataLoop {
         }
         let start = clients.reply.bytes.count
         let isAccepted = answer(command, window: window)
-        let connection = windows[window].connection
-        if var stream = connection.pointee.stream as? AnswerStream<ControlQuery, ControlAnswer> {
-            stream.head = head
-            connection.pointee.stream = stream
-            return
-        }
+        if answersLater(head, window) { return }
         let text = Array(clients.reply.bytes.unsafeBytes[start...])
         _ = clients.reply.truncate(to: start)
         if words == ["detail", "dump"], isAccepted {

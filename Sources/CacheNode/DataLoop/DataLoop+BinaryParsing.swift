@@ -12,19 +12,19 @@ extension DataLoop {
     @inline(never)
     mutating func parseRequest(_ window: Int) -> Bool {
         let connection = windows[window].connection
-        let isInside = connection.pointee.phase
-        if connection.pointee.detectedProtocol == .undecided {
-            let first = windows[window].base.load(
-                fromByteOffset: windows[window].parsed, as: UInt8.self)
-            guard first == BinaryHeader.requestMagic else {
-                connection.pointee.detectedProtocol = .text
-                return isInside == .login ? parseLogin(window) : parseCommand(window)
+        let isLoggingIn = connection.state.isLoggingIn
+        if connection.state.detectedProtocol == .undecided {
+            connection.state.detectProtocol(
+                firstByte: windows[window].bytes[windows[window].parsed])
+            if connection.state.detectedProtocol == .text {
+                return isLoggingIn ? parseLogin(window) : parseCommand(window)
             }
-            connection.pointee.detectedProtocol = .binary
         }
         if batch.isFull {
             runBatch()
-            if connection.pointee.isBlocked || connection.pointee.phase != isInside { return true }
+            let mayParse =
+                isLoggingIn ? connection.state.isLoggingIn : connection.state.readsCommands
+            if connection.state.isBlocked || !mayParse { return true }
         }
         let slot = batch.commandCount
         let bytes = windows[window].bytes.bytes
@@ -33,7 +33,7 @@ extension DataLoop {
             head: &batch.heads[slot])
         switch status {
         case .needMore(let needed):
-            connection.pointee.neededBytes = needed
+            connection.state.awaitCommand(bytes: needed)
             return false
         case .foreign:
             runBatch()
@@ -43,9 +43,9 @@ extension DataLoop {
             appendAnswer(window, slot, closes: true)
             return true
         case .refused, .complete:
-            if isInside == .login { return parseLoginRequest(window, slot) }
+            if isLoggingIn { return parseLoginRequest(window, slot) }
             // Check permissions for oversized writes too, because they delete the old value.
-            let isForbidden = connection.pointee.limits?.forbids(
+            let isForbidden = connection.state.access.limits?.forbids(
                 batch.heads[slot], batch.commands[slot], in: windows[window].bytes)
             if isForbidden == true { batch.heads[slot].refusal = .authenticationError }
             if batch.heads[slot].refusal == nil { return appendRequest(window, slot) }
@@ -73,7 +73,7 @@ extension DataLoop {
                 refuse(window, slot)
                 return true
             }
-            beginLogin(windows[window].connection)
+            windows[window].connection.state.beginLogin(at: now.second)
         case .noop, .version, .statistics, .flush, .quit: appendAnswer(window, slot)
         case .delete
         where traffic.allowsWildcardDeletes
@@ -100,7 +100,7 @@ extension DataLoop {
             return true
         }
         guard needed > Self.uploadThresholdBytes && have >= Self.uploadStartBytes else {
-            connection.pointee.neededBytes = min(needed, Self.uploadThresholdBytes)
+            connection.state.awaitCommand(bytes: min(needed, Self.uploadThresholdBytes))
             return false
         }
         let key = bytes(of: command.pointee.key, window)
@@ -182,9 +182,7 @@ extension DataLoop {
         appendAnswer(window, slot)
         guard valueCount > 0 else { return }
         runBatch()
-        guard connection.pointee.phase == .commands else { return }
-        connection.pointee.phase = .swallowing
-        connection.pointee.swallowBytes = valueCount
+        connection.state.beginSwallowing(bytes: valueCount)
     }
 
     // MARK: Text-only listeners
@@ -196,13 +194,13 @@ extension DataLoop {
         let connection = windows[window].connection
         let received = windows[window].bytes
         guard received.count - windows[window].parsed >= BinaryHeader.byteCount else {
-            connection.pointee.neededBytes = BinaryHeader.byteCount
+            connection.state.awaitCommand(bytes: BinaryHeader.byteCount)
             return false
         }
         let request = RefusedRequest(
             UnsafeRawBufferPointer(rebasing: received[windows[window].parsed...]))
         runBatch()
-        guard connection.pointee.phase != .closed else { return true }
+        guard !connection.state.isClosed else { return true }
         clients.assignReplyBuffer(for: connection)
         request.appendRefusal(to: &clients.reply.bytes)
         clients.noteBinary(connection)
@@ -210,7 +208,7 @@ extension DataLoop {
             windows[window].parsed += BinaryHeader.byteCount
         } else {
             windows[window].parsed = windows[window].count
-            connection.pointee.phase = .closing
+            connection.state.beginClosing()
         }
         return true
     }

@@ -35,7 +35,7 @@ extension DataLoop {
     private mutating func execute(_ entry: UnsafeMutablePointer<BatchEntry>) {
         let connection = windows[Int(entry.pointee.window)].connection
         clients.closeCutConnections()
-        guard connection.pointee.phase != .closed else { return }
+        guard !connection.state.isClosed else { return }
         clients.assignReplyBuffer(for: connection)
         switch entry.pointee.step {
         case .key(let key):

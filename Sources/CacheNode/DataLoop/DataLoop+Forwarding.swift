@@ -20,7 +20,7 @@ extension DataLoop {
     ) -> KeyRoute? {
         let connection = windows[window].connection
         if case .flushing = place {
-            connection.pointee.isPaused = true
+            connection.state.pause(for: .flush)
             return nil
         }
         let route = clients.router.route(
@@ -30,7 +30,7 @@ extension DataLoop {
             batch.isBusy(member, { clients.router.forwarder.links.isBusy(at: member) })
         else { return route }
         clients.router.forwarder.block(clients.replyQueue(of: connection), on: member)
-        connection.pointee.isPaused = true
+        connection.state.pause(for: .link)
         return nil
     }
 

@@ -18,26 +18,26 @@ extension DataLoop {
     /// fills.
     mutating func parse(_ window: Int) {
         let connection = windows[window].connection
-        if connection.pointee.phase == .uploading {
+        if connection.state.upload != nil {
             runBatch()
             finishUpload(connection)
         }
         if connection.pointee.isPeer { return parseFrames(window) }
         var commands = 0
-        while windows[window].parsed < windows[window].count && !connection.pointee.isBlocked {
+        while windows[window].parsed < windows[window].count && !connection.state.isBlocked {
             if commands == shared.configuration.requestsPerEvent && windowCount > 1
-                && connection.pointee.phase == .commands
+                && connection.state.readsCommands
             {
                 return clients.yieldTurn(connection)
             }
             commands &+= 1
-            switch connection.pointee.phase {
+            switch connection.state.phase {
             case .commands:
-                let isText = connection.pointee.detectedProtocol == .text
+                let isText = connection.state.detectedProtocol == .text
                 guard isText ? parseCommand(window) : parseRequest(window) else { return }
             case .swallowing: swallow(window)
             case .login:
-                let isText = connection.pointee.detectedProtocol == .text
+                let isText = connection.state.detectedProtocol == .text
                 guard isText ? parseLogin(window) : parseRequest(window) else { return }
             case .uploading, .streaming, .closing, .closed: return
             }
@@ -51,7 +51,7 @@ extension DataLoop {
     func swallow(_ window: Int) {
         let rest = UnsafeRawBufferPointer(
             rebasing: windows[window].bytes[windows[window].parsed...])
-        let (count, isWhole) = windows[window].connection.pointee.swallow(rest)
+        let (count, isWhole) = windows[window].connection.state.swallow(rest)
         windows[window].parsed += count
         if !isWhole { endInError(window) }
     }
@@ -62,25 +62,25 @@ extension DataLoop {
             runBatch()
             // Running the batch may have closed or blocked the connection.
             let connection = windows[window].connection
-            if connection.pointee.isBlocked || connection.pointee.phase != .commands { return true }
+            if connection.state.isBlocked || !connection.state.readsCommands { return true }
         }
         let slot = batch.commandCount
         switch parseLine(window, into: slot) {
         case .needMore:
-            windows[window].connection.pointee.neededBytes = 0
+            windows[window].connection.state.awaitCommand(bytes: 0)
             return false
         case .failed(let error):
             if error.reason == .binaryProtocol, !windows[window].connection.pointee.isPeer {
                 return refuseBinary(window)
             }
-            let judged = windows[window].connection.pointee.handleParseError(
+            let judged = windows[window].connection.state.handleParseError(
                 error, batch.commands[slot], in: windows[window].bytes, at: now.second)
             if judged.closes && !error.closes { counters.add(.clientsGivenUp, 1) }
             appendFailure(window, slot, judged)
             return true
         case .complete:
-            if windows[window].connection.pointee.needsPermissionCheck,
-                let error = windows[window].connection.pointee.checkPermission(
+            if windows[window].connection.state.access.needsPermissionCheck,
+                let error = windows[window].connection.state.checkPermission(
                     batch.commands[slot], in: windows[window].bytes)
             {
                 appendFailure(window, slot, error)
@@ -95,7 +95,7 @@ extension DataLoop {
         let from = windows[window].parsed
         let connection = windows[window].connection
         let parser = connection.pointee.isPeer ? traffic.parser : parser
-        guard let started = connection.pointee.continuing else {
+        guard let started = connection.state.partial.retrieval else {
             return parser.parse(bytes, from: from, into: &batch.commands[slot])
         }
         let status = parser.parseContinuation(
@@ -141,18 +141,18 @@ extension DataLoop {
         let verb = command.pointee.verb
         let exptime = command.pointee.exptime
         let ends = !command.pointee.continues
-        let wasContinuing = connection.pointee.continuing != nil
+        let wasContinuing = connection.state.partial.retrieval != nil
         if !wasContinuing
             && clients.router.mustWaitForFlush(
                 command, in: windows[window].bytes, of: &connection.pointee.routing)
         {
-            connection.pointee.isPaused = true
+            connection.state.pause(for: .flush)
             return
         }
         if !ends && !wasContinuing {
-            connection.pointee.continuing = LongRetrieval(verb: verb, exptime: exptime)
+            connection.state.continueRetrieval(LongRetrieval(verb: verb, exptime: exptime))
         } else if ends {
-            connection.pointee.continuing = nil
+            connection.state.continueRetrieval(nil)
         }
         let lineCount = command.pointee.lineCount
         let lineEnd = windows[window].parsed &+ lineCount
@@ -169,11 +169,12 @@ extension DataLoop {
             if batch.isFull {
                 runBatch()
                 // The connection has closed, and its input is gone.
-                if connection.pointee.phase != .commands { return }
-                if connection.pointee.isBlocked {
+                if !connection.state.readsCommands { return }
+                if connection.state.isBlocked {
                     // Parse the rest of the line after the client has read the pending replies.
-                    connection.pointee.continuing = LongRetrieval(
-                        verb: verb, exptime: exptime)
+                    connection.state.continueRetrieval(
+                        LongRetrieval(
+                            verb: verb, exptime: exptime))
                     windows[window].parsed = key.start
                     return
                 }
@@ -241,8 +242,9 @@ extension DataLoop {
         let have = windows[window].count - start
         if have < needed {
             guard needed > Self.uploadThresholdBytes && have >= Self.uploadStartBytes else {
-                windows[window].connection.pointee.neededBytes = min(
-                    needed, Self.uploadThresholdBytes)
+                windows[window].connection.state.awaitCommand(
+                    bytes: min(
+                        needed, Self.uploadThresholdBytes))
                 return false
             }
             guard let (key, hash) = key(of: slot, window) else { return true }
@@ -326,7 +328,7 @@ extension DataLoop {
         batch.errors[slot] = error
         batch.commandCount &+= 1
         appendStep(.failure(command: UInt8(slot)), window, batch.commands[slot].verb)
-        connection.pointee.continuing = nil
+        connection.state.continueRetrieval(nil)
         if error.closes {
             shared.warnings.warnOfStranger(error, connection.pointee.peer, at: now.instant)
             runBatch()
@@ -337,9 +339,7 @@ extension DataLoop {
         if error.swallowsValue {
             let valueCount = batch.commands[slot].valueCount
             runBatch()
-            guard connection.pointee.phase == .commands else { return }
-            connection.pointee.phase = .swallowing
-            connection.pointee.swallowBytes = valueCount + 2
+            connection.state.beginSwallowing(bytes: valueCount + 2)
         }
     }
 }

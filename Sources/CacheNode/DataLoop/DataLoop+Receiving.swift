@@ -14,19 +14,20 @@ extension DataLoop {
 
     /// Reads the available input from a connection.
     mutating func receive(_ connection: ConnectionPointer) {
-        if connection.pointee.hasYielded { return }
-        if connection.pointee.phase == .uploading { return receiveUpload(connection) }
+        if connection.state.hasYielded { return }
+        if connection.state.upload != nil { return receiveUpload(connection) }
         if arenaUsed + Self.receiveBytes > arenaBytes || windowCount == Self.eventLimit {
             readClock()
             processWindows()
-            if connection.pointee.phase == .closed { return }
+            if connection.state.isClosed { return }
         }
         let have = connection.pointee.input.count
         if have > 0 {
             guard clients.hasInputRoom(for: connection) else {
                 return clients.refuseInput(connection)
             }
-            if have > Self.privateReceiveBytes || connection.pointee.neededBytes > Self.receiveBytes
+            if have > Self.privateReceiveBytes
+                || connection.state.partial.neededBytes > Self.receiveBytes
             {
                 return receivePrivately(connection, have)
             }
@@ -54,7 +55,7 @@ extension DataLoop {
     /// clients send the whole line before they read.
     mutating func receiveRest(_ connection: ConnectionPointer) {
         let have = connection.pointee.input.count
-        guard connection.pointee.continuing != nil, have < Self.restBytes,
+        guard connection.state.partial.retrieval != nil, have < Self.restBytes,
             clients.memory.inputBytes <= clients.memory.inputLimit
         else { return clients.setInterest(connection, EPOLLOUT.rawValue) }
         connection.pointee.input.reserve(max(have, Self.privateReceiveBytes))
@@ -73,7 +74,7 @@ extension DataLoop {
     /// Receives into the connection's own buffer after `have` bytes, keeping a command contiguous.
     private mutating func receivePrivately(_ connection: ConnectionPointer, _ have: Int) {
         // Grow the buffer with the bytes received, never with the size the client announced.
-        let missing = connection.pointee.neededBytes - have
+        let missing = connection.state.partial.neededBytes - have
         connection.pointee.input.reserve(
             missing > 0
                 ? min(missing, max(have, Self.privateReceiveBytes))
@@ -89,7 +90,7 @@ extension DataLoop {
 
     /// Receives a part of a large value straight into storage.
     private mutating func receiveUpload(_ connection: ConnectionPointer) {
-        guard let upload = connection.pointee.upload else { return }
+        guard let upload = connection.state.upload else { return }
         let destination = upload.pointee.value.destination
         let left = destination.count - upload.pointee.received
         let count = withUnsafeMutablePointer(to: &upload.pointee.tail) { tail in
@@ -130,9 +131,7 @@ extension DataLoop {
     /// Queues the commands that connections left buffered in earlier iterations for parsing.
     mutating func continueYielded() {
         for connection in clients.takeYielded()
-        where connection.pointee.phase != .closed && !connection.pointee.isBatched
-            && !connection.pointee.isBlocked && connection.pointee.stream == nil
-        {
+        where connection.state.mayEnterBatch {
             guard let base = connection.pointee.input.base, connection.pointee.input.count > 0
             else { continue }
             if windowCount == Self.eventLimit { processWindows() }
@@ -153,7 +152,7 @@ extension DataLoop {
         _ connection: ConnectionPointer, _ base: UnsafeMutableRawPointer, _ count: Int,
         isPrivate: Bool
     ) {
-        connection.pointee.isBatched = true
+        connection.state.enterBatch()
         (windows + windowCount).initialize(
             to: InputSlice(connection: connection, base: base, count: count, isPrivate: isPrivate))
         windowCount += 1
@@ -182,11 +181,11 @@ extension DataLoop {
     /// Saves a connection's unparsed input for the next iteration.
     private mutating func finish(_ window: Int) {
         let connection = windows[window].connection
-        connection.pointee.isBatched = false
-        guard connection.pointee.phase != .closed else { return }
         let parsed = windows[window].parsed
         let left = windows[window].count - parsed
-        if connection.pointee.phase == .closing {
+        connection.state.leaveBatch(hasRest: left > 0, hasParsed: parsed > 0, at: now.second)
+        guard !connection.state.isClosed else { return }
+        if connection.state.isClosing {
             connection.pointee.input.release()
         } else if windows[window].isPrivate {
             connection.pointee.input.consume(parsed)
@@ -194,10 +193,8 @@ extension DataLoop {
             connection.pointee.input.append(windows[window].base + parsed, count: left)
         }
         clients.noteInput(connection)
-        connection.pointee.updatePartialStart(
-            isLeft: left > 0, hasBegun: parsed > 0, at: now.second)
-        if connection.pointee.phase == .closing && !connection.pointee.isBlocked
-            && !clients.hasOutstanding(connection)
+        if connection.state.isClosing,
+            connection.state.nextStep(hasOutstanding: clients.hasOutstanding(connection)) == .close
         {
             clients.close(connection)
         }
@@ -205,10 +202,7 @@ extension DataLoop {
 
     /// Discards a client's remaining input and closes the connection once its replies are sent.
     func endInError(_ window: Int) {
-        let connection = windows[window].connection
         windows[window].parsed = windows[window].count
-        guard connection.pointee.phase != .closed else { return }
-        connection.pointee.phase = .closing
-        connection.pointee.closeReason = .error
+        windows[window].connection.state.beginClosing(.error)
     }
 }

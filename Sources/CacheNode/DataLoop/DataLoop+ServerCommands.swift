@@ -20,7 +20,7 @@ extension DataLoop {
             clients.reply.bytes.append("VERSION ")
             clients.reply.bytes.append(KilnVersion.memcached)
             clients.reply.bytes.append("\r\n")
-        case .quit: connection.pointee.phase = .closing
+        case .quit: connection.state.beginClosing()
         case .flushAll: return traffic.flushAll(command, connection, &clients)
         case .delete, .metaDelete: return deletePrefix(command, line, connection)
         case .refreshCerts: refreshSecrets(command, connection)
@@ -42,9 +42,7 @@ extension DataLoop {
         case .question(let question): clients.ask(question, connection)
         case .flush(let prefix, let success):
             return traffic.flush(prefix, connection, isSilent: false, success: success, &clients)
-        case .end(let reason):
-            connection.pointee.phase = .closing
-            connection.pointee.closeReason = reason
+        case .end(let reason): connection.state.beginClosing(reason)
         case nil: break
         }
         return !answer.isRefused
@@ -95,7 +93,7 @@ extension DataLoop {
                 "a lone * is no prefix: flush_all deletes everything", isSilent)
         }
         // A `*` inside the account's own key prefix is not a wildcard.
-        let ownBytes = connection.pointee.limits?.prefix.count ?? 0
+        let ownBytes = connection.state.access.limits?.prefix.count ?? 0
         guard !key.dropLast().dropFirst(ownBytes).contains(UInt8(ascii: "*")) else {
             return clients.refuseFlush("* is allowed only at the end of a prefix", isSilent)
         }

@@ -12,11 +12,11 @@ extension DataLoop {
     mutating func parseFrames(_ window: Int) {
         let connection = windows[window].connection
         let end = windows[window].count
-        if connection.pointee.phase == .swallowing { swallow(window) }
-        while connection.pointee.phase == .commands && !connection.pointee.isBlocked {
+        if connection.state.isSwallowing { swallow(window) }
+        while connection.state.readsCommands && !connection.state.isBlocked {
             let start = windows[window].parsed
             guard end - start >= PeerFrame.headerBytes else {
-                connection.pointee.neededBytes = PeerFrame.headerBytes
+                connection.state.awaitCommand(bytes: PeerFrame.headerBytes)
                 return
             }
             guard let frame = PeerFrame(at: windows[window].base + start) else {
@@ -34,7 +34,7 @@ extension DataLoop {
             }
             let total = PeerFrame.headerBytes + frame.payloadCount
             guard end - start >= total else {
-                connection.pointee.neededBytes = total
+                connection.state.awaitCommand(bytes: total)
                 return
             }
             if purpose == .message {
@@ -70,7 +70,7 @@ extension DataLoop {
         let windowEnd = windows[window].count
         let end = min(windowEnd, start + frame.payloadCount)
         guard end - start >= ProtocolLimits.lineBytes else {
-            connection.pointee.neededBytes = PeerFrame.headerBytes + ProtocolLimits.lineBytes
+            connection.state.awaitCommand(bytes: PeerFrame.headerBytes + ProtocolLimits.lineBytes)
             return false
         }
         if mustWaitForTable(frame, connection) { return false }
@@ -80,12 +80,11 @@ extension DataLoop {
         windows[window].count = end
         serve(line, window)
         windows[window].count = windowEnd
-        guard connection.pointee.phase == .commands else { return false }
+        guard connection.state.readsCommands else { return false }
         windows[window].parsed = end
         let left = frame.payloadCount - (end - start)
         guard left > 0 else { return true }
-        connection.pointee.phase = .swallowing
-        connection.pointee.swallowBytes = left
+        connection.state.beginSwallowing(bytes: left)
         return false
     }
 
@@ -93,7 +92,7 @@ extension DataLoop {
         let connection = windows[window].connection
         // Finish earlier requests first; one of their replies may be half written.
         runBatch()
-        guard connection.pointee.phase == .commands, let node = connection.pointee.node else {
+        guard connection.state.readsCommands, let node = connection.pointee.node else {
             return
         }
         let payload = UnsafeRawBufferPointer(
@@ -131,7 +130,7 @@ extension DataLoop {
             // A frame may hold several commands only if all are reads, because refusing the frame
             // discards its whole reply.
             guard
-                windows[window].parsed == start || connection.pointee.continuing != nil
+                windows[window].parsed == start || connection.state.partial.retrieval != nil
                     || isOfReads && windows[window].isAtRead
             else {
                 return refusePeer(connection, .severalCommands)
@@ -139,13 +138,12 @@ extension DataLoop {
             guard parseCommand(window) else {
                 return refusePeer(connection, .cutCommand)
             }
-            if connection.pointee.phase == .swallowing {
+            if connection.state.isSwallowing {
                 // The value was rejected as too large, and it ends with the frame.
-                connection.pointee.phase = .commands
-                connection.pointee.swallowBytes = 0
+                connection.state.endSwallowing()
                 break
             }
-            guard connection.pointee.phase == .commands else {
+            guard connection.state.readsCommands else {
                 // Never send a partial reply.
                 if clients.router.abandonRequest() { clients.dropReplies() }
                 return
@@ -164,7 +162,7 @@ extension DataLoop {
         runBatch()
         // Never send a partial reply.
         if clients.router.abandonRequest() { clients.dropReplies() }
-        guard connection.pointee.phase != .closed else { return }
+        guard !connection.state.isClosed else { return }
         clients.assignReplyBuffer(for: connection)
         PeerFrame(.refused, epoch: clients.router.forwarder.epoch)
             .encode(with: Array(reason.utf8), into: &clients.reply.bytes)

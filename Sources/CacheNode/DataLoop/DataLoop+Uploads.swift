@@ -14,12 +14,12 @@ extension DataLoop {
         _ window: Int, _ slot: Int, _ key: UnsafeRawBufferPointer, _ hash: KeyHash, bytes: Int
     ) -> Bool {
         let connection = windows[window].connection
-        let isBinary = connection.pointee.detectedProtocol == .binary
-        connection.pointee.neededBytes = bytes
+        let isBinary = connection.state.detectedProtocol == .binary
+        connection.state.awaitCommand(bytes: bytes)
         guard let notBefore = clients.router.placeUpload(key, hash) else { return false }
         // Running the batch leaves its commands and decoded keys in place.
         runBatch()
-        guard connection.pointee.phase == .commands else { return true }
+        guard connection.state.readsCommands else { return true }
         let (command, time) = (batch.commands[slot], now)
         let received = ReceivedCommand(
             batch.commands + slot, in: windows[window].bytes, at: windows[window].parsed)
@@ -34,16 +34,13 @@ extension DataLoop {
         case .mustBuffer: return false
         case .failed:
             windows[window].parsed += command.lineCount
-            connection.pointee.phase = .swallowing
-            connection.pointee.swallowBytes = bytes - command.lineCount
+            connection.state.beginSwallowing(bytes: bytes - command.lineCount)
         case .begun(let upload):
-            let pending = UnsafeMutablePointer<PendingUpload>.allocate(capacity: 1)
-            pending.initialize(to: PendingUpload(value: upload))
-            connection.pointee.upload = pending
-            connection.pointee.phase = .uploading
+            var pending = PendingUpload(value: upload)
             let valueStart = windows[window].parsed + command.lineCount
-            pending.pointee.copyReceived(
+            pending.copyReceived(
                 UnsafeRawBufferPointer(rebasing: windows[window].bytes[valueStart...]))
+            connection.state.beginUpload(pending)
             windows[window].parsed = windows[window].count
         }
         return true
@@ -51,17 +48,9 @@ extension DataLoop {
 
     /// Executes the command whose value has arrived in full.
     mutating func finishUpload(_ connection: ConnectionPointer) {
-        guard connection.pointee.upload?.pointee.isComplete == true,
-            let done = connection.pointee.takeUpload()
-        else { return }
-        connection.pointee.phase = .commands
+        guard let done = connection.state.finishUpload() else { return }
         clients.assignReplyBuffer(for: connection)
-        let isWhole = done.tail == (UInt8(ascii: "\r"), UInt8(ascii: "\n"))
-        if !isWhole {
-            // Close the connection, since the following input may still be part of the value.
-            connection.pointee.phase = .closing
-            connection.pointee.closeReason = .error
-        }
+        let isWhole = done.hasTerminator
         let (command, key, hash, time) = (done.value.command, done.value.key, done.value.hash, now)
         let verb = done.value.request?.head.opcode.verb ?? command.verb
         let end = clients.router.finishUpload(
@@ -82,7 +71,7 @@ extension DataLoop {
                 guard let start = $0.baseAddress else { return }
                 connection.pointee.input.append(start, count: $0.count)
             }
-            connection.pointee.isPaused = true
+            connection.state.pause(for: .flush)
         }
         clients.closeCutConnections()
         traffic.carryOut(&clients)

@@ -221,33 +221,17 @@ struct DataLoop: ~Copyable {
     }
 
     private mutating func handle(_ connection: ConnectionPointer, _ events: UInt32) {
-        guard connection.pointee.phase != .closed else { return }
-        if connection.pointee.isBlocked {
-            if events & (EPOLLOUT.rawValue | EPOLLHUP.rawValue | EPOLLERR.rawValue) != 0 {
-                if connection.pointee.output == nil {
-                    clients.close(connection)
-                } else {
-                    clients.resume(connection)
-                }
-            } else if connection.pointee.output == nil {
-                // The connection is paused. Disabling its epoll events was put off until now,
-                // because most paused clients send nothing.
-                clients.setInterest(connection, 0)
-                clients.endWaitIfGone(connection)
-            } else {
-                receiveRest(connection)
-            }
-            return
-        }
-        if connection.pointee.phase == .streaming {
-            return clients.receiveInStream(connection, events)
-        }
-        if connection.pointee.phase == .closing && events & EPOLLERR.rawValue != 0 {
-            // The client can no longer read its replies, and epoll would keep reporting the error.
-            return clients.close(connection)
-        }
-        if events & (EPOLLIN.rawValue | EPOLLHUP.rawValue | EPOLLERR.rawValue) != 0 {
-            receive(connection)
+        switch connection.state.action(for: events) {
+        case .ignore: break
+        case .close: clients.close(connection)
+        case .send: clients.resume(connection)
+        case .receive: receive(connection)
+        case .receiveRest: receiveRest(connection)
+        case .receiveInStream: clients.receiveInStream(connection, events)
+        case .stopWatching: clients.setInterest(connection, 0)
+        case .stopWatchingWaiter:
+            clients.setInterest(connection, 0)
+            clients.endWaitIfGone(connection)
         }
     }
 
@@ -307,10 +291,10 @@ struct DataLoop: ~Copyable {
         guard case .finishing(let end) = stage else { return }
         stage = .draining(until: end)
         for connection in clients.all {
-            if connection.pointee.isBatched || connection.pointee.isBlocked
+            if connection.state.isBatched || connection.state.isBlocked
                 || clients.hasOutstanding(connection)
             {
-                connection.pointee.phase = .closing
+                connection.state.beginClosing()
                 if let queue = connection.pointee.routed {
                     clients.router.endWait(of: queue, isAtOnce: false)
                 }

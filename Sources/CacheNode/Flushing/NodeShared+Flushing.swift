@@ -11,7 +11,7 @@ extension NodeShared {
         guard live.flushAllEnabled.load(ordering: .relaxed) else {
             return "flushes are switched off on this node (-F)"
         }
-        guard let limits = client.pointee.limits else { return nil }
+        guard let limits = client.state.access.limits else { return nil }
         guard limits.rights.contains(.flush) else { return "this user may not flush" }
         return prefix.starts(with: limits.prefix) ? nil : "your keys have another prefix"
     }

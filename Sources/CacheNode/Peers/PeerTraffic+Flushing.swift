@@ -19,7 +19,7 @@ extension PeerTraffic {
             return false
         }
         let delay = command.exptime
-        if let limits = connection.pointee.limits, !limits.prefix.isEmpty {
+        if let limits = connection.state.access.limits, !limits.prefix.isEmpty {
             guard delay <= 0 else {
                 return clients.refuseFlush("an account with a prefix flushes at once", isSilent)
             }

@@ -98,9 +98,9 @@ struct PeerTraffic: ~Copyable {
 
     private mutating func carryOut(_ effect: RouterEffect, _ clients: inout LoopClients) {
         switch effect {
-        case .pause(let number): clients.connection(number)?.pointee.isPaused = true
+        case .pause(let number, let reason): clients.connection(number)?.state.pause(for: reason)
         case .resume(let number):
-            guard let connection = clients.connection(number), connection.pointee.isPaused else {
+            guard let connection = clients.connection(number), connection.state.isPaused else {
                 return
             }
             clients.resumeReads(connection)

@@ -10,25 +10,24 @@ extension DataLoop {
         let connection = windows[window].connection
         let bytes = UnsafeRawBufferPointer(
             rebasing: windows[window].bytes[windows[window].parsed...])
-        connection.pointee.neededBytes = 0
+        connection.state.awaitCommand(bytes: 0)
         if bytes.first == BinaryHeader.requestMagic { return refuseBinary(window) }
         switch TextLogin(bytes) {
         case .incomplete(let needed):
-            connection.pointee.neededBytes = needed
+            connection.state.awaitCommand(bytes: needed)
             return false
-        case .noLine: hangUp(window)
+        case .noLine: connection.state.beginClosing()
         case .refused(let text, let count, let closes, let stranger):
             windows[window].parsed += count
             refuseLogin(connection) { $0.append(text) }
             if let stranger {
                 shared.warnings.warnOfStranger(stranger, connection.pointee.peer, at: now.instant)
             }
-            if closes { hangUp(window) }
+            if closes { connection.state.beginClosing() }
         case .credentials(let name, let password, let count):
             windows[window].parsed += count
             logIn(connection, name, password)
         }
-        if connection.pointee.refusals >= TextLogin.refusalLimit { hangUp(window) }
         return true
     }
 
@@ -41,7 +40,7 @@ extension DataLoop {
         counters.add(.authCommands, 1)
         switch accounts.checkQuickly(name, password) {
         case .admitted(let account):
-            connection.pointee.admit(account)
+            connection.state.admit(account)
             answerLogin(connection) {
                 if let head {
                     head.append(text: BinaryHead.admitted, to: &$0)
@@ -77,11 +76,10 @@ extension DataLoop {
                     $0.append("SERVER_ERROR too many logins under way\r\n")
                 }
             }
-            connection.pointee.refusals = TextLogin.refusalLimit
-            return
+            return connection.state.beginClosing()
         }
         runBatch()
-        guard connection.pointee.phase == .login else { return }
+        guard connection.state.isLoggingIn else { return }
         var stream = AnswerStream(request: request)
         stream.head = head
         clients.start(stream, for: connection)
@@ -91,7 +89,7 @@ extension DataLoop {
         _ connection: ConnectionPointer, _ compose: (inout ByteWriter) -> Void
     ) {
         answerLogin(connection, compose)
-        connection.pointee.refusals += 1
+        connection.state.refuseLogin()
     }
 
     /// Writes a login reply after running the current batch.
@@ -99,26 +97,12 @@ extension DataLoop {
         _ connection: ConnectionPointer, _ compose: (inout ByteWriter) -> Void
     ) {
         runBatch()
-        guard connection.pointee.phase != .closed else { return }
+        guard !connection.state.isClosed else { return }
         clients.assignReplyBuffer(for: connection)
         compose(&clients.reply.bytes)
     }
 
-    private func hangUp(_ window: Int) {
-        let connection = windows[window].connection
-        windows[window].parsed = windows[window].count
-        if connection.pointee.phase != .closed { connection.pointee.phase = .closing }
-    }
-
     // MARK: Binary protocol logins with SASL PLAIN (RFC 4616)
-
-    /// Returns a binary protocol client to the login phase.
-    func beginLogin(_ connection: ConnectionPointer) {
-        connection.pointee.account = nil
-        connection.pointee.limits = nil
-        connection.pointee.phase = .login
-        connection.pointee.admissionSecond = now.second + LoopEncryption.admissionSeconds
-    }
 
     /// Handles a binary request from a client that has not logged in; returns false if more input
     /// is needed.
@@ -159,13 +143,12 @@ extension DataLoop {
         let connection = windows[window].connection
         let needed = command.lineCount + command.valueCount
         guard windows[window].count - windows[window].parsed >= needed else {
-            connection.pointee.neededBytes = needed
+            connection.state.awaitCommand(bytes: needed)
             return false
         }
         windows[window].parsed += needed
         clients.recordFailedLogin(connection, "the name of the SASL mechanism is too long")
         refuseLogin(connection) { head.appendError(.invalidArguments, to: &$0) }
-        if connection.pointee.refusals >= TextLogin.refusalLimit { hangUp(window) }
         return true
     }
 
@@ -175,7 +158,7 @@ extension DataLoop {
         let connection = windows[window].connection
         let needed = command.lineCount + command.valueCount
         guard windows[window].count - windows[window].parsed >= needed else {
-            connection.pointee.neededBytes = needed
+            connection.state.awaitCommand(bytes: needed)
             return false
         }
         let message = UnsafeRawBufferPointer(
@@ -183,13 +166,13 @@ extension DataLoop {
         let login: PlainLogin =
             if head.opcode == .logIn {
                 PlainLogin(mechanism: bytes(of: command.key, window), message: message)
-            } else if connection.pointee.isChallenged {
+            } else if connection.state.isChallenged {
                 PlainLogin(message: message)
             } else {
                 .refused(reason: "received a SASL step without a challenge")
             }
         windows[window].parsed += needed
-        connection.pointee.isChallenged = login == .needsChallenge
+        connection.state.setChallenged(login == .needsChallenge)
         switch login {
         case .needsChallenge:
             answerLogin(connection) { head.appendError(.authenticationContinues, to: &$0) }
@@ -199,7 +182,6 @@ extension DataLoop {
             clients.recordFailedLogin(connection, reason)
             refuseLogin(connection) { head.appendError(.authenticationError, to: &$0) }
         }
-        if connection.pointee.refusals >= TextLogin.refusalLimit { hangUp(window) }
         return true
     }
 }

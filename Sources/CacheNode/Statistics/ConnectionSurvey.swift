@@ -109,16 +109,16 @@ enum ConnectionLines {
         output.append(
             text: listener.isUnix
                 ? "unix:\(listener.name)" : PeerAddress(nearEndOf: descriptor).connectionText)
-        let idle = Int64(second &- connection.pointee.lastActiveSecond)
+        let idle = Int64(second &- connection.state.lastActiveSecond)
         let isAsking = connection.pointee.number == asking
         end(descriptor, isAsking ? "conn_parse_cmd" : state(of: connection), idle, &output)
     }
 
     /// Returns memcached's name for a connection's state.
     private static func state(of connection: ConnectionPointer) -> StaticString {
-        if connection.pointee.isBlocked { return "conn_mwrite" }
-        switch connection.pointee.phase {
-        case .commands: return connection.pointee.neededBytes > 0 ? "conn_nread" : "conn_read"
+        if connection.state.isBlocked { return "conn_mwrite" }
+        switch connection.state.phase {
+        case .commands: return connection.state.partial.neededBytes > 0 ? "conn_nread" : "conn_read"
         case .login: return "conn_read"
         case .swallowing: return "conn_swallow"
         case .uploading: return "conn_nread"

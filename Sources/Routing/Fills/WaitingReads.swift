@@ -42,7 +42,7 @@ struct WaitingReads: Sendable {
         var read = read
         read.slot = forwarder.reserveReply(read.hash, queue)
         queue.pointee.pauseUntilAnswered()
-        forwarder.effects.append(.pause(connection))
+        forwarder.effects.append(.pause(connection, .fill))
         reads[connection] = read
     }
 

@@ -161,7 +161,7 @@ extension Forwarder {
             return false
         }
         guard replies.pauseForTable(queue, at: now) else { return false }
-        effects.append(.pause(connection))
+        effects.append(.pause(connection, .table))
         return true
     }
 }

@@ -76,7 +76,7 @@ extension Forwarder {
         queue.pointee.keys.insert(hash)
         _ = queue.pointee.expect()
         sentCounts.first += 1
-        if queue.pointee.isFull(afterRead: true) { effects.append(.pause(connection)) }
+        if queue.pointee.isFull(afterRead: true) { effects.append(.pause(connection, .replies)) }
         return true
     }
 
@@ -102,7 +102,7 @@ extension Forwarder {
         // could otherwise return an older value than this read, or write before this read runs.
         if request.isToHolder { queue.pointee.pauseUntilAnswered() }
         if queue.pointee.isFull(afterRead: request.verb.mayReturnValue) {
-            effects.append(.pause(queue.pointee.number))
+            effects.append(.pause(queue.pointee.number, .replies))
         }
     }
 

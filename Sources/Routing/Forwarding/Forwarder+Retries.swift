@@ -24,7 +24,7 @@ extension Forwarder {
         }
         // Pause the connection, because its later commands might use the same key.
         queue.pointee.pauseUntilAnswered()
-        effects.append(.pause(request.connection))
+        effects.append(.pause(request.connection, .replies))
         return true
     }
 

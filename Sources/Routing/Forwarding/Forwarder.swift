@@ -95,7 +95,7 @@ public struct Forwarder: ~Copyable {
         replies.markDirty(queue)
         queue.pointee.keys.insert(hash)
         let slot = queue.pointee.reserve()
-        if queue.pointee.isFull { effects.append(.pause(queue.pointee.number)) }
+        if queue.pointee.isFull { effects.append(.pause(queue.pointee.number, .replies)) }
         return slot
     }
 }
@@ -103,7 +103,7 @@ public struct Forwarder: ~Copyable {
 /// An action for the event loop, which carries out effects in order before it reads more commands.
 public enum RouterEffect: Equatable, Sendable {
     /// Stop reading commands from a connection; commands already read may still be executed.
-    case pause(ConnectionNumber)
+    case pause(ConnectionNumber, PauseReason)
     /// Resume reading from a connection, if it is paused.
     case resume(ConnectionNumber)
     /// Check a connection's reply queue: replies are ready, or the connection may have to be

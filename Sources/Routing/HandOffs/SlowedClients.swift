@@ -22,7 +22,7 @@ struct SlowedClients {
     /// Pauses a local client.
     mutating func pause(_ connection: ConnectionNumber, _ forwarder: inout Forwarder) {
         // Pause even if already listed, because a reply may have resumed the connection since.
-        forwarder.effects.append(.pause(connection))
+        forwarder.effects.append(.pause(connection, .handOff))
         guard paused.last?.connection != connection else { return }
         paused.append((connection, forwarder.now.advanced(by: .nanoseconds(Self.pauseNanoseconds))))
     }

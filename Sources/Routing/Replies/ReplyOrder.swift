@@ -193,7 +193,7 @@ public struct ReplyOrder: ~Copyable {
     mutating func pauseAllWaiting(effects: inout [RouterEffect]) {
         for queue in connections.queues where queue.pointee.waitingCount > 0 {
             queue.pointee.pauseUntilAnswered()
-            effects.append(.pause(queue.pointee.number))
+            effects.append(.pause(queue.pointee.number, .replies))
         }
     }
 

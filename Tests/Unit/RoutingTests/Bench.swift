@@ -308,7 +308,7 @@ final class Bench {
 
     private func carryOut(_ effect: RouterEffect) {
         switch effect {
-        case .pause(let connection): paused.insert(connection)
+        case .pause(let connection, _): paused.insert(connection)
         case .resume(let connection): paused.remove(connection)
         case .reply(let connection): send(connection)
         case .finished(let request): finished.append(request.result)

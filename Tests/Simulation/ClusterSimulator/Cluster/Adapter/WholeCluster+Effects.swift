@@ -26,7 +26,7 @@ extension WholeCluster {
         try takeNews(of: loop)
         while let effect = loop.router.nextEffect() {
             switch effect {
-            case .pause(let number): pause(number, loop)
+            case .pause(let number, _): pause(number, loop)
             case .resume(let number): resume(number, loop)
             case .reply(let number): try sendReplies(number, loop)
             case .finished(let request):
