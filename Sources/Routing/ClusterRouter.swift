@@ -205,6 +205,18 @@ public struct ClusterRouter: ~Copyable {
 
     // MARK: Routing tables
 
+    /// The installed routing table, or nil until the node has joined a cluster.
+    public var table: RoutingTable? { gate?.pointee.table }
+
+    /// The epoch of the routing table, or 0 if there is none.
+    public var epoch: UInt64 { forwarder.epoch }
+
+    /// Returns the index of a key's arc, or 0 if the placement has no arcs.
+    public func arc(of key: RawSpan, _ hash: KeyHash) -> Int {
+        guard let gate, gate.pointee.table.kind != .ketama else { return 0 }
+        return Int(ServeGate.route(gate, key, hash).arc)
+    }
+
     /// Applies new flushes, and installs the routing table if it has changed.
     ///
     /// Nothing is served under a new table until the serve lease has been read again.

@@ -5,6 +5,7 @@ internal import Glibc
 internal import MemcacheProtocol
 internal import NodeMemory
 internal import Primitives
+internal import Routing
 internal import Synchronization
 
 extension LoopClients {
@@ -29,7 +30,7 @@ extension LoopClients {
 
     /// Applies reloaded accounts: closes connections that lost access and updates the permissions
     /// of the rest.
-    mutating func reviewAccounts() {
+    mutating func reviewAccounts(_ router: inout ClusterRouter) {
         guard let accounts = shared.accounts else { return }
         let generation = accounts.generation.load(ordering: .acquiring)
         guard generation != encryption.accountGeneration else { return }
@@ -44,7 +45,7 @@ extension LoopClients {
             if let successor, isKept, !isWatching || successor.rights.contains(.stats) {
                 connection.state.admit(successor)
             } else {
-                close(connection)
+                close(connection, &router)
             }
         }
     }
@@ -52,7 +53,9 @@ extension LoopClients {
     // MARK: Shared regions
 
     /// Sends the buffered reply together with a shared-memory region's file descriptors.
-    mutating func handOver(_ region: SharedRegion, to connection: ConnectionPointer) {
+    mutating func handOver(
+        _ region: SharedRegion, to connection: ConnectionPointer, _ router: inout ClusterRouter
+    ) {
         let files = region.files.descriptors
         let bytes = reply.bytes.unsafeBytes
         let count = kiln_send_descriptors(
@@ -61,7 +64,7 @@ extension LoopClients {
         let isSent = count == bytes.count
         dropReplies()
         // The reply is short, so this fails only if the client stopped reading long ago.
-        guard isSent else { return close(connection, .error) }
+        guard isSent else { return close(connection, reason: .error, &router) }
         counters.add(.bytesWritten, count)
         connection.state.noteRegionSent()
     }

@@ -2,6 +2,7 @@
 internal import Glibc
 internal import NodeControl
 internal import NodeTransport
+internal import Routing
 internal import TLS
 
 /// A loop's state for its encrypted connections.
@@ -76,20 +77,22 @@ extension LoopClients {
 
     /// Handles the result of a `recv`; returns false if no data arrived, closing the connection on
     /// EOF or error.
-    mutating func noteReceived(_ count: Int, _ connection: ConnectionPointer) -> Bool {
+    mutating func noteReceived(
+        _ count: Int, _ connection: ConnectionPointer, _ router: inout ClusterRouter
+    ) -> Bool {
         if count > 0 {
             counters.add(.bytesRead, count)
             connection.state.noteInput(at: now.second)
             return true
         }
         if count < 0 && (errno == EAGAIN || errno == EINTR) { return false }
-        if count == 0 && hasOutstanding(connection) {
+        if count == 0 && router.hasOutstanding(connection) {
             // The client has stopped sending but may still read its pending replies.
             connection.state.beginClosing()
             setInterest(connection, 0)
             return false
         }
-        close(connection, count < 0 ? .error : nil)
+        close(connection, reason: count < 0 ? .error : nil, &router)
         return false
     }
 

@@ -20,11 +20,13 @@ extension LoopClients {
         case pins
     }
 
-    private func bytes(of connection: ConnectionPointer, _ holding: Holding) -> Int {
+    private func bytes(
+        of connection: ConnectionPointer, _ holding: Holding, _ router: borrowing ClusterRouter
+    ) -> Int {
         guard let output = connection.state.output else { return 0 }
         switch holding {
         case .copies:
-            let waiting = connection.pointee.routed.map { router.replies.byteCount(of: $0) }
+            let waiting = connection.pointee.routed.map { router.byteCount(of: $0) }
             return output.pointee.bytes.count + (waiting ?? 0)
         case .pins: return output.pointee.pinnedBytes
         }
@@ -36,17 +38,19 @@ extension LoopClients {
     ///
     /// A client that still reads, however slowly, is closed only if unread replies fill the loop's
     /// whole share of the node's memory.
-    mutating func closeClientsOverBufferLimit() {
+    mutating func closeClientsOverBufferLimit(_ router: inout ClusterRouter) {
         while memory.isOverUnreadLimit {
-            guard closeLargest(.copies, sparesReaders: !memory.isExhausted) else { return }
+            guard closeLargest(.copies, sparesReaders: !memory.isExhausted, &router) else { return }
         }
     }
 
     /// Closes the connection that holds the most memory; returns false if none qualifies.
-    private mutating func closeLargest(_ holding: Holding, sparesReaders: Bool) -> Bool {
+    private mutating func closeLargest(
+        _ holding: Holding, sparesReaders: Bool, _ router: inout ClusterRouter
+    ) -> Bool {
         var worst: (connection: ConnectionPointer, bytes: Int)?
         for connection in all {
-            let bytes = bytes(of: connection, holding)
+            let bytes = bytes(of: connection, holding, router)
             guard bytes > worst?.bytes ?? 0, let output = connection.state.output,
                 now.second &- output.pointee.progressSecond >= Self.pauseSeconds
                     || !sparesReaders && !connection.pointee.isPeer
@@ -54,15 +58,17 @@ extension LoopClients {
             worst = (connection, bytes)
         }
         guard let worst else { return false }
-        giveUp(worst.connection, "it does not read its replies")
+        giveUp(worst.connection, "it does not read its replies", &router)
         return true
     }
 
-    private mutating func giveUp(_ connection: ConnectionPointer, _ reason: String) {
+    private mutating func giveUp(
+        _ connection: ConnectionPointer, _ reason: String, _ router: inout ClusterRouter
+    ) {
         counters.add(.clientsGivenUp, 1)
         shared.logger.info(
             "closed the connection of a client at \(connection.pointee.peer.placeText): \(reason)")
-        close(connection, .error)
+        close(connection, reason: .error, &router)
     }
 
     // MARK: Pinned memory
@@ -70,14 +76,14 @@ extension LoopClients {
     /// Closes slow clients if writes were refused for lack of memory.
     ///
     /// A large value cannot be evicted while it is being sent or received.
-    mutating func closeClientsPinningMemory() {
+    mutating func closeClientsPinningMemory(_ router: inout ClusterRouter) {
         let refused = (0..<shards.count).reduce(into: UInt64(0)) { sum, shard in
             sum += shards.withShard(shard) { $0.store.statistics.outOfMemory }
         }
         guard memory.noteRefusedStores(refused, evicts: shared.configuration.evicts) else { return }
         // Close clients that are still reading only if closing the stalled ones did not help.
         while memory.pinnedBytes > memory.share / 4,
-            closeLargest(.pins, sparesReaders: memory.sparesReaders)
+            closeLargest(.pins, sparesReaders: memory.sparesReaders, &router)
         {}
         for connection in all {
             guard !connection.pointee.isPeer, let upload = connection.state.upload else { continue }
@@ -85,7 +91,7 @@ extension LoopClients {
             guard seconds >= Self.pauseSeconds,
                 upload.pointee.received < seconds * Self.shortageRate
             else { continue }
-            giveUp(connection, "it is sending a value too slowly while memory is low")
+            giveUp(connection, "it is sending a value too slowly while memory is low", &router)
         }
     }
 
@@ -102,7 +108,9 @@ extension LoopClients {
     ///
     /// If necessary, connections with larger buffers are closed first. Peer links are exempt,
     /// because the item size limit already bounds their requests.
-    mutating func hasInputRoom(for connection: ConnectionPointer) -> Bool {
+    mutating func hasInputRoom(for connection: ConnectionPointer, _ router: inout ClusterRouter)
+        -> Bool
+    {
         while memory.inputBytes > memory.inputLimit && !connection.pointee.isPeer {
             var worst = connection
             // Skip connections whose input is about to be parsed.
@@ -113,21 +121,21 @@ extension LoopClients {
                 worst = other
             }
             if worst == connection { return false }
-            refuseInput(worst)
+            refuseInput(worst, &router)
         }
         return true
     }
 
     /// Closes a connection because partial commands have exceeded their memory limit.
-    mutating func refuseInput(_ connection: ConnectionPointer) {
+    mutating func refuseInput(_ connection: ConnectionPointer, _ router: inout ClusterRouter) {
         defer {
-            close(connection, .error)
+            close(connection, reason: .error, &router)
             // Release the buffer now, although the connection itself is freed later.
             connection.pointee.input.release()
             noteInput(connection)
         }
         // Do not send the error if the client could mistake it for part of another reply.
-        guard connection.state.output == nil, !hasOutstanding(connection),
+        guard connection.state.output == nil, !router.hasOutstanding(connection),
             connection.state.detectedProtocol != .binary
         else { return }
         let text: StaticString = "SERVER_ERROR out of memory reading request\r\n"

@@ -5,17 +5,17 @@ internal import NodeTransport
 internal import Primitives
 internal import Routing
 
-extension LoopClients {
-    /// Returns the number of a connection's reply queue in the router, creating the queue if
-    /// needed.
+extension ClusterRouter {
+    /// Returns the number of a connection's reply queue, creating the queue if needed.
     @inline(__always)
-    mutating func replyQueue(of connection: ConnectionPointer) -> ConnectionNumber {
-        router.queue(of: &connection.pointee.routing)
+    mutating func queue(of connection: ConnectionPointer) -> ConnectionNumber {
+        queue(of: &connection.pointee.routing)
     }
 
     /// Returns the connection with this number, or nil if it has closed.
+    @inline(__always)
     func connection(_ number: ConnectionNumber) -> ConnectionPointer? {
-        router.replies.client(of: number).flatMap { ConnectionPointer(bitPattern: $0) }
+        client(of: number).flatMap { ConnectionPointer(bitPattern: $0) }
     }
 
     /// Returns true if a connection is waiting for remote replies or has replies queued behind
@@ -23,64 +23,68 @@ extension LoopClients {
     @inline(__always)
     func hasOutstanding(_ connection: ConnectionPointer) -> Bool {
         guard let number = connection.pointee.routed else { return false }
-        return router.replies.hasOutstanding(number)
+        return hasOutstanding(number)
     }
+}
 
+extension LoopClients {
     // MARK: Replies
 
     /// Sends the replies that are ready at the front of a connection's queue.
-    mutating func sendReplies(_ number: ConnectionNumber) {
-        var progress = router.replies.progress(of: number)
+    mutating func sendReplies(_ number: ConnectionNumber, _ router: inout ClusterRouter) {
+        var progress = router.progress(of: number)
         memory.addUnreadBytes(progress.growth)
         guard let connection = ConnectionPointer(bitPattern: progress.client) else { return }
-        guard !progress.isTooLong else { return close(connection, .error) }
+        guard !progress.isTooLong else { return close(connection, reason: .error, &router) }
         // If the socket is full, send the remaining replies once it becomes writable.
         guard connection.state.output == nil else { return }
-        if progress.hasReplies { deliver() }
+        if progress.hasReplies { deliver(&router) }
         while progress.hasReplies, connection.state.output == nil,
             !connection.state.isClosed
         {
-            progress = router.replies.takeReplies(of: number, into: &reply.bytes)
+            progress = router.takeReplies(of: number, into: &reply.bytes)
             memory.addUnreadBytes(progress.growth)
-            sendComposed(to: connection)
+            sendComposed(to: connection, &router)
         }
         guard !connection.state.isClosed else { return }
-        if progress.mustClose { return close(connection) }
+        if progress.mustClose { return close(connection, &router) }
         guard connection.state.output == nil else { return }
-        if connection.state.isPaused && router.mayResume(number) { resumeReads(connection) }
+        if connection.state.isPaused && router.mayResume(number) {
+            resumeReads(connection, &router)
+        }
         guard progress.isIdle else { return }
         switch connection.state.nextStep(hasOutstanding: false) {
-        case .close: close(connection)
+        case .close: close(connection, &router)
         case .stream: hasRunnableStream = true
         case .wait, .stayPaused, .read: break
         }
     }
 
     /// Reports the failure of a `noreply` command that the node answers itself.
-    mutating func cutOff(_ connection: ConnectionPointer) {
-        assignReplyBuffer(for: connection)
+    mutating func cutOff(_ connection: ConnectionPointer, _ router: inout ClusterRouter) {
+        assignReplyBuffer(for: connection, &router)
         router.cutOff(&connection.pointee.routing, behind: &reply)
-        closeCutConnections()
+        closeCutConnections(&router)
     }
 
     /// Closes the connections that the router has cut.
     ///
     /// The loop calls this before it executes anything, so no command runs after a known failure.
     @inline(__always)
-    mutating func closeCutConnections() {
-        if router.hasCutConnections { closeCutConnectionsNow() }
+    mutating func closeCutConnections(_ router: inout ClusterRouter) {
+        if router.hasCutConnections { closeCutConnectionsNow(&router) }
     }
 
     @inline(never)
-    private mutating func closeCutConnectionsNow() {
+    private mutating func closeCutConnectionsNow(_ router: inout ClusterRouter) {
         for number in router.cutConnections {
-            guard let connection = connection(number) else { continue }
+            guard let connection = router.connection(number) else { continue }
             // The reply buffer may hold half of a frame for another node, which must not be sent.
             if replyOwner == nil || replyOwner == connection {
-                deliver()
-                sendReplies(number)
+                deliver(&router)
+                sendReplies(number, &router)
             }
-            close(connection)
+            close(connection, &router)
         }
     }
 
@@ -89,7 +93,7 @@ extension LoopClients {
     /// Ends a client's wait for a missing key to be filled if the client has sent EOF.
     ///
     /// Such a client has probably disconnected, and would otherwise keep occupying a slot.
-    mutating func endWaitIfGone(_ connection: ConnectionPointer) {
+    mutating func endWaitIfGone(_ connection: ConnectionPointer, _ router: inout ClusterRouter) {
         // Keep waiting if the client sent more commands after the read.
         guard let queue = connection.pointee.routed,
             connection.pointee.input.count == 0, connection.pointee.isAtEndOfInput
@@ -99,8 +103,8 @@ extension LoopClients {
     }
 
     /// Unpauses a connection and schedules its buffered commands for the next iteration.
-    mutating func resumeReads(_ connection: ConnectionPointer) {
+    mutating func resumeReads(_ connection: ConnectionPointer, _ router: inout ClusterRouter) {
         connection.state.resume(at: now.second)
-        proceed(connection)
+        proceed(connection, &router)
     }
 }

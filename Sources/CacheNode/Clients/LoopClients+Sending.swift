@@ -15,26 +15,28 @@ extension LoopClients {
     /// Assigns the shared reply buffer to `connection`, first sending any other connection's
     /// replies.
     @inline(__always)
-    mutating func assignReplyBuffer(for connection: ConnectionPointer) {
+    mutating func assignReplyBuffer(
+        for connection: ConnectionPointer, _ router: inout ClusterRouter
+    ) {
         if replyOwner == connection { return }
-        if replyOwner != nil { deliver() }
+        if replyOwner != nil { deliver(&router) }
         replyOwner = connection
     }
 
     /// Sends the buffered replies, keeping whatever the socket does not accept at once.
-    mutating func deliver() {
+    mutating func deliver(_ router: inout ClusterRouter) {
         guard let connection = replyOwner else { return }
         replyOwner = nil
         guard reply.count > 0 else { return }
         switch router.release(&reply, of: connection.pointee.routing) {
-        case .send: sendComposed(to: connection)
+        case .send: sendComposed(to: connection, &router)
         case .queued(let isFull): if isFull { connection.state.pause(for: .replies) }
         }
     }
 
     /// Sends the reply buffer without checking for replies pending from other nodes.
-    mutating func sendComposed(to connection: ConnectionPointer) {
-        if connection.state.output != nil { return keep(connection, from: 0) }
+    mutating func sendComposed(to connection: ConnectionPointer, _ router: inout ClusterRouter) {
+        if connection.state.output != nil { return keep(connection, from: 0, &router) }
         if reply.splices.isEmpty && connection.pointee.tls == nil {
             let bytes = reply.bytes.unsafeBytes
             let count = send(
@@ -45,22 +47,30 @@ extension LoopClients {
                 return
             }
             return settle(
-                connection, count >= 0 ? .sent(count) : errno == EAGAIN ? .sent(0) : .failed)
+                connection, count >= 0 ? .sent(count) : errno == EAGAIN ? .sent(0) : .failed,
+                &router)
         }
         settle(
-            connection, connection.pointee.transmit(reply.bytes.unsafeBytes, reply.splices, from: 0)
+            connection,
+            connection.pointee.transmit(reply.bytes.unsafeBytes, reply.splices, from: 0), &router
         )
     }
 
-    private mutating func settle(_ connection: ConnectionPointer, _ result: SendResult) {
+    private mutating func settle(
+        _ connection: ConnectionPointer, _ result: SendResult, _ router: inout ClusterRouter
+    ) {
         noteSession(connection)
         switch result {
         case .failed:
             dropReplies()
-            close(connection, .error)
+            close(connection, reason: .error, &router)
         case .sent(let count):
             counters.add(.bytesWritten, count)
-            if count == reply.count { dropReplies() } else { keep(connection, from: count) }
+            if count == reply.count {
+                dropReplies()
+            } else {
+                keep(connection, from: count, &router)
+            }
         }
     }
 
@@ -81,7 +91,9 @@ extension LoopClients {
 
     /// Saves the unsent replies, starting at byte `sent`, and blocks the connection until they are
     /// sent.
-    private mutating func keep(_ connection: ConnectionPointer, from sent: Int) {
+    private mutating func keep(
+        _ connection: ConnectionPointer, from sent: Int, _ router: inout ClusterRouter
+    ) {
         if let output = connection.state.output {
             let base = output.pointee.bytes.count
             output.pointee.bytes.append(contentsOf: reply.bytes.unsafeBytes)
@@ -112,25 +124,27 @@ extension LoopClients {
             let place = connection.pointee.peer.placeText
             shared.logger.info(
                 "closed the connection of a client at \(place): it does not read its replies")
-            close(connection, .error)
+            close(connection, reason: .error, &router)
         }
     }
 
     /// Continues sending once the socket is writable again.
-    mutating func resume(_ connection: ConnectionPointer) {
+    mutating func resume(_ connection: ConnectionPointer, _ router: inout ClusterRouter) {
         guard let output = connection.state.output else { return }
         let result = output.pointee.bytes.withUnsafeBytes { bytes in
             connection.pointee.transmit(bytes, output.pointee.splices, from: output.pointee.sent)
         }
         noteSession(connection)
-        guard case .sent(let count) = result else { return close(connection, .error) }
+        guard case .sent(let count) = result else {
+            return close(connection, reason: .error, &router)
+        }
         counters.add(.bytesWritten, count)
         output.pointee.sent += count
         if count > 0 { output.pointee.progressSecond = now.second }
         guard output.pointee.sent == output.pointee.total else { return }
         dropOutput(connection)
-        if let number = connection.pointee.routed { router.replies.review(number) }
-        proceed(connection)
+        if let number = connection.pointee.routed { router.review(number) }
+        proceed(connection, &router)
     }
 
     /// Frees a connection's pending output after it was sent or the connection closed.

@@ -5,6 +5,7 @@ internal import Glibc
 internal import NodeControl
 internal import NodeTransport
 internal import Primitives
+internal import Routing
 
 extension LoopClients {
     /// The bytes of client input discarded per read while a stream is being sent.
@@ -28,15 +29,15 @@ extension LoopClients {
     @discardableResult
     mutating func ask(
         _ question: ControlQuery, _ connection: ConnectionPointer,
-        isSilent: Bool = false, success: [UInt8]? = nil
+        isSilent: Bool = false, success: [UInt8]? = nil, _ router: inout ClusterRouter
     ) -> Bool {
         let request = ControlRequest(question, loop: number)
         var stream = AnswerStream(request: request, isSilent: isSilent, success: success)
-        if hasOutstanding(connection) {
+        if router.hasOutstanding(connection) {
             stream.question = request
         } else if shared.cluster?.post(.request(request)) != true {
             question.giveUp(in: shared.cluster)
-            return failRequest("too many requests under way", connection, isSilent)
+            return failRequest("too many requests under way", connection, isSilent, &router)
         }
         start(stream, for: connection)
         return true
@@ -44,10 +45,11 @@ extension LoopClients {
 
     /// Reports that the node could not carry out a client's request, and returns false.
     mutating func failRequest(
-        _ reason: String, _ connection: ConnectionPointer, _ isSilent: Bool
+        _ reason: String, _ connection: ConnectionPointer, _ isSilent: Bool,
+        _ router: inout ClusterRouter
     ) -> Bool {
         if isSilent {
-            cutOff(connection)
+            cutOff(connection, &router)
         } else {
             reply.bytes.append(text: "SERVER_ERROR \(reason)\r\n")
         }
@@ -55,54 +57,56 @@ extension LoopClients {
     }
 
     /// Sends the next chunk of each streamed reply whose client is ready for more.
-    mutating func runStreams() {
+    mutating func runStreams(_ router: inout ClusterRouter) {
         hasRunnableStream = false
         for connection in streams
         where connection.state.isStreaming && !connection.state.isBlocked
-            && !hasOutstanding(connection)
+            && !router.hasOutstanding(connection)
         {
-            run(connection)
+            run(connection, &router)
         }
     }
 
-    private mutating func run(_ connection: ConnectionPointer) {
-        assignReplyBuffer(for: connection)
+    private mutating func run(_ connection: ConnectionPointer, _ router: inout ClusterRouter) {
+        assignReplyBuffer(for: connection, &router)
         let step = connection.state.stream?.pointee.produce(shared, at: now, into: &reply.bytes)
         if let region = (connection.state.stream?.pointee as? RegionStream)?.region {
-            handOver(region, to: connection)
+            handOver(region, to: connection, &router)
         } else {
-            deliver()
+            deliver(&router)
         }
         guard connection.state.isStreaming else { return }
         switch step {
         case .more: if !connection.state.isBlocked { hasRunnableStream = true }
         case .waiting: return
-        case .ended, nil: end(connection)
-        case .failed: close(connection, .error)
+        case .ended, nil: end(connection, &router)
+        case .failed: close(connection, reason: .error, &router)
         }
     }
 
     /// Ends a connection's stream and resumes reading its commands.
-    private mutating func end(_ connection: ConnectionPointer) {
+    private mutating func end(_ connection: ConnectionPointer, _ router: inout ClusterRouter) {
         let login = connection.state.stream?.pointee as? AnswerStream<AuthQuestion, AuthAnswer>
         connection.state.endStream(at: now.second)
         streams.removeAll { $0 == connection }
         if connection.state.isLoggingIn { finishLogin(connection, login?.answer) }
-        proceed(connection)
+        proceed(connection, &router)
     }
 
     /// Handles input or a disconnect on a connection that is being sent a stream.
-    mutating func receiveInStream(_ connection: ConnectionPointer, _ events: UInt32) {
+    mutating func receiveInStream(
+        _ connection: ConnectionPointer, _ events: UInt32, _ router: inout ClusterRouter
+    ) {
         if events & (EPOLLHUP.rawValue | EPOLLERR.rawValue) != 0 {
             // The client is gone, but run its last command anyway, since it may release a lock.
             if connection.state.stream?.pointee.watchesClient == false
-                && !hasOutstanding(connection)
+                && !router.hasOutstanding(connection)
             {
-                run(connection)
+                run(connection, &router)
             }
-            return close(connection)
+            return close(connection, &router)
         }
-        if events & EPOLLRDHUP.rawValue != 0 { return finishSending(connection) }
+        if events & EPOLLRDHUP.rawValue != 0 { return finishSending(connection, &router) }
         guard events & EPOLLIN.rawValue != 0, connection.state.stream?.pointee.discardsInput == true
         else {
             return
@@ -110,15 +114,17 @@ extension LoopClients {
         let count = withUnsafeTemporaryAllocation(byteCount: Self.droppedBytes, alignment: 16) {
             $0.baseAddress.map { receive(connection, $0, Self.droppedBytes) } ?? 0
         }
-        if count == 0 { return finishSending(connection) }
-        if count < 0 && errno != EAGAIN && errno != EINTR { close(connection) }
+        if count == 0 { return finishSending(connection, &router) }
+        if count < 0 && errno != EAGAIN && errno != EINTR { close(connection, &router) }
     }
 
     /// Handles EOF from a client during a streamed reply.
     ///
     /// The client may have disconnected, or may have closed only its sending side, as `nc` does.
-    private mutating func finishSending(_ connection: ConnectionPointer) {
-        guard connection.pointee.tls == nil else { return close(connection) }
+    private mutating func finishSending(
+        _ connection: ConnectionPointer, _ router: inout ClusterRouter
+    ) {
+        guard connection.pointee.tls == nil else { return close(connection, &router) }
         connection.state.finishSending()
         setInterest(connection, 0)
         // On a Unix socket, epoll itself tells a disconnect from a half-close.

@@ -4,31 +4,32 @@ internal import Glibc
 internal import MemcacheProtocol
 internal import NodeTransport
 internal import Primitives
+internal import Routing
 internal import Synchronization
 internal import TLS
 
 extension LoopClients {
     /// Closes idle and stalled connections, checking once per second.
-    mutating func closeIdle() {
+    mutating func closeIdle(_ router: inout ClusterRouter) {
         let second = now.second
         let limit = UInt32(shared.live.idleTimeoutSeconds.load(ordering: .relaxed))
         guard second != lastIdleCheckSecond else { return }
         lastIdleCheckSecond = second
         noteReaders(second)
-        closeClientsOverBufferLimit()
-        closeClientsPinningMemory()
+        closeClientsOverBufferLimit(&router)
+        closeClientsPinningMemory(&router)
         for connection in all {
             let timeout = connection.state.timeout(
                 at: second, idleSeconds: limit, isHandshaking: connection.pointee.isHandshaking,
-                hasOutstanding: hasOutstanding(connection))
+                hasOutstanding: router.hasOutstanding(connection))
             switch timeout {
             case .admission, .stall, .slowCommand:
                 counters.add(.clientsGivenUp, 1)
-                refuseUnfinishedBinary(connection)
-                close(connection, .error)
+                refuseUnfinishedBinary(connection, router)
+                close(connection, reason: .error, &router)
             case .idle:
                 counters.add(.idleKicks, 1)
-                close(connection, .idleTimeout)
+                close(connection, reason: .idleTimeout, &router)
             case nil: break
             }
         }
@@ -53,7 +54,7 @@ extension LoopClients {
     /// Closes the unauthenticated connections of the host that has the most of them.
     ///
     /// Connections opened in the current second are spared.
-    mutating func makeRoom() {
+    mutating func makeRoom(_ router: inout ClusterRouter) {
         var strangers: [PeerAddress.Host?: [ConnectionPointer]] = [:]
         for connection in all {
             let isHandshaking = connection.pointee.isHandshaking
@@ -63,20 +64,22 @@ extension LoopClients {
         }
         let most = strangers.values.max { $0.count < $1.count } ?? []
         counters.add(.clientsGivenUp, most.count)
-        for connection in most { close(connection) }
+        for connection in most { close(connection, &router) }
     }
 
     // MARK: Binary requests on text-only listeners
 
     /// Sends an error to a client that timed out in the middle of a binary request header.
-    private mutating func refuseUnfinishedBinary(_ connection: ConnectionPointer) {
+    private mutating func refuseUnfinishedBinary(
+        _ connection: ConnectionPointer, _ router: borrowing ClusterRouter
+    ) {
         let input = UnsafeRawBufferPointer(
             start: connection.pointee.input.base, count: connection.pointee.input.count)
         let isAtCommand =
             connection.state.readsCommands || connection.state.isLoggingIn
         guard input.first == BinaryHeader.requestMagic, isAtCommand,
             connection.state.detectedProtocol == .text, connection.state.output == nil,
-            !hasOutstanding(connection)
+            !router.hasOutstanding(connection)
         else { return }
         var refusal = ByteWriter(capacity: 256)
         RefusedRequest(input).appendRefusal(to: &refusal)

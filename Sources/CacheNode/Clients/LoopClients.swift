@@ -13,7 +13,8 @@ internal import TLS
 
 /// The client and peer connections that a loop serves, with their pending replies.
 ///
-/// This type does not interpret commands; ``DataLoop`` parses and executes them.
+/// This type does not interpret commands; ``DataLoop`` parses and executes them. Methods that send
+/// replies or close a connection take the loop's router, which decides the order of replies.
 struct LoopClients: ~Copyable {
     private let anchor = Anchor()
 
@@ -40,9 +41,6 @@ struct LoopClients: ~Copyable {
     var replyOwner: ConnectionPointer?
     /// The reply buffer's initial size, and the largest size kept for reuse.
     private static let (replyBytes, keptReplyBytes) = (64 << 10, 4 << 20)
-    /// Forwards requests to other nodes and keeps each connection's replies in order.
-    var router: ClusterRouter
-    let host: LoopHost
     var memory: ClientMemory
     var encryption: LoopEncryption
     /// The events collected for `watch` clients in this event loop iteration.
@@ -51,26 +49,17 @@ struct LoopClients: ~Copyable {
     /// True once the loop is stopping and rejects new connections.
     var isStopping = false
 
-    init(_ shared: NodeShared, loop: Int, epoll: Int32, _ parser: RequestParser) {
+    init(_ shared: NodeShared, loop: Int, epoll: Int32) {
         self.shared = shared
         shards = shared.shards.access
         number = loop
         counters = shared.counters[loop]
         self.epoll = epoll
         now = shared.clock.reading
-        host = LoopHost(shared, loop: loop, parser)
-        router = ClusterRouter(
-            host, id: shared.cluster?.member.id ?? NodeID(0), bootID: shared.cluster?.bootID ?? 0,
-            isClustered: shared.cluster != nil, balance: shared.configuration.balance,
-            parser: parser)
-        router.waitsForCopies = !UnsafeSwitches.active.contains(.answersBeforeRound)
         memory = ClientMemory(shared.configuration)
         encryption = LoopEncryption(shared)
         tap = WatchTap(shared.watchers, shared.prefixes)
     }
-
-    /// True if the router must run in every event loop iteration.
-    var isRouting: Bool { router.isActive }
 
     /// All connections, newest first.
     ///
@@ -98,10 +87,10 @@ struct LoopClients: ~Copyable {
     }
 
     /// Continues serving a connection after a pause, a stream or a wait for the client to read.
-    mutating func proceed(_ connection: ConnectionPointer) {
-        switch connection.state.nextStep(hasOutstanding: hasOutstanding(connection)) {
+    mutating func proceed(_ connection: ConnectionPointer, _ router: inout ClusterRouter) {
+        switch connection.state.nextStep(hasOutstanding: router.hasOutstanding(connection)) {
         case .wait: return
-        case .close: return close(connection)
+        case .close: return close(connection, &router)
         case .stayPaused: break
         case .stream: hasRunnableStream = true
         case .read: scheduleBufferedCommands(connection)
@@ -187,7 +176,9 @@ struct LoopClients: ~Copyable {
     /// Closes a connection but defers freeing it.
     ///
     /// This iteration's epoll events and unparsed input may still point to the connection.
-    mutating func close(_ connection: ConnectionPointer, _ reason: CloseReason? = nil) {
+    mutating func close(
+        _ connection: ConnectionPointer, reason: CloseReason? = nil, _ router: inout ClusterRouter
+    ) {
         guard !connection.state.isClosed else { return }
         let unfinished = connection.state.close(reason)
         tap.noteClosed(

@@ -45,7 +45,7 @@ extension DataLoop {
                 return
             }
         }
-        clients.router.forward(
+        router.forward(
             binary: command, to: member, isToHolder: request.isToHolder,
             of: &connection.pointee.routing, behind: &clients.reply)
     }

@@ -121,7 +121,7 @@ extension DataLoop {
         let key = self.bytes(of: batch.commands[slot].key, window)
         let hash = KeyHash(of: key.bytes)
         guard let keyBytes = KeyBytes(key) else { return }
-        let place = clients.router.place(
+        let place = router.place(
             batch.commands + slot, key, hash, of: &connection.pointee.routing)
         let lineStart = UInt32(truncatingIfNeeded: windows[window].parsed)
         guard case .here(let notBefore) = place else {
@@ -201,7 +201,7 @@ extension DataLoop {
             UnsafeRawBufferPointer(rebasing: received[windows[window].parsed...]))
         runBatch()
         guard !connection.state.isClosed else { return true }
-        clients.assignReplyBuffer(for: connection)
+        clients.assignReplyBuffer(for: connection, &router)
         request.appendRefusal(to: &clients.reply.bytes)
         clients.noteBinary(connection)
         if request.asksForMechanisms {

@@ -59,7 +59,7 @@ extension DataLoop {
         _ entry: UnsafeMutablePointer<BatchEntry>, _ read: KeyedCommand,
         _ connection: ConnectionPointer
     ) -> Bool {
-        guard let held = clients.router.heldKey(read.key.bytes, read.hash) else { return false }
+        guard let held = router.heldKey(read.key.bytes, read.hash) else { return false }
         return answer(entry, read, held, connection) == nil
     }
 
@@ -71,14 +71,14 @@ extension DataLoop {
     ) -> KeyRoute? {
         let (key, hash, time) = (read.key, read.hash, now)
         let (before, region) = (clients.reply.count, clients.region(of: connection))
-        let route = clients.router.readCopy(key, hash, held, of: connection.pointee.routed) {
+        let route = router.readCopy(key, hash, held, of: connection.pointee.routed) {
             guard let leases = traffic.leases else { return false }
             return shards.withShard(shards.shard(of: hash)) {
                 read.readCopy(in: &$0, under: leases, at: time, reply: &clients.reply)
             }
         } awaited: {
             // Publish the copy in the client's shared memory as soon as the copy arrives.
-            if let region { clients.host.awaited.note(hash, for: region) }
+            if let region { host.awaited.note(hash, for: region) }
         }
         guard route == nil else { return route }
         if sampling.detector.countDown() {
@@ -86,7 +86,7 @@ extension DataLoop {
         }
         counters.add(.copyReads, 1)
         if let region {
-            clients.host.show(key, hash, in: region, at: now.instant)
+            host.show(key, hash, in: region, at: now.instant)
         }
         return nil
     }

@@ -16,10 +16,10 @@ extension DataLoop {
         _ connection: ConnectionPointer
     ) {
         guard
-            clients.router.finish(
+            router.finish(
                 execution, keyedCommand(of: entry), of: &connection.pointee.routing,
                 behind: &clients.reply)
-        else { return clients.closeCutConnections() }
+        else { return clients.closeCutConnections(&router) }
         if entry.pointee.isPart || execution == .skipped {
             return skip(entry, isLast: entry.pointee.endsRetrieval)
         }
@@ -70,9 +70,9 @@ extension DataLoop {
         guard !connection.pointee.isPeer, isLast(entry),
             let rule = shared.configuration.fillRules.rule(for: entry.pointee.key)
         else { return false }
-        return clients.router.awaitFill(
+        return router.awaitFill(
             keyedCommand(of: entry), milliseconds: rule.waitMilliseconds,
-            of: clients.replyQueue(of: connection), behind: &clients.reply)
+            of: router.queue(of: connection), behind: &clients.reply)
     }
 
     /// Returns true if the connection has sent nothing after this entry.

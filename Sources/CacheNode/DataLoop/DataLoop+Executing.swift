@@ -16,7 +16,7 @@ extension DataLoop {
         let count = batch.count
         guard count > 0 else { return }
         // A peer request that began in the previous batch may have passed its deadline.
-        if isClustered && clients.router.served?.isOverdue == true {
+        if isClustered && router.served?.isOverdue == true {
             batch.withhold(from: 0, .expired)
         }
         for position in 0..<count where batch.entries[position].shard >= 0 {
@@ -26,17 +26,17 @@ extension DataLoop {
         }
         for position in 0..<count { execute(batch.entries + position) }
         sendGathered()
-        clients.closeCutConnections()
+        clients.closeCutConnections(&router)
         counters.add(.keys, count)
         batch.removeAll()
-        traffic.carryOut(&clients)
+        traffic.carryOut(&clients, &router)
     }
 
     private mutating func execute(_ entry: UnsafeMutablePointer<BatchEntry>) {
         let connection = windows[Int(entry.pointee.window)].connection
-        clients.closeCutConnections()
+        clients.closeCutConnections(&router)
         guard !connection.state.isClosed else { return }
-        clients.assignReplyBuffer(for: connection)
+        clients.assignReplyBuffer(for: connection, &router)
         switch entry.pointee.step {
         case .key(let key):
             retrieve(entry, key, connection)
@@ -72,9 +72,9 @@ extension DataLoop {
             .withheld:
             executeBetweenNodes(entry, connection)
         }
-        if clients.reply.count > Self.deliverBytes && clients.router.served == nil {
+        if clients.reply.count > Self.deliverBytes && router.served == nil {
             sendGathered()
-            clients.deliver()
+            clients.deliver(&router)
         }
     }
 
@@ -90,7 +90,7 @@ extension DataLoop {
             let command = KeyedCommand(
                 .retrieval(verb, exptime: local.exptime, isPart: !local.isOnly),
                 key: local.key.bytes, hash: hash)
-            let execution = clients.router.execute(
+            let execution = router.execute(
                 command, of: &connection.pointee.routing, notBefore: local.notBefore, in: &shard,
                 reply: &clients.reply)
             if !shard.watching.isEmpty { watch(&shard, entry, execution) }
@@ -120,7 +120,7 @@ extension DataLoop {
         let before = clients.reply.count
         let line = received(entry, local.command, local.lineStart)
         let execution = shards.withShard(Int(entry.pointee.shard)) { shard in
-            let execution = clients.router.execute(
+            let execution = router.execute(
                 KeyedCommand(.plainMetaGet(line), key: local.key.bytes, hash: entry.pointee.hash),
                 of: &connection.pointee.routing, notBefore: local.notBefore, in: &shard,
                 reply: &clients.reply)
@@ -157,7 +157,7 @@ extension DataLoop {
             let mark =
                 entry.pointee.verb == .gets
                 ? IndexGrowth.Mark() : growth.mark(of: shard, shared.clock)
-            let execution = clients.router.execute(
+            let execution = router.execute(
                 command, of: &connection.pointee.routing, notBefore: local.notBefore, in: &shard,
                 reply: &clients.reply)
             if mark.buckets != 0 { growth.record(shard, since: mark, shared.clock, counters) }
@@ -220,7 +220,7 @@ extension DataLoop {
             key = UnsafeRawBufferPointer(rebasing: space[0..<count])
         }
         let (connection, time) = (windows[window].connection, now)
-        clients.router.refuseOversize(
+        router.refuseOversize(
             command, key: key, KeyHash(of: key.bytes), of: &connection.pointee.routing,
             behind: &clients.reply
         ) { clients.tap.collectIfWatched(&$0, command.verb, key, of: connection, at: time) }

@@ -23,13 +23,13 @@ extension DataLoop {
             connection.state.pause(for: .flush)
             return nil
         }
-        let route = clients.router.route(
+        let route = router.route(
             batch.commands[slot], key.bytes, hash, place,
             isAlone: line == 0..<windows[window].count, of: connection.pointee.routed)
         guard line != nil, case .member(let member, _) = route,
-            batch.isBusy(member, { clients.router.forwarder.links.isBusy(at: member) })
+            batch.isBusy(member, { router.isLinkBusy(to: member) })
         else { return route }
-        clients.router.forwarder.block(clients.replyQueue(of: connection), on: member)
+        router.block(router.queue(of: connection), on: member)
         connection.state.pause(for: .link)
         return nil
     }
@@ -94,7 +94,7 @@ extension DataLoop {
     mutating func limitReads(_ window: Int) {
         let routed = windows[window].connection.pointee.routed
         batch.noteForwardedRead(of: window) {
-            routed.map { clients.router.replies.readRoom(of: $0) } ?? ReplyOrder.firstReads
+            routed.map { router.readRoom(of: $0) } ?? ReplyOrder.firstReads
         }
     }
 
@@ -109,18 +109,18 @@ extension DataLoop {
         case .forwardKey(let key): forward(entry, key, connection)
         case .forward(let command): forward(entry, command, connection)
         case .requestStart(let request):
-            clients.router.beginRequest(
+            router.beginRequest(
                 request.identifier, deadline: request.deadline, isUnordered: request.isUnordered,
                 into: &clients.reply)
-            if clients.router.served?.isOverdue == true {
+            if router.served?.isOverdue == true {
                 batch.withhold(from: entry - batch.entries + 1, .expired)
             }
         case .requestEnd(let request):
-            clients.router.endRequest(
+            router.endRequest(
                 bytes(request.start, request.byteCount, entry),
-                of: clients.replyQueue(of: connection), into: &clients.reply)
+                of: router.queue(of: connection), into: &clients.reply)
         case .requestRefused(let request):
-            clients.router.refuse(request.identifier, request.reason, into: &clients.reply.bytes)
+            router.refuse(request.identifier, request.reason, into: &clients.reply.bytes)
         case .withheldKey(let key): withhold(entry, key.reason, isPart: !key.isOnly, connection)
         case .withheld(let command): withhold(entry, command.reason, isPart: false, connection)
         default: assertionFailure("\(entry.pointee.step) does not involve another node")
@@ -133,8 +133,8 @@ extension DataLoop {
         _ command: PeerCommand, _ text: UnsafeRawBufferPointer, to member: Int,
         for connection: ConnectionPointer
     ) {
-        clients.router.forward(
-            command, text, to: member, of: clients.replyQueue(of: connection),
+        router.forward(
+            command, text, to: member, of: router.queue(of: connection),
             behind: &clients.reply)
     }
 
@@ -143,7 +143,7 @@ extension DataLoop {
     /// Call this before reserving another reply slot, so that replies stay in key order.
     @inline(__always)
     mutating func sendGathered() {
-        if clients.router.isGathering { clients.router.sendGathered(behind: &clients.reply) }
+        if router.isGathering { router.sendGathered(behind: &clients.reply) }
     }
 
     private mutating func forward(
@@ -152,9 +152,9 @@ extension DataLoop {
     ) {
         let (verb, hash, node) = (entry.pointee.verb, entry.pointee.hash, Int(key.node))
         guard key.isOnly else {
-            clients.router.gather(
+            router.gather(
                 key.key.bytes, hash, verb, exptime: key.exptime, for: node,
-                of: clients.replyQueue(of: connection), behind: &clients.reply)
+                of: router.queue(of: connection), behind: &clients.reply)
             return skip(entry, isLast: key.isLast)
         }
         noteExecuted(verb)
@@ -178,9 +178,9 @@ extension DataLoop {
         let command = batch.commands + Int(forwarded.command)
         noteExecuted(entry.pointee.verb)
         if command.pointee.meta.waitMilliseconds > 0,
-            clients.router.awaitFill(
+            router.awaitFill(
                 command.pointee, Array(text), lostFrom: nil,
-                of: clients.replyQueue(of: connection), behind: &clients.reply)
+                of: router.queue(of: connection), behind: &clients.reply)
         {
             return
         }
@@ -195,13 +195,13 @@ extension DataLoop {
         _ connection: ConnectionPointer
     ) {
         if connection.pointee.isPeer {
-            clients.router.refuseCommand(reason, isPart: isPart)
+            router.refuseCommand(reason, isPart: isPart)
         } else {
             let command = peerCommand(of: entry, isPart: isPart)
             guard
-                clients.router.refuse(
+                router.refuse(
                     command, of: &connection.pointee.routing, behind: &clients.reply)
-            else { return clients.closeCutConnections() }
+            else { return clients.closeCutConnections(&router) }
         }
         guard isPart, case .withheldKey(let key) = entry.pointee.step else {
             return noteExecuted(entry.pointee.verb)

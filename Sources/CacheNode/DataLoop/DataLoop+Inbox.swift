@@ -16,28 +16,28 @@ extension DataLoop {
             switch message {
             case .adopt(let descriptor, let listener, let peer):
                 clients.adopt(descriptor, listener: listener, peer: peer)
-            case .makeRoom: clients.makeRoom()
+            case .makeRoom: clients.makeRoom(&router)
             case .stop: beginStop()
             case .describe(let survey): clients.describe(for: survey)
             case .resetMaxima: counters.resetMaxima()
             case .describeItems(let picture, let then): then(picture.described(shared, now))
-            case .hotKeys(let directory): clients.router.learn(directory)
-            case .router(let mail): clients.router.handleMail(mail)
-            case .broadcast(let payload): clients.router.forwarder.broadcast(payload)
+            case .hotKeys(let directory): router.learn(directory)
+            case .router(let mail): router.handleMail(mail)
+            case .broadcast(let payload): router.broadcast(payload)
             case .send(let payloads):
                 for (node, bytes) in payloads {
-                    clients.router.forwarder.sendMessage(bytes, to: node)
+                    router.sendMessage(bytes, to: node)
                 }
             case .tellAccount(let account, let node): sendReport(account, to: node)
-            case .coolDown(let hashes): clients.router.coolDown(hashes)
+            case .coolDown(let hashes): router.coolDown(hashes)
             case .recall(let sessions):
                 for (holder, session) in sessions {
-                    clients.router.forwarder.sendMessage(.recall(session: session), to: holder)
+                    router.sendMessage(.recall(session: session), to: holder)
                 }
             case .control(let order): obey(order)
             }
         }
-        traffic.carryOut(&clients)
+        traffic.carryOut(&clients, &router)
     }
 
     /// Sends a hot-key report to another node, adding details about each key's item.
@@ -49,17 +49,18 @@ extension DataLoop {
             account.keys[index].describeItem(KeyHash(of: key.span.bytes).value, shared, now)
         }
         account.load.addTotals(of: shared)
-        clients.router.forwarder.sendMessage(.account(account), to: node)
+        router.sendMessage(.account(account), to: node)
     }
 
     private mutating func obey(_ order: LoopOrder) {
         switch order {
         case .adoptPeer(let peer): clients.adopt(peer)
         case .install(let table):
-            if table.epoch != clients.router.forwarder.epoch { sampling.use(table.gate.table) }
-            traffic.install(table, &clients)
-        case .adoptEpoch(let epoch): traffic.adopt(epoch: epoch, &clients)
-        case .suspect(let id, let isSuspect): traffic.mark(id, isSuspect: isSuspect, &clients)
+            if table.epoch != router.epoch { sampling.use(table.gate.table) }
+            traffic.install(table, &clients, &router)
+        case .adoptEpoch(let epoch): traffic.adopt(epoch: epoch, &router)
+        case .suspect(let id, let isSuspect):
+            traffic.mark(id, isSuspect: isSuspect, at: now.instant, &router)
         }
     }
 }

@@ -143,7 +143,7 @@ extension DataLoop {
         let ends = !command.pointee.continues
         let wasContinuing = connection.state.partial.retrieval != nil
         if !wasContinuing
-            && clients.router.mustWaitForFlush(
+            && router.mustWaitForFlush(
                 command, in: windows[window].bytes, of: &connection.pointee.routing)
         {
             connection.state.pause(for: .flush)
@@ -190,7 +190,7 @@ extension DataLoop {
             let hash = KeyHash(of: UnsafeRawBufferPointer(start: start, count: count).bytes)
             let isLast = ends && key.count == 0
             let bytes = UnsafeRawBufferPointer(start: start, count: count)
-            let place = clients.router.place(
+            let place = router.place(
                 bytes, hash, isRead: verb == .get || verb == .gets,
                 isPeer: connection.pointee.isPeer)
             let isOnly = isLast && isFirst
@@ -263,7 +263,7 @@ extension DataLoop {
 
     private mutating func appendKeyed(_ window: Int, _ slot: Int, bytes: Int) {
         guard let (key, hash) = key(of: slot, window), let keyBytes = KeyBytes(key) else { return }
-        let place = clients.router.place(
+        let place = router.place(
             batch.commands + slot, key, hash, of: &windows[window].connection.pointee.routing)
         guard case .here(let notBefore) = place else {
             let line = windows[window].parsed..<windows[window].parsed &+ bytes

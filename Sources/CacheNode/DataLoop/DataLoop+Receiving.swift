@@ -23,8 +23,8 @@ extension DataLoop {
         }
         let have = connection.pointee.input.count
         if have > 0 {
-            guard clients.hasInputRoom(for: connection) else {
-                return clients.refuseInput(connection)
+            guard clients.hasInputRoom(for: connection, &router) else {
+                return clients.refuseInput(connection, &router)
             }
             if have > Self.privateReceiveBytes
                 || connection.state.partial.neededBytes > Self.receiveBytes
@@ -39,7 +39,7 @@ extension DataLoop {
             start.copyMemory(from: part, byteCount: have)
         }
         let count = clients.receive(connection, start + have, Self.receiveBytes - have)
-        guard clients.noteReceived(count, connection) else { return }
+        guard clients.noteReceived(count, connection, &router) else { return }
         connection.pointee.input.release()
         // Start the next window on a new cache line.
         arenaUsed += (have + count + 63) & ~63
@@ -67,7 +67,7 @@ extension DataLoop {
         if count < 0, errno == EAGAIN || errno == EINTR { return }
         // EOF is handled after the pending replies are sent.
         guard count > 0 else { return clients.setInterest(connection, EPOLLOUT.rawValue) }
-        _ = clients.noteReceived(count, connection)
+        _ = clients.noteReceived(count, connection, &router)
         connection.pointee.input.count += count
     }
 
@@ -83,7 +83,7 @@ extension DataLoop {
         guard let base = connection.pointee.input.base else { return }
         let room = connection.pointee.input.capacity - have
         let count = clients.receive(connection, base + have, room)
-        guard clients.noteReceived(count, connection) else { return }
+        guard clients.noteReceived(count, connection, &router) else { return }
         connection.pointee.input.count += count
         addWindow(connection, base, have + count, isPrivate: true)
     }
@@ -114,7 +114,7 @@ extension DataLoop {
                     raw.assumingMemoryBound(to: iovec.self).baseAddress, 2)
             }
         }
-        guard clients.noteReceived(count, connection) else { return }
+        guard clients.noteReceived(count, connection, &router) else { return }
         upload.pointee.noteReceived(count)
         guard upload.pointee.isComplete else { return }
         if windowCount == Self.eventLimit {
@@ -161,10 +161,10 @@ extension DataLoop {
     /// Parses and executes all received input, sends the replies and saves any partial commands.
     mutating func processWindows() {
         guard windowCount > 0 else { return }
-        clients.closeCutConnections()
+        clients.closeCutConnections(&router)
         for window in 0..<windowCount { parse(window) }
         runBatch()
-        clients.deliver()
+        clients.deliver(&router)
         for window in 0..<windowCount { finish(window) }
         windowCount = 0
         arenaUsed = 0
@@ -194,9 +194,9 @@ extension DataLoop {
         }
         clients.noteInput(connection)
         if connection.state.isClosing,
-            connection.state.nextStep(hasOutstanding: clients.hasOutstanding(connection)) == .close
+            connection.state.nextStep(hasOutstanding: router.hasOutstanding(connection)) == .close
         {
-            clients.close(connection)
+            clients.close(connection, &router)
         }
     }
 

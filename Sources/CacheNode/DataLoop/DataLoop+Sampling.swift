@@ -43,7 +43,7 @@ extension DataLoop {
         let sample = KeySample(
             hash: hash.value, isWrite: isWrite, isHit: isHit, byteCount: byteCount,
             client: UInt64(connection.pointee.number),
-            arc: ServeGate.arc(clients.router.gate, key.bytes, hash))
+            arc: router.arc(of: key.bytes, hash))
         sampling.record(sample, key: key)
     }
 }

@@ -4,6 +4,7 @@ internal import MemcacheProtocol
 internal import NodeControl
 internal import NodeTransport
 internal import Primitives
+internal import Routing
 
 extension DataLoop {
     /// Executes a command without a key; its replies go to the connection of `window`.
@@ -21,7 +22,7 @@ extension DataLoop {
             clients.reply.bytes.append(KilnVersion.memcached)
             clients.reply.bytes.append("\r\n")
         case .quit: connection.state.beginClosing()
-        case .flushAll: return traffic.flushAll(command, connection, &clients)
+        case .flushAll: return traffic.flushAll(command, connection, &clients, &router)
         case .delete, .metaDelete: return deletePrefix(command, line, connection)
         case .refreshCerts: refreshSecrets(command, connection)
         case .lock, .unlock: askForLock(command, line, connection)
@@ -39,9 +40,10 @@ extension DataLoop {
         answer.text.withBytes { clients.reply.bytes.append($0) }
         switch answer.rest {
         case .stream(let stream): clients.start(stream, for: connection)
-        case .question(let question): clients.ask(question, connection)
+        case .question(let question): clients.ask(question, connection, &router)
         case .flush(let prefix, let success):
-            return traffic.flush(prefix, connection, isSilent: false, success: success, &clients)
+            return traffic.flush(
+                prefix, connection, isSilent: false, success: success, &clients, &router)
         case .end(let reason): connection.state.beginClosing(reason)
         case nil: break
         }
@@ -105,6 +107,6 @@ extension DataLoop {
         command.appendDeleted(line: line.bytes, key: key.bytes, to: &success)
         return traffic.flush(
             Array(key.dropLast()), connection, isSilent: isSilent,
-            success: Array(success.unsafeBytes), &clients)
+            success: Array(success.unsafeBytes), &clients, &router)
     }
 }

@@ -55,9 +55,9 @@ extension DataLoop {
     private mutating func mustWaitForTable(_ frame: PeerFrame, _ connection: ConnectionPointer)
         -> Bool
     {
-        defer { traffic.carryOut(&clients) }
-        return clients.router.forwarder.mustWaitForTable(
-            frame.epoch, clients.replyQueue(of: connection))
+        defer { traffic.carryOut(&clients, &router) }
+        return router.mustWaitForTable(
+            frame.epoch, router.queue(of: connection))
     }
 
     /// Rejects a request whose value exceeds this node's size limit and discards the value; returns
@@ -97,14 +97,14 @@ extension DataLoop {
         }
         let payload = UnsafeRawBufferPointer(
             start: windows[window].base + start, count: frame.payloadCount)
-        clients.assignReplyBuffer(for: connection)
+        clients.assignReplyBuffer(for: connection, &router)
         do throws(PeerFrameError) {
-            try clients.router.handleMessage(
-                frame, payload, of: node, over: clients.replyQueue(of: connection),
+            try router.handleMessage(
+                frame, payload, of: node, over: router.queue(of: connection),
                 answer: &clients.reply.bytes)
         } catch { return refusePeer(connection, error) }
         // Send now, so that several large values do not pile up in the reply buffer.
-        if clients.reply.count > Self.deliverBytes { clients.deliver() }
+        if clients.reply.count > Self.deliverBytes { clients.deliver(&router) }
     }
 
     private mutating func serve(_ frame: PeerFrame, _ window: Int) {
@@ -114,7 +114,7 @@ extension DataLoop {
         if UnsafeSwitches.active.contains(.ignoresDeadlines) {
             frame.deadline = Instant(nanoseconds: .max)
         }
-        if let refusal = clients.router.refusal(of: frame) {
+        if let refusal = router.refusal(of: frame) {
             return appendStep(
                 .requestRefused(
                     PeerRequestRefusal(identifier: frame.identifier, reason: refusal)),
@@ -145,7 +145,7 @@ extension DataLoop {
             }
             guard connection.state.readsCommands else {
                 // Never send a partial reply.
-                if clients.router.abandonRequest() { clients.dropReplies() }
+                if router.abandonRequest() { clients.dropReplies() }
                 return
             }
         }
@@ -161,13 +161,13 @@ extension DataLoop {
         let reason = error.description
         runBatch()
         // Never send a partial reply.
-        if clients.router.abandonRequest() { clients.dropReplies() }
+        if router.abandonRequest() { clients.dropReplies() }
         guard !connection.state.isClosed else { return }
-        clients.assignReplyBuffer(for: connection)
-        PeerFrame(.refused, epoch: clients.router.forwarder.epoch)
+        clients.assignReplyBuffer(for: connection, &router)
+        PeerFrame(.refused, epoch: router.epoch)
             .encode(with: Array(reason.utf8), into: &clients.reply.bytes)
-        clients.deliver()
+        clients.deliver(&router)
         shared.warnings.warnOfRefusedPeer(connection.pointee.peer, reason)
-        clients.close(connection, .error)
+        clients.close(connection, reason: .error, &router)
     }
 }

@@ -16,7 +16,7 @@ extension DataLoop {
         let connection = windows[window].connection
         let isBinary = connection.state.detectedProtocol == .binary
         connection.state.awaitCommand(bytes: bytes)
-        guard let notBefore = clients.router.placeUpload(key, hash) else { return false }
+        guard let notBefore = router.placeUpload(key, hash) else { return false }
         // Running the batch leaves its commands and decoded keys in place.
         runBatch()
         guard connection.state.readsCommands else { return true }
@@ -26,8 +26,8 @@ extension DataLoop {
         let write = KeyedCommand(
             isBinary ? .binary(received, batch.heads + slot) : .text(received), key: key, hash: hash
         )
-        clients.assignReplyBuffer(for: connection)
-        let start = clients.router.beginUpload(write, notBefore: notBefore, reply: &clients.reply) {
+        clients.assignReplyBuffer(for: connection, &router)
+        let start = router.beginUpload(write, notBefore: notBefore, reply: &clients.reply) {
             clients.tap.collectIfWatched(&$0, command.verb, key, of: connection, at: time)
         }
         switch consume start {
@@ -49,11 +49,11 @@ extension DataLoop {
     /// Executes the command whose value has arrived in full.
     mutating func finishUpload(_ connection: ConnectionPointer) {
         guard let done = connection.state.finishUpload() else { return }
-        clients.assignReplyBuffer(for: connection)
+        clients.assignReplyBuffer(for: connection, &router)
         let isWhole = done.hasTerminator
         let (command, key, hash, time) = (done.value.command, done.value.key, done.value.hash, now)
         let verb = done.value.request?.head.opcode.verb ?? command.verb
-        let end = clients.router.finishUpload(
+        let end = router.finishUpload(
             done.value, isWhole: isWhole, of: &connection.pointee.routing, behind: &clients.reply
         ) { shard in
             key.withUnsafeBytes {
@@ -73,7 +73,7 @@ extension DataLoop {
             }
             connection.state.pause(for: .flush)
         }
-        clients.closeCutConnections()
-        traffic.carryOut(&clients)
+        clients.closeCutConnections(&router)
+        traffic.carryOut(&clients, &router)
     }
 }

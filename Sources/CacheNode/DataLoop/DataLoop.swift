@@ -7,15 +7,17 @@ internal import DataPlane
 internal import Glibc
 internal import HotKeys
 internal import MemcacheProtocol
+internal import NodeControl
 internal import NodeTransport
+internal import Placement
 internal import Primitives
 internal import Routing
 internal import Storage
 
 /// An event loop and its state, kept on its thread's stack to avoid exclusivity checks.
 ///
-/// The loop receives and parses commands and executes those for this node's keys. ``clients`` sends
-/// the replies, and ``traffic`` communicates with other nodes.
+/// The loop receives and parses commands, and ``router`` executes or forwards them. ``clients``
+/// sends the replies, and ``traffic`` communicates with other nodes.
 struct DataLoop: ~Copyable {
     /// The maximum number of epoll events handled per iteration.
     static let eventLimit = 128
@@ -46,6 +48,9 @@ struct DataLoop: ~Copyable {
     let counters: LoopCounters
     let parser: RequestParser
 
+    /// Executes or forwards commands, and keeps each connection's replies in order.
+    var router: ClusterRouter
+    let host: LoopHost
     /// The loop's connections and their pending replies.
     var clients: LoopClients
     /// Requests, answers and messages between this loop and other nodes.
@@ -88,7 +93,13 @@ struct DataLoop: ~Copyable {
         counters = shared.counters[number]
         parser = RequestParser(
             limits: ProtocolLimits(valueBytes: shared.configuration.itemSizeLimitBytes))
-        clients = LoopClients(shared, loop: number, epoll: epoll, parser.forNodes)
+        host = LoopHost(shared, loop: number, parser.forNodes)
+        router = ClusterRouter(
+            host, id: shared.cluster?.member.id ?? NodeID(0), bootID: shared.cluster?.bootID ?? 0,
+            isClustered: shared.cluster != nil, balance: shared.configuration.balance,
+            parser: parser.forNodes)
+        router.waitsForCopies = !UnsafeSwitches.active.contains(.answersBeforeRound)
+        clients = LoopClients(shared, loop: number, epoll: epoll)
         traffic = PeerTraffic(clients, parser.forNodes)
         sampling = LoopSampling(shared, loop: number, at: clients.now.instant)
         acceptor = Acceptor(shared, epoll: epoll)
@@ -131,7 +142,7 @@ struct DataLoop: ~Copyable {
             guard let first = events.baseAddress else { return }
             while !isFinished { turn(first, maySleep: true) }
         }
-        for connection in clients.all { clients.close(connection) }
+        for connection in clients.all { clients.close(connection, &router) }
         clients.freeClosed()
     }
 
@@ -154,8 +165,8 @@ struct DataLoop: ~Copyable {
         // Read the clock after the iteration's last `recv`, so that no request is checked against a
         // time before its arrival.
         clients.now = shared.clock.reading
-        if clients.isRouting { traffic.beginTurn(&clients) } else { clients.router.idle(at: now) }
-        if clients.hasRunnableStream { clients.runStreams() }
+        if router.isActive { traffic.beginTurn(&clients, &router) } else { router.idle(at: now) }
+        if clients.hasRunnableStream { clients.runStreams(&router) }
         if !clients.yielded.isEmpty { continueYielded() }
         let connections = windowCount
         processWindows()
@@ -164,7 +175,7 @@ struct DataLoop: ~Copyable {
             sampling.endSubWindow(at: now.instant)
         }
         if !clients.closed.isEmpty { clients.freeClosed() }
-        if clients.isRouting { finishRouting(connections, isQuiet: isQuiet) }
+        if router.isActive { finishRouting(connections, isQuiet: isQuiet) }
         if !clients.tap.isEmpty { clients.publishEvents() }
         if isQuiet { beginDraining() }
         growth.endTurn()
@@ -177,7 +188,7 @@ struct DataLoop: ~Copyable {
             connections: connections, hasFrames: traffic.hasFrames,
             mayHold: !isQuiet && !hasPendingWork && !clients.isStopping, at: now.instant)
         pacing.updateSchedulingPolicy()
-        traffic.finishTurn(holdsFrames: pacing.isHolding, &clients)
+        traffic.finishTurn(holdsFrames: pacing.isHolding, &clients, &router)
     }
 
     /// True if the loop has work to do without a new epoll event.
@@ -191,14 +202,14 @@ struct DataLoop: ~Copyable {
         let left = (sampling.subWindowEnd.nanoseconds &- now.instant.nanoseconds) / 1_000_000 &+ 1
         let wait = min(Self.tickMilliseconds, max(0, left))
         return Int32(
-            truncatingIfNeeded: clients.isRouting
-                ? clients.router.waitMilliseconds(longest: wait) : wait)
+            truncatingIfNeeded: router.isActive
+                ? router.waitMilliseconds(longest: wait) : wait)
     }
 
     /// Refreshes the clock and the serve lease in the middle of an iteration.
     mutating func readClock() {
         clients.now = shared.clock.reading
-        clients.router.readLease(at: now)
+        router.readLease(at: now)
     }
 
     /// The lowest epoll data value that identifies a connection.
@@ -215,7 +226,7 @@ struct DataLoop: ~Copyable {
             return handle(connection, events)
         }
         if data >= Self.firstLink {
-            return traffic.handleLink(Int(data - Self.firstLink), events, &clients)
+            return traffic.handleLink(Int(data - Self.firstLink), events, &clients, &router)
         }
         if data == 0 { readInbox() } else { acceptor.accept(Int(data) - 1, for: &clients) }
     }
@@ -223,15 +234,15 @@ struct DataLoop: ~Copyable {
     private mutating func handle(_ connection: ConnectionPointer, _ events: UInt32) {
         switch connection.state.action(for: events) {
         case .ignore: break
-        case .close: clients.close(connection)
-        case .send: clients.resume(connection)
+        case .close: clients.close(connection, &router)
+        case .send: clients.resume(connection, &router)
         case .receive: receive(connection)
         case .receiveRest: receiveRest(connection)
-        case .receiveInStream: clients.receiveInStream(connection, events)
+        case .receiveInStream: clients.receiveInStream(connection, events, &router)
         case .stopWatching: clients.setInterest(connection, 0)
         case .stopWatchingWaiter:
             clients.setInterest(connection, 0)
-            clients.endWaitIfGone(connection)
+            clients.endWaitIfGone(connection, &router)
         }
     }
 
@@ -244,13 +255,13 @@ struct DataLoop: ~Copyable {
             clients.maintainBuffers()
             acceptor.resume()
             counters.set(.lastTurn, to: UInt64(bitPattern: time.instant.nanoseconds))
-            clients.closeIdle()
-            clients.reviewAccounts()
-            sampling.tendRegions(clients.router.gate, at: time.instant)
-            traffic.sweepCopies(clients)
+            clients.closeIdle(&router)
+            clients.reviewAccounts(&router)
+            sampling.tendRegions(router, at: time.instant)
+            traffic.sweepCopies(clients, router)
             if !clients.streams.isEmpty { clients.hasRunnableStream = true }
             if number == 0 { traffic.flushIfDue(at: time) }
-            traffic.countRanges(clients.router.gate, at: time.instant)
+            traffic.countRanges(router, at: time.instant)
             shared.publishSummary(of: number, at: time.instant)
             sampling.sampleItems(of: shards, at: time.instant)
         }
@@ -292,14 +303,14 @@ struct DataLoop: ~Copyable {
         stage = .draining(until: end)
         for connection in clients.all {
             if connection.state.isBatched || connection.state.isBlocked
-                || clients.hasOutstanding(connection)
+                || router.hasOutstanding(connection)
             {
                 connection.state.beginClosing()
                 if let queue = connection.pointee.routed {
-                    clients.router.endWait(of: queue, isAtOnce: false)
+                    router.endWait(of: queue, isAtOnce: false)
                 }
             } else {
-                clients.close(connection, .shutdown)
+                clients.close(connection, reason: .shutdown, &router)
             }
         }
     }

@@ -6,6 +6,7 @@ internal import NodeTransport
 internal import NodeViews
 internal import Placement
 internal import Primitives
+internal import Routing
 internal import Storage
 
 /// Samples an event loop's requests, and the reads that local clients make from shared memory.
@@ -96,11 +97,11 @@ struct LoopSampling: ~Copyable {
     /// Collects read samples from the shared-memory regions and updates the regions' heartbeats.
     ///
     /// Only event loop 0 does this.
-    mutating func tendRegions(_ gate: UnsafePointer<ServeGate>?, at now: Instant) {
+    mutating func tendRegions(_ router: borrowing ClusterRouter, at now: Instant) {
         guard number == 0, let all = shared.regions?.all, !all.isEmpty else { return }
         for region in all { region.beat(at: now) }
         guard shared.hotKeys.isOn else { return }
-        let heat = regionHeat ?? makeRegionHeat(gate, at: now)
+        let heat = regionHeat ?? makeRegionHeat(router, at: now)
         var hashes: [KeyHash] = []
         for region in all {
             hashes.removeAll(keepingCapacity: true)
@@ -115,7 +116,7 @@ struct LoopSampling: ~Copyable {
                     let sample = KeySample(
                         hash: hash.value, isWrite: false, isHit: true, byteCount: valueCount,
                         client: client,
-                        arc: key.withUnsafeBytes { ServeGate.arc(gate, $0.bytes, hash) })
+                        arc: key.withUnsafeBytes { router.arc(of: $0.bytes, hash) })
                     heat.detector.record(sample, key: key)
                 }
             }
@@ -124,10 +125,10 @@ struct LoopSampling: ~Copyable {
     }
 
     private mutating func makeRegionHeat(
-        _ gate: UnsafePointer<ServeGate>?, at now: Instant
+        _ router: borrowing ClusterRouter, at now: Instant
     ) -> RegionHeat {
         let heat = RegionHeat(shared.hotKeys.makeDetector(at: now))
-        if let table = gate?.pointee.table {
+        if let table = router.table {
             heat.detector.countArcs(table.arcCount, epoch: table.epoch)
         }
         regionHeat = heat
@@ -149,15 +150,6 @@ struct LoopSampling: ~Copyable {
         }
         (heat.reads, heat.samples) = (0, 0)
         shared.hotKeys.put(report, loop: shared.configuration.threads)
-    }
-}
-
-extension ServeGate {
-    /// Returns the index of the hash ring arc that contains a key, or 0 if the placement has no
-    /// arcs.
-    static func arc(_ gate: UnsafePointer<ServeGate>?, _ key: RawSpan, _ hash: KeyHash) -> Int {
-        guard let gate, gate.pointee.table.kind != .ketama else { return 0 }
-        return Int(route(gate, key, hash).arc)
     }
 }
 

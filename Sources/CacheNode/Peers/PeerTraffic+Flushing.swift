@@ -11,7 +11,8 @@ internal import Synchronization
 extension PeerTraffic {
     /// Handles `flush_all`; returns false if it was rejected.
     mutating func flushAll(
-        _ command: Command, _ connection: ConnectionPointer, _ clients: inout LoopClients
+        _ command: Command, _ connection: ConnectionPointer, _ clients: inout LoopClients,
+        _ router: inout ClusterRouter
     ) -> Bool {
         let isSilent = command.noreply
         guard shared.live.flushAllEnabled.load(ordering: .relaxed) else {
@@ -25,13 +26,14 @@ extension PeerTraffic {
             }
             return flush(
                 limits.prefix, connection, isSilent: isSilent,
-                success: isSilent ? [] : Array("OK\r\n".utf8), &clients)
+                success: isSilent ? [] : Array("OK\r\n".utf8), &clients, &router)
         }
         clients.counters.add(.flushCommands, 1)
         if delay > 0 {
             shared.scheduleFlush(after: delay, from: clients.now)
         } else if let cluster = shared.cluster {
-            return clients.ask(clients.beginFlush([], cluster), connection, isSilent: isSilent)
+            return clients.ask(
+                clients.beginFlush([], cluster, &router), connection, isSilent: isSilent, &router)
         } else {
             shared.flush(at: clients.now)
         }
@@ -47,10 +49,11 @@ extension PeerTraffic {
     ///   - isSilent: True if the command has `noreply`.
     ///   - success: The reply to send once all nodes have flushed.
     ///   - clients: The loop's connections.
+    ///   - router: The loop's router.
     /// - Returns: False if the flush was rejected.
     mutating func flush(
         _ prefix: [UInt8], _ connection: ConnectionPointer, isSilent: Bool, success: [UInt8],
-        _ clients: inout LoopClients
+        _ clients: inout LoopClients, _ router: inout ClusterRouter
     ) -> Bool {
         guard (1...PrefixFlush.prefixLimit).contains(prefix.count) else {
             return clients.refuseFlush(
@@ -61,11 +64,12 @@ extension PeerTraffic {
         }
         clients.counters.add(.flushCommands, 1)
         if let cluster = shared.cluster {
-            let query = clients.beginFlush(prefix, cluster)
-            return clients.ask(query, connection, isSilent: isSilent, success: success)
+            let query = clients.beginFlush(prefix, cluster, &router)
+            return clients.ask(query, connection, isSilent: isSilent, success: success, &router)
         }
         guard shared.flush(prefix) else {
-            return clients.failRequest("\(ControlAnswer.flushesAreFull)", connection, isSilent)
+            return clients.failRequest(
+                "\(ControlAnswer.flushesAreFull)", connection, isSilent, &router)
         }
         clients.reply.bytes.append(success.span.bytes)
         return true
@@ -99,7 +103,9 @@ extension PeerTraffic {
 
 extension LoopClients {
     /// Registers a cluster-wide flush and returns the request for the control thread.
-    fileprivate mutating func beginFlush(_ prefix: [UInt8], _ cluster: ClusterShared)
+    fileprivate mutating func beginFlush(
+        _ prefix: [UInt8], _ cluster: ClusterShared, _ router: inout ClusterRouter
+    )
         -> ControlQuery
     {
         let number = cluster.flushes.begin(prefix)

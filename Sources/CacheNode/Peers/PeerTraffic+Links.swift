@@ -11,50 +11,57 @@ extension PeerTraffic {
     private static let receiveBytes = 64 << 10
 
     /// Reconnects a link if it is due and checks its handshake and request timeouts.
-    mutating func expire(_ link: PeerLink, _ clients: inout LoopClients) {
+    mutating func expire(
+        _ link: PeerLink, _ clients: inout LoopClients, _ router: inout ClusterRouter
+    ) {
         let now = clients.now.instant
         switch link.state {
         case .down:
             guard now >= link.due, !clients.isStopping else { break }
-            use(link, &clients) { _, _ throws(PeerFailure) in try link.open(at: now) }
+            use(link, &clients, &router) { _, _, _ throws(PeerFailure) in try link.open(at: now) }
         case .connecting, .securing, .greeting, .proving:
-            if now >= link.due { return drop(link, "no answer in time", &clients) }
+            if now >= link.due { return drop(link, "no answer in time", &clients, &router) }
         case .open: break
         }
-        clients.router.forwarder.tick(link.slot, isReceiving: link.isReceiving(at: now))
-        carryOut(&clients)
+        router.checkLink(link.slot, isReceiving: link.isReceiving(at: now))
+        carryOut(&clients, &router)
     }
 
     /// Runs `action` on a link and drops the link if the action fails.
     mutating func use(
         _ link: PeerLink, _ clients: inout LoopClients,
-        _ action: (inout PeerTraffic, inout LoopClients) throws(PeerFailure) -> Void
+        _ router: inout ClusterRouter,
+        _ action: (inout PeerTraffic, inout LoopClients, inout ClusterRouter) throws(PeerFailure) ->
+            Void
     ) {
-        do throws(PeerFailure) { try action(&self, &clients) } catch {
-            drop(link, error.reason, &clients)
+        do throws(PeerFailure) { try action(&self, &clients, &router) } catch {
+            drop(link, error.reason, &clients, &router)
         }
     }
 
     /// Handles a link's epoll events.
-    mutating func handleLink(_ slot: Int, _ events: UInt32, _ clients: inout LoopClients) {
+    mutating func handleLink(
+        _ slot: Int, _ events: UInt32, _ clients: inout LoopClients, _ router: inout ClusterRouter
+    ) {
         // The link may have been closed earlier in this iteration.
         guard slot < links.count, let link = links[slot], link.state != .down else { return }
-        use(link, &clients) { traffic, clients throws(PeerFailure) in
+        use(link, &clients, &router) { traffic, clients, router throws(PeerFailure) in
             let now = clients.now.instant
             switch try link.handle(events, at: now, asOneOf: { [link.name] }) {
             case .waiting: return
             case .opened(let welcome):
-                traffic.noteOpened(link, welcome, &clients)
-                if link.input.count > 0 { try traffic.takeFrames(link, &clients) }
+                traffic.noteOpened(link, welcome, &clients, &router)
+                if link.input.count > 0 { try traffic.takeFrames(link, &clients, &router) }
             case .readable:
                 let room = max(Self.receiveBytes, link.input.count)
-                if try link.receive(room) { try traffic.takeFrames(link, &clients) }
+                if try link.receive(room) { try traffic.takeFrames(link, &clients, &router) }
             }
         }
     }
 
     private mutating func noteOpened(
-        _ link: PeerLink, _ welcome: PeerFrame, _ clients: inout LoopClients
+        _ link: PeerLink, _ welcome: PeerFrame, _ clients: inout LoopClients,
+        _ router: inout ClusterRouter
     ) {
         let heardAt = shared.clock.now
         link.receivedAt = heardAt
@@ -63,23 +70,23 @@ extension PeerTraffic {
             let way = link.tls == nil ? "" : ", over TLS"
             shared.logger.info("peer \(link.name) reached, protocol \(link.version)\(way)")
         }
-        clients.router.forwarder.opened(
+        router.linkOpened(
             link.slot, version: link.version, clock: welcome.deadline, heardAt: heardAt)
-        carryOut(&clients)
+        carryOut(&clients, &router)
     }
 
     // MARK: Receiving
 
     private mutating func takeFrames(
-        _ link: PeerLink, _ clients: inout LoopClients
+        _ link: PeerLink, _ clients: inout LoopClients, _ router: inout ClusterRouter
     ) throws(PeerFailure) {
         link.receivedAt = shared.clock.now
         let bytes = UnsafeRawBufferPointer(start: link.input.base, count: link.input.count)
         let used: Int
         do throws(PeerFrameError) {
-            used = try clients.router.receive(bytes, over: link.slot, at: link.receivedAt)
+            used = try router.receive(bytes, over: link.slot, at: link.receivedAt)
         } catch { throw PeerFailure(error.description) }
-        carryOut(&clients)
+        carryOut(&clients, &router)
         guard link.state != .down else { return }
         if used == link.input.count && link.input.capacity <= 4 * Self.receiveBytes {
             link.input.count = 0
@@ -90,21 +97,22 @@ extension PeerTraffic {
 
     /// Closes a link until its next reconnect, leaving its requests in flight unanswered.
     mutating func drop(
-        _ link: PeerLink, _ reason: String, _ clients: inout LoopClients
+        _ link: PeerLink, _ reason: String, _ clients: inout LoopClients,
+        _ router: inout ClusterRouter
     ) {
         let wasOpen = link.state == .open
         let shouldLog = link.reset(reason, at: clients.now.instant)
-        clients.router.forwarder.closed(link.slot)
-        carryOut(&clients)
+        router.linkClosed(link.slot)
+        carryOut(&clients, &router)
         if wasOpen { shared.cluster?.post(.linkClosed(link.id)) }
         guard shouldLog, number == 0 else { return }
         shared.logger.warning("peer \(link.name) at \(link.place.text) is unavailable: \(reason)")
     }
 
     /// Marks a member as suspect or clears the mark.
-    func mark(_ id: NodeID, isSuspect: Bool, _ clients: inout LoopClients) {
-        let link = clients.router.forwarder.links.number(of: id).flatMap { links[$0] }
-        let isHeard = link?.isHeard(at: clients.now.instant) ?? false
-        clients.router.forwarder.links.mark(id, isSuspect: isSuspect, isHeard: isHeard)
+    func mark(_ id: NodeID, isSuspect: Bool, at now: Instant, _ router: inout ClusterRouter) {
+        let link = router.link(to: id).flatMap { links[$0] }
+        let isHeard = link?.isHeard(at: now) ?? false
+        router.mark(id, isSuspect: isSuspect, isHeard: isHeard)
     }
 }

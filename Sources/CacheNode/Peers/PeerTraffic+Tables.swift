@@ -11,21 +11,23 @@ internal import Synchronization
 
 extension PeerTraffic {
     /// Installs a new routing table, or an update that changes only its list of flushes.
-    mutating func install(_ table: ClusterTable, _ clients: inout LoopClients) {
+    mutating func install(
+        _ table: ClusterTable, _ clients: inout LoopClients, _ router: inout ClusterRouter
+    ) {
         // First send the replies built under the previous table.
-        clients.deliver()
-        clients.router.install(table.gate, table.handOffs, table.flushes)
-        carryOut(&clients)
+        clients.deliver(&router)
+        router.install(table.gate, table.handOffs, table.flushes)
+        carryOut(&clients, &router)
         shared.cluster?.acknowledge()
     }
 
     /// Makes this loop's shards assign item versions from a new epoch.
     ///
     /// Call this only after every event loop has installed that epoch's routing table.
-    func adopt(epoch: UInt64, _ clients: inout LoopClients) {
+    func adopt(epoch: UInt64, _ router: inout ClusterRouter) {
         guard let cluster = shared.cluster else { return }
-        clients.router.adopt(epoch: epoch, counter: UnsafeSwitches.active.firstCounter)
-        let members = clients.router.gate?.pointee.table.topology.members ?? []
+        router.adopt(epoch: epoch, counter: UnsafeSwitches.active.firstCounter)
+        let members = router.table?.topology.members ?? []
         // Persist this boot ID, so that after a restart the node knows under which ID it owned the
         // items.
         if members.contains(where: { $0.id == cluster.member.id && $0.bootID == cluster.bootID }) {
@@ -58,8 +60,8 @@ extension PeerTraffic {
     private static let censusPauseNanoseconds: Int64 = 200_000_000
 
     /// Runs one step of the background count of items in each key range that this node owns.
-    mutating func countRanges(_ gate: UnsafePointer<ServeGate>?, at now: Instant) {
-        guard let cluster = shared.cluster, let table = gate?.pointee.table,
+    mutating func countRanges(_ router: borrowing ClusterRouter, at now: Instant) {
+        guard let cluster = shared.cluster, let table = router.table,
             table.topology.ring.kind == .range,
             now >= nextCensus
         else { return }
@@ -75,9 +77,9 @@ extension PeerTraffic {
     }
 
     /// Removes stale copies from the loop's shards and updates the copy counters.
-    func sweepCopies(_ clients: borrowing LoopClients) {
+    func sweepCopies(_ clients: borrowing LoopClients, _ router: borrowing ClusterRouter) {
         guard leases != nil else { return }
-        clients.router.sweepCopies()
+        router.sweepCopies()
         var (copies, keys, rounds, suspensions) = (0, 0, UInt64(0), UInt64(0))
         shards.forEach(of: number, among: shared.configuration.threads) { instance in
             copies += instance.remoteCopies.count

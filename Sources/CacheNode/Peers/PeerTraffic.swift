@@ -40,7 +40,7 @@ struct PeerTraffic: ~Copyable {
         shards = clients.shards
         number = clients.number
         self.parser = parser
-        leases = clients.host.leaseCells
+        leases = shared.coherence?.leases.cells
         allowsWildcardDeletes = shared.configuration.deletesPrefixes
         caller = shared.cluster?.caller(clients.epoll, for: .data, clients.encryption.workspace)
     }
@@ -51,38 +51,41 @@ struct PeerTraffic: ~Copyable {
     // MARK: Iterations
 
     /// Prepares the router for an event loop iteration; call it after the iteration's last `recv`.
-    mutating func beginTurn(_ clients: inout LoopClients) {
-        clients.router.beginTurn(at: clients.now)
+    mutating func beginTurn(_ clients: inout LoopClients, _ router: inout ClusterRouter) {
+        router.beginTurn(at: clients.now)
         if let flushes = shared.cluster?.flushes {
-            clients.router.reviewFlushes(flushes.progress) { flushes.prefixes }
+            router.reviewFlushes(flushes.progress) { flushes.prefixes }
         }
-        carryOut(&clients)
-        flushReplies(&clients)
+        carryOut(&clients, &router)
+        flushReplies(&clients, &router)
     }
 
     /// Ends an iteration by checking timeouts and sending frames and replies.
-    mutating func finishTurn(holdsFrames: Bool, _ clients: inout LoopClients) {
-        clients.router.finishTurn(hasRoom: !clients.memory.isOverUnreadLimit)
-        carryOut(&clients)
+    mutating func finishTurn(
+        holdsFrames: Bool, _ clients: inout LoopClients, _ router: inout ClusterRouter
+    ) {
+        router.finishTurn(hasRoom: !clients.memory.isOverUnreadLimit)
+        carryOut(&clients, &router)
         for case let link? in links {
-            expire(link, &clients)
+            expire(link, &clients, &router)
             if !holdsFrames && link.unsent > 0 && link.state == .open {
-                use(link, &clients) { _, _ throws(PeerFailure) in try link.transmit() }
+                use(link, &clients, &router) { _, _, _ throws(PeerFailure) in try link.transmit() }
             }
-            clients.router.forwarder.resumeBlocked(on: link.slot)
+            router.resumeBlocked(on: link.slot)
         }
-        carryOut(&clients)
-        flushReplies(&clients)
-        let (first, again) = clients.router.forwarder.takeSentCounts()
+        carryOut(&clients, &router)
+        flushReplies(&clients, &router)
+        let (first, again) = router.takeSentCounts()
         if first > 0 { clients.counters.add(.forwardedRequests, first) }
         if again > 0 { clients.counters.add(.resentRequests, again) }
     }
 
     /// Sends the replies that became ready in this iteration.
-    private mutating func flushReplies(_ clients: inout LoopClients) {
-        guard clients.router.flush() else { return }
-        carryOut(&clients)
-        clients.closeClientsOverBufferLimit()
+    private mutating func flushReplies(_ clients: inout LoopClients, _ router: inout ClusterRouter)
+    {
+        guard router.flush() else { return }
+        carryOut(&clients, &router)
+        clients.closeClientsOverBufferLimit(&router)
     }
 
     // MARK: Effects
@@ -91,22 +94,24 @@ struct PeerTraffic: ~Copyable {
     ///
     /// Actions requested in the meantime are performed in the same call.
     @inline(__always)
-    mutating func carryOut(_ clients: inout LoopClients) {
-        guard clients.router.hasEffects else { return }
-        while let effect = clients.router.nextEffect() { carryOut(effect, &clients) }
+    mutating func carryOut(_ clients: inout LoopClients, _ router: inout ClusterRouter) {
+        guard router.hasEffects else { return }
+        while let effect = router.nextEffect() { carryOut(effect, &clients, &router) }
     }
 
-    private mutating func carryOut(_ effect: RouterEffect, _ clients: inout LoopClients) {
+    private mutating func carryOut(
+        _ effect: RouterEffect, _ clients: inout LoopClients, _ router: inout ClusterRouter
+    ) {
         switch effect {
-        case .pause(let number, let reason): clients.connection(number)?.state.pause(for: reason)
+        case .pause(let number, let reason): router.connection(number)?.state.pause(for: reason)
         case .resume(let number):
-            guard let connection = clients.connection(number), connection.state.isPaused else {
+            guard let connection = router.connection(number), connection.state.isPaused else {
                 return
             }
-            clients.resumeReads(connection)
-        case .reply(let number): clients.sendReplies(number)
+            clients.resumeReads(connection, &router)
+        case .reply(let number): clients.sendReplies(number, &router)
         case .finished(let request): clients.counters.count(request)
-        case .connect(let number): connect(number, clients)
+        case .connect(let number): connect(number, router)
         case .disconnect(let number):
             // The router has already dropped this link and may have reused its number.
             _ = links[number].take()?.reset("it is no longer a member", at: clients.now.instant)
@@ -114,16 +119,16 @@ struct PeerTraffic: ~Copyable {
             if let link = links[number] { shared.cluster?.post(.linkClosed(link.id)) }
         case .hangUp(let number):
             guard let link = links[number] else { return }
-            drop(link, "a request was not answered in time", &clients)
+            drop(link, "a request was not answered in time", &clients, &router)
         }
     }
 
     /// Creates a link to a member, which may be this node itself.
-    private mutating func connect(_ number: Int, _ clients: borrowing LoopClients) {
+    private mutating func connect(_ number: Int, _ router: borrowing ClusterRouter) {
         precondition(number < Self.linkLimit, "peer link number \(number) exceeds the limit")
         while links.count <= number { links.append(nil) }
         guard let caller, let own = shared.cluster?.member,
-            let (member, output) = clients.router.forwarder.links.end(of: number)
+            let (member, output) = router.end(ofLink: number)
         else { return }
         links[number] = PeerLink(
             caller, to: member.id == own.id ? own : member, output, slot: number)

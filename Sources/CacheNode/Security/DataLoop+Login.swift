@@ -3,6 +3,7 @@ internal import DataPlane
 internal import MemcacheProtocol
 internal import NodeTransport
 internal import Primitives
+internal import Routing
 
 extension DataLoop {
     /// Parses and handles a text login; returns false if more input is needed.
@@ -98,7 +99,7 @@ extension DataLoop {
     ) {
         runBatch()
         guard !connection.state.isClosed else { return }
-        clients.assignReplyBuffer(for: connection)
+        clients.assignReplyBuffer(for: connection, &router)
         compose(&clients.reply.bytes)
     }
 

@@ -5,6 +5,7 @@
 // discards all later replies, and the event loop closes the connection before executing anything.
 public import DataPlane
 internal import MemcacheProtocol
+public import Primitives
 
 /// The fate of the replies that an event loop has built for a connection.
 public enum ReplyDelivery: Equatable, Sendable {
@@ -59,6 +60,41 @@ extension ClusterRouter {
         holdBack(&reply, of: connection)
         replies.review(connection)
         replies.awaitResponse(AwaitedResponse(head, key: key), of: connection)
+    }
+
+    // MARK: Reply queues
+
+    /// Returns the caller's identifier for a connection, or nil if it is closed.
+    public func client(of connection: ConnectionNumber) -> UInt? { replies.client(of: connection) }
+
+    /// Returns true if a new reply must go through the connection's queue instead of to its socket.
+    public func hasOutstanding(_ connection: ConnectionNumber) -> Bool {
+        replies.hasOutstanding(connection)
+    }
+
+    /// Returns the number of bytes queued for a connection.
+    public func byteCount(of connection: ConnectionNumber) -> Int {
+        replies.byteCount(of: connection)
+    }
+
+    /// Returns how many more reads a connection may forward.
+    public func readRoom(of connection: ConnectionNumber) -> Int {
+        replies.readRoom(of: connection)
+    }
+
+    /// Asks for a `reply` effect for a connection before the current iteration ends.
+    public mutating func review(_ connection: ConnectionNumber) { replies.review(connection) }
+
+    /// Returns the state of a connection's queue.
+    public mutating func progress(of connection: ConnectionNumber) -> ReplyProgress {
+        replies.progress(of: connection)
+    }
+
+    /// Appends up to a megabyte of a connection's ready replies to `output`.
+    public mutating func takeReplies(
+        of connection: ConnectionNumber, into output: inout ByteWriter
+    ) -> ReplyProgress {
+        replies.takeReplies(of: connection, into: &output)
     }
 
     // MARK: Cutting

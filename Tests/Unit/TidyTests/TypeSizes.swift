@@ -8,7 +8,7 @@ enum TypeSizes {
         "ShardInstance": 2_500, "Store": 2_200, "DataLoop": 3_000, "ControlThread": 2_000,
         "LoopClients": 1_200, "ServerAnswer": 900,
         // The rules for copies, flushes and reply order of every command, which the simulator runs.
-        "ClusterRouter": 1_350,
+        "ClusterRouter": 1_450,
     ]
 
     /// Returns the types of `files` that have too many lines, each as `module.type: why`.
