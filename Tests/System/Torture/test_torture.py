@@ -1,6 +1,7 @@
 """A short torture of real nodes; `make torture` is the long one."""
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -11,15 +12,15 @@ from blackbox.network import reason_to_skip
 from blackbox.servers import kiln_binary
 
 
-def test_a_short_torture(tmp_path: Path) -> None:
-    """Three nodes are killed, cut off, stopped and started; every answer has to be explained."""
+def torture(folder: Path, *arguments: str) -> str:
+    """Runs a torture of three nodes in which every answer has to be explained, and returns its output."""
     reason = reason_to_skip()
     if reason:
         pytest.skip(reason)
     driver = Path(__file__).with_name("torture.py")
     environment = {"PYTHONPATH": str(driver.parents[2] / "Support"), "KILN_BINARY": str(kiln_binary())}
     run = subprocess.run(
-        [sys.executable, str(driver), "--time", "18", "--nodes", "3", "--clients", "10", "--keep", str(tmp_path)],
+        [sys.executable, str(driver), "--nodes", "3", "--clients", "10", "--keep", str(folder), *arguments],
         env={**os.environ, **environment},
         capture_output=True,
         text=True,
@@ -28,3 +29,18 @@ def test_a_short_torture(tmp_path: Path) -> None:
     )
     print(run.stdout)
     assert run.returncode == 0, run.stdout[-4000:] + run.stderr[-2000:]
+    return run.stdout
+
+
+def test_a_short_torture(tmp_path: Path) -> None:
+    """Three nodes are killed, cut off, stopped and started."""
+    torture(tmp_path, "--time", "18")
+
+
+def test_a_short_torture_of_nodes_that_keep_their_items(tmp_path: Path) -> None:
+    """Items come back from memory files and from saved files, and none of them is stale."""
+    faults = [word for name in ("kill-all", "reboot-all", "skip-files") for word in ("--fault", name)]
+    output = torture(tmp_path, "--time", "0", "--memory-file", "--save-to", *faults)
+    kept = {fault: int(count) for count, fault in re.findall(r"(\d+) items were kept across (\S+)", output)}
+    assert kept["kill-all"] > 0
+    assert kept["reboot-all"] > 0

@@ -11,22 +11,29 @@ from driver import Driver, parser, set_switches
 from faults import APART, FAULTS
 from guards import Guard, check_fences, check_locks
 from history import Operation
+from kept_items import MEMORY_FILE_FAULTS, SAVE_TO_FAULTS, Witnesses
 from world import World
 
 #: Faults in one chapter: its keys are judged together, and forgotten.
 CHAPTER_FAULTS = 4
 
 
+def faults_of(options: argparse.Namespace) -> dict:
+    """Returns the faults that apply to nodes with these options."""
+    return FAULTS | (MEMORY_FILE_FAULTS if options.memory_file else {}) | (SAVE_TO_FAULTS if options.save_to else {})
+
+
 class Torture(Driver):
     """One run."""
 
     def __init__(self, options: argparse.Namespace):
-        super().__init__(options, FAULTS, APART)
+        super().__init__(options, faults_of(options), APART)
         self.counts = {"operations": 0, "unknown": 0, "misses": 0, "hits": 0}
 
     def run(self) -> int:
         self.say(f"seed {self.options.seed}, {self.options.nodes} nodes")
-        with World(self.options.nodes) as world:
+        with World(self.options.nodes, has_memory_files=self.options.memory_file, saves=self.options.save_to) as world:
+            witnesses = Witnesses(world)
             if not world.is_apart:
                 self.say("no rights for namespaces: nodes on loopback, without faults of network, disk and clocks")
             clients = [Client(world, f"c{n}", self.draw.getrandbits(60), 0.004) for n in range(self.options.clients)]
@@ -34,7 +41,7 @@ class Torture(Driver):
             for client in clients + guards:
                 client.start()
             try:
-                self.torment(world, clients)
+                self.torment(world, clients, witnesses)
             finally:
                 for client in clients + guards:
                     client.is_over = True
@@ -48,17 +55,23 @@ class Torture(Driver):
             ", ".join(f"{count} {name}" for name, count in self.counts.items())
             + f", {tenures} locks, {sum(len(guard.fenced) for guard in guards)} fenced writes"
         )
-        return self.report(self.counts["hits"] > 0 and tenures > 0)
+        for fault, count in witnesses.kept.items():
+            self.say(f"{count} items were kept across {fault}")
+        return self.report(self.counts["hits"] > 0 and tenures > 0 and all(witnesses.kept.values()))
 
-    def torment(self, world: World, clients: list[Client]) -> None:
+    def torment(self, world: World, clients: list[Client], witnesses: Witnesses) -> None:
         end = time.monotonic() + self.options.time
         deck: list[str] = []
         faults = 0
         time.sleep(1)
-        while time.monotonic() < end and not self.violations:
+        # Each fault that was asked for by name happens at least once.
+        while (time.monotonic() < end or faults < len(self.options.fault or [])) and not self.violations:
             deck = deck or self.deck(world)
-            if not self.break_once(world, deck.pop()):
+            fault = deck.pop()
+            witnesses.write()
+            if not self.break_once(world, fault):
                 return
+            self.violations += witnesses.check(fault)
             faults += 1
             time.sleep(self.draw.uniform(0.8, 1.6))
             if faults % CHAPTER_FAULTS == 0:
@@ -100,10 +113,14 @@ class Torture(Driver):
 
 
 def main(arguments: list[str]) -> int:
-    words = parser(__doc__, FAULTS)
+    words = parser(__doc__, FAULTS | MEMORY_FILE_FAULTS | SAVE_TO_FAULTS)
     words.add_argument("--nodes", type=int, default=5)
     words.add_argument("--clients", type=int, default=16)
+    words.add_argument("--memory-file", action="store_true", help="nodes keep their items in a memory file")
+    words.add_argument("--save-to", action="store_true", help="nodes save their items when they stop")
     options = words.parse_args(arguments)
+    for fault in set(options.fault or []) - set(faults_of(options)):
+        words.error(f"--fault {fault} needs {'--save-to' if fault in SAVE_TO_FAULTS else '--memory-file'}")
     set_switches(options)
     return Torture(options).run()
 

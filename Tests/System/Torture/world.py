@@ -44,13 +44,25 @@ class TortureNode(NetworkNode):
 class World(Cluster):
     """A cluster that takes its time to be whole again after each fault."""
 
-    def __init__(self, count: int, threads: int = 2, memory: int = 64, near: int = 0):
+    def __init__(
+        self,
+        count: int,
+        threads: int = 2,
+        memory: int = 64,
+        near: int = 0,
+        has_memory_files: bool = False,
+        saves: bool = False,
+    ):
         """Starts ``count`` nodes; the last ``near`` of them own nothing and share their memory with programs."""
         self.is_apart = reason_to_skip() is None
         self.network = Network(count) if self.is_apart else None
         self.clock_seconds = dict.fromkeys(range(count), 0)
         self.near = range(count - near, count)
         self.memory = memory
+        self.has_memory_files = has_memory_files
+        self.saves = saves
+        #: The nodes that start without `--memory-file` and `--save-to` for now.
+        self.without_files: set[int] = set()
         self._groups: list[Path] = []
         self._disks: list[Path] = []
         #: When something was broken, until it had healed.
@@ -72,6 +84,10 @@ class World(Cluster):
             flags += ["--weight", "0", "-s", str(self.socket(number)), "-a", "777", "--near-memory", "8"]
         else:
             flags += ["--data-dir", str(self.disk(number))]
+            if self.has_memory_files and number not in self.without_files:
+                flags += ["--memory-file", str(self.memory_path(number))]
+            if self.saves and number not in self.without_files:
+                flags += ["--save-to", str(self.directory / f"n{number}.items")]
         others = [node.peer for node in self.nodes if node.is_running()]
         if others:
             flags += ["--join", ",".join(others)]
@@ -92,6 +108,10 @@ class World(Cluster):
     def socket(self, number: int) -> Path:
         """Returns the path at which programs find a near node."""
         return self.directory / f"n{number}.sock"
+
+    def memory_path(self, number: int) -> Path:
+        """Returns the path of a node's memory file, which is too large for the node's own disk."""
+        return self.directory / f"n{number}.memory"
 
     def disk(self, number: int) -> Path:
         """Returns the directory of a node's log: on a small disk of its own, if we may mount one."""

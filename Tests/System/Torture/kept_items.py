@@ -1,0 +1,107 @@
+"""Faults and checks for nodes whose items survive a restart (`--memory-file`, `--save-to`)."""
+
+import random
+import signal
+import time
+from collections.abc import Iterator
+
+from faults import Fault
+from violations import Kind, Violation
+from world import World
+
+#: The time limit for a node to stop in order, or for a restarted node to serve.
+STEP_SECONDS = 60.0
+#: The time limit for restarted nodes to load a witness.
+LOADING_SECONDS = 10.0
+WITNESS_KEYS = [b"witness-%d" % number for number in range(60)]
+
+
+def kill_all(world: World, draw: random.Random) -> Iterator[str]:
+    """Kills all nodes, so that only their memory files have the items."""
+    for node in world.nodes:
+        node.kill()
+    yield "all nodes killed"
+    restart_all(world, draw)
+
+
+def reboot_all(world: World, draw: random.Random) -> Iterator[str]:
+    """Stops all nodes in order and deletes their memory files, so that only the saved items remain."""
+    for node in world.nodes:
+        node.process.send_signal(signal.SIGTERM)
+    for number, node in enumerate(world.nodes):
+        node.process.wait(timeout=STEP_SECONDS)
+        world.memory_path(number).unlink(missing_ok=True)
+    yield "all nodes stopped in order and rebooted"
+    restart_all(world, draw)
+
+
+def skip_files(world: World, draw: random.Random) -> Iterator[str]:
+    """Runs one process of a node without its files, so that the next process finds stale items."""
+    number = draw.randrange(len(world.nodes))
+    world.nodes[number].kill()
+    world.without_files.add(number)
+    world.restart(number)
+    world.without_files.remove(number)
+    # The caller reports a cluster that does not heal.
+    world.wait_for(world.is_whole, STEP_SECONDS)
+    yield f"n{number} runs without its files"
+    world.nodes[number].kill()
+    world.restart(number)
+
+
+def restart_all(world: World, draw: random.Random) -> None:
+    """Starts all nodes in a random order."""
+    for number in draw.sample(range(len(world.nodes)), len(world.nodes)):
+        world.restart(number)
+
+
+#: The faults, each with its shortest and longest duration in seconds.
+MEMORY_FILE_FAULTS: dict[str, tuple[Fault, float, float]] = {
+    "kill-all": (kill_all, 0.1, 1),
+    "skip-files": (skip_files, 1, 2),
+}
+SAVE_TO_FAULTS: dict[str, tuple[Fault, float, float]] = {"reboot-all": (reboot_all, 0.1, 1)}
+#: The faults after which an item can only have come from a file.
+TOTAL_RESTARTS = ("kill-all", "reboot-all")
+
+
+class Witnesses:
+    """Keys that are written before each fault and read after it, while no client touches them."""
+
+    def __init__(self, world: World) -> None:
+        self.world = world
+        self.round = 0
+        #: The keys whose write in this round was acknowledged.
+        self.written: list[bytes] = []
+        #: The number of witnesses that survived, by fault, for the total restarts so far.
+        self.kept: dict[str, int] = {}
+
+    def write(self) -> None:
+        """Gives every witness a new value."""
+        self.round += 1
+        with self.world.nodes[0].connect() as connection:
+            value = b"%d" % self.round
+            self.written = [
+                key
+                for key in WITNESS_KEYS
+                if connection.ask_line(b"set %b 0 0 %d\r\n%b\r\n" % (key, len(value), value)) == b"STORED"
+            ]
+
+    def check(self, fault: str) -> list[Violation]:
+        """Returns the witnesses that have a stale value after a fault, and counts those that survived."""
+        end = time.monotonic() + LOADING_SECONDS
+        found = self._read()
+        if fault in TOTAL_RESTARTS:
+            while not found and time.monotonic() < end:
+                time.sleep(0.05)
+                found = self._read()
+            self.kept[fault] = self.kept.get(fault, 0) + len(found)
+        return [
+            Violation(Kind.STALE_READ, key.decode(), f"after {fault} it is {value!r}, not {self.round}", [])
+            for key, value in found.items()
+            if value != b"%d" % self.round
+        ]
+
+    def _read(self) -> dict[bytes, bytes]:
+        with self.world.nodes[0].connect() as connection:
+            return {key: value for key in self.written if (value := connection.get(key)) is not None}
