@@ -111,7 +111,7 @@ let package = Package(
             "Routing",
             [
                 "Primitives", "MemcacheProtocol", "Storage", "Placement", "Coherence", "DataPlane",
-                algorithms,
+                "NearRegion", algorithms,
             ]),
         // Rank 5
         module(
@@ -203,7 +203,7 @@ let package = Package(
             "RoutingTests",
             [
                 "Routing", "DataPlane", "Storage", "Coherence", "MemcacheProtocol", "Placement",
-                "Primitives",
+                "NearRegion", "Primitives",
             ]),
         // Runs the targets of `make fuzz` on the saved corpus.
         .testTarget(

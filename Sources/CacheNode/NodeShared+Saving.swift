@@ -138,7 +138,6 @@ extension ClusterShared {
     /// If it does, no other node has taken over this node's keys. Until this process has rejoined
     /// the cluster, the routing table lists the previous process's boot ID.
     fileprivate func knows(_ bootID: UInt64) -> Bool {
-        let members = table.withLock { $0 }?.topology.members ?? []
-        return members.contains { $0.id == member.id && $0.bootID == bootID }
+        table.withLock { $0 }?.topology.lists(member.id, bootID: bootID) ?? false
     }
 }

@@ -92,10 +92,6 @@ struct ShardTable: Sendable {
     private let ranges: [AddressRange]
     let file: MemoryFile?
 
-    /// The epoch (the high bits of an item version) used by a standalone node.
-    ///
-    /// With epoch 0, CAS uniques start at 1, which suits clients that read only 32 bits.
-    private static let loneEpoch: UInt64 = 0
     /// Copies of other nodes' keys may take a twentieth of the memory.
     private static let copyPart = 20
 
@@ -175,12 +171,8 @@ struct ShardTable: Sendable {
         _ shard: Int, _ store: consuming Store, _ configuration: NodeConfiguration,
         _ shape: MemoryShape, _ copies: RemoteCopies.Budget
     ) -> ShardInstance {
-        // Versions continue from those of the previous process.
-        let latest = store.latestVersion.value
-        let counter = latest & (1 << Version.counterBits - 1)
         var instance = ShardInstance(
-            store: store, epoch: max(loneEpoch, latest >> Version.counterBits), index: shard,
-            counter: max(UnsafeSwitches.active.firstCounter, counter))
+            resuming: store, index: shard, leastCounter: UnsafeSwitches.active.firstCounter)
         instance.checksFences = !UnsafeSwitches.active.contains(.ignoresFences)
         instance.remoteCopies.byteLimit = shape.limitBytes / copyPart
         instance.remoteCopies.budget = copies

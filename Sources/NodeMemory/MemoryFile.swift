@@ -177,11 +177,7 @@ package final class MemoryFile: Sendable {
                 {
                     throw .copiedWhileInUse
                 }
-                if let saved = settings.saveFile.flatMap(SavedFile.lastUse),
-                    saved > header.lastUse
-                {
-                    throw .outdated
-                }
+                try header.checkIsNewest(saved: settings.saveFile.flatMap(SavedFile.lastUse))
                 header.resume(since: origin, machine)
                 clock = NodeClock(origin: origin)
                 savedItems = nil
@@ -283,10 +279,8 @@ package final class MemoryFile: Sendable {
     ///
     /// If the items do not belong to `cluster`, they are discarded and the result is 0.
     package func heritage(in cluster: UInt64, _ logger: Logger) -> UInt64 {
-        let owner = header.owner
-        if isWarm, cluster != 0, owner.cluster == cluster { return owner.bootID }
-        // Mark the memory as a cluster node's, so that a standalone node never reuses its items.
-        defer { header.owner = (.max, 0) }
+        if isWarm, let predecessor = header.predecessor(in: cluster) { return predecessor }
+        defer { header.markAsClustered() }
         guard isWarm else { return 0 }
         logger.notice("the cache starts empty: \(path) is not from this cluster")
         warmFlag.store(false, ordering: .relaxed)

@@ -105,6 +105,11 @@ public struct Topology: Equatable, Sendable {
     public func memberIndex(of id: NodeID) -> Int? {
         members.firstIndex { $0.id == id }
     }
+
+    /// Returns true if this process of a node is a member.
+    public func lists(_ id: NodeID, bootID: UInt64) -> Bool {
+        members.contains { $0.id == id && $0.bootID == bootID }
+    }
 }
 
 extension Topology {

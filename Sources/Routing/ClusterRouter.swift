@@ -252,6 +252,9 @@ public struct ClusterRouter: ~Copyable {
         var effects: [LoopHandOffs.Effect] = []
         handOffs.finish(in: host, effects: &effects)
         tell(effects)
+        if forwarder.table?.topology.lists(forwarder.id, bootID: bootID) == true {
+            host.notify(.admitted)
+        }
     }
 
     /// Replaces the list of other nodes' hot keys.

@@ -75,6 +75,9 @@ public enum RouterEvent: Sendable {
     case copiesRecalled
     /// Other nodes may hold copies of items that new flushes have invalidated.
     case flushedCopies
+    /// The adopted table lists this process, so memory that survives a restart must now name it as
+    /// the owner of the items.
+    case admitted
 }
 
 /// A message from one loop's router to another's.

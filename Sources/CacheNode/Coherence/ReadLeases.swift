@@ -1,8 +1,8 @@
 // A node's read leases, shared by its event loops and by clients that read from shared memory.
 internal import Coherence
-internal import NearRegion
 internal import NodeTransport
 internal import Primitives
+internal import Routing
 internal import Synchronization
 
 /// The read leases that allow this node to serve copies of other nodes' hot keys.
@@ -39,27 +39,15 @@ final class ReadLeases: @unchecked Sendable {
     /// Calls `body` with the lease table, then publishes any change to the lease from node `id`.
     func use<Result: Sendable>(of id: NodeID, _ body: (inout ReadLeaseTable) -> Result) -> Result {
         owners.withLock { owners in
-            let slot = owners.table.entries.firstIndex { $0.owner == id }
-            let before = slot.map { owners.table.entries[$0].lease }
-            let result = body(&owners.table)
-            if let slot, case let lease = owners.table.entries[slot].lease,
-                lease.session != before?.session || lease.end != before?.end
-            {
-                for region in owners.regions {
-                    region.setLease(slot, session: lease.session, end: lease.end)
-                }
-                RegionHeader.settle()
-            }
-            return result
+            let regions = owners.regions
+            return RegionMirror.changeLease(of: id, &owners.table, in: regions, body)
         }
     }
 
     /// Copies all read leases into a shared-memory region and keeps them up to date there.
     func mirror(in region: SharedRegion) {
         owners.withLock { owners in
-            for (slot, entry) in owners.table.entries.enumerated() {
-                region.setLease(slot, session: entry.lease.session, end: entry.lease.end)
-            }
+            RegionMirror.copyLeases(owners.table, to: region)
             owners.regions.append(region)
         }
     }

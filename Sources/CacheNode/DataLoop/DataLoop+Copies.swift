@@ -78,7 +78,7 @@ extension DataLoop {
             }
         } awaited: {
             // Publish the copy in the client's shared memory as soon as the copy arrives.
-            if let region { host.awaited.note(hash, for: region) }
+            if let region { host.mirror.expect(hash, in: region) }
         }
         guard route == nil else { return route }
         if sampling.detector.countDown() {

@@ -4,6 +4,7 @@ internal import DataPlane
 internal import Logging
 internal import MemcacheProtocol
 internal import NodeControl
+internal import NodeMemory
 internal import NodeTransport
 internal import NodeViews
 internal import Placement
@@ -17,8 +18,8 @@ final class LoopHost: RouterHost {
     private let shards: ShardAccess
     private let parser: RequestParser
     let loop: Int
-    /// The shared-memory regions in which to publish hot-key copies that are still being fetched.
-    var awaited = AwaitedCopies()
+    /// Publishes and invalidates hot-key copies in shared memory.
+    var mirror = RegionMirror<SharedRegion>()
 
     init(_ shared: NodeShared, loop: Int, _ parser: RequestParser) {
         (self.shared, self.loop, self.parser) = (shared, loop, parser)
@@ -100,11 +101,12 @@ final class LoopHost: RouterHost {
                 "\(handOff) was aborted: the target is not accepting items, so the keys stay here"
             )
         case .sentHandOffBytes(let count): shared.counters[loop].add(.handOffBytes, count)
-        case .copyStored(let key, let hash):
-            for region in awaited.take(hash) {
-                key.withUnsafeBytes { show($0, hash, in: region, at: now) }
-            }
-        case .copyEnded(let hash): shared.regions?.forget(hash)
+        case .copyStored, .copyEnded:
+            if let regions = shared.regions { mirror.follow(news, in: regions.all, of: self) }
+        case .admitted:
+            let cluster = clustered.cluster
+            shared.shards.pool.recordOwner(
+                cluster: cluster.clusterID.load(ordering: .acquiring), bootID: cluster.bootID)
         case .copiesRecalled: clustered.cluster.post(.copiesRecalled)
         case .flushedCopies: clustered.cluster.hasFlushedCopies.store(true, ordering: .releasing)
         }
@@ -115,12 +117,6 @@ final class LoopHost: RouterHost {
     func show(
         _ key: UnsafeRawBufferPointer, _ hash: KeyHash, in region: SharedRegion, at time: Instant
     ) {
-        guard let leases = leaseCells else { return }
-        shards.withShard(shards.shard(of: hash)) { shard in
-            guard let held = shard.remoteCopies.find(key.bytes, hash),
-                leases.covers(held.owner, held.session, at: time)
-            else { return }
-            region.show(key, hash, session: held.session, owner: held.owner, of: &shard, at: time)
-        }
+        RegionMirror.publish(key.bytes, hash, in: region, of: self, at: time)
     }
 }

@@ -2,7 +2,6 @@
 internal import Coherence
 internal import DataPlane
 internal import NodeControl
-internal import NodeMemory
 internal import NodeTransport
 internal import Placement
 internal import Primitives
@@ -27,13 +26,6 @@ extension PeerTraffic {
     func adopt(epoch: UInt64, _ router: inout ClusterRouter) {
         guard let cluster = shared.cluster else { return }
         router.adopt(epoch: epoch, counter: UnsafeSwitches.active.firstCounter)
-        let members = router.table?.topology.members ?? []
-        // Persist this boot ID, so that after a restart the node knows under which ID it owned the
-        // items.
-        if members.contains(where: { $0.id == cluster.member.id && $0.bootID == cluster.bootID }) {
-            shared.shards.pool.recordOwner(
-                cluster: cluster.clusterID.load(ordering: .acquiring), bootID: cluster.bootID)
-        }
         cluster.acknowledge()
     }
 

@@ -1,17 +1,17 @@
 // Copies of other nodes' keys, in memory that local programs read directly.
-internal import DataPlane
 internal import Glibc
 internal import NearRegion
 internal import NodeMemory
 internal import NodeTransport
 internal import Primitives
+internal import Routing
 internal import Synchronization
 
 /// The shared-memory region of one account, which all loops write to.
 ///
 /// `@unchecked Sendable` is safe because each partition has a lock, and the header is written one
 /// word at a time by calls that ``ReadLeases`` serializes.
-final class SharedRegion: @unchecked Sendable {
+final class SharedRegion: MirroredRegion, @unchecked Sendable {
     /// One partition of the region, with its lock.
     ///
     /// The lock may be taken while a shard's lock is held.
@@ -31,7 +31,7 @@ final class SharedRegion: @unchecked Sendable {
     let files: RegionFiles
     private let clock: NodeClock
     private let secret: UInt64
-    private let header: RegionHeader
+    let header: RegionHeader
     private let parts: [Part]
     /// Samples of the reads, used only by loop 0.
     var counts: RegionCounts
@@ -62,45 +62,15 @@ final class SharedRegion: @unchecked Sendable {
     /// True once the region is closed and its readers have been told to request a new one.
     var isClosed: Bool { closed.load(ordering: .acquiring) }
 
-    private func part(of hash: KeyHash) -> Part {
-        parts[RegionPart.number(of: hash, in: files.shape, secret: secret)]
-    }
+    var clockDistance: Int64 { clock.systemDistance }
 
-    // MARK: Copies
-
-    /// Publishes the shard's copy of a key, unless it is already published.
-    ///
-    /// - Precondition: The shard's lock is held, and the copy's session is not known to be closed.
-    func show(
-        _ key: UnsafeRawBufferPointer, _ hash: KeyHash, session: UInt64, owner: Int32,
-        of shard: inout ShardInstance, at now: Instant
-    ) {
-        part(of: hash).withWriter { writer in
-            // Checked under the lock, so that nothing is written after the region is closed.
-            guard !isClosed else { return }
-            shard.publishCopy(
-                key.bytes, hash, session: session, cell: Int(owner), in: &writer, at: now,
-                clockDistance: clock.systemDistance)
-        }
-    }
-
-    /// Invalidates the copy of a key.
-    ///
-    /// Call `RegionHeader.settle()` afterwards to make the change visible on all CPUs.
-    func forget(_ hash: KeyHash) {
-        part(of: hash).withWriter { $0.forget(hash) }
+    func withPart(of hash: KeyHash, _ body: (inout RegionPart) -> Void) {
+        parts[RegionPart.number(of: hash, in: files.shape, secret: secret)].withWriter(body)
     }
 
     /// Calls `body` with the key and the value's length if the region has a copy.
     func read(_ hash: KeyHash, _ body: (RawSpan, Int) -> Void) {
-        part(of: hash).withWriter { $0.read(hash, body) }
-    }
-
-    // MARK: Leases
-
-    /// Writes one of this node's read leases to the region's header.
-    func setLease(_ slot: Int, session: UInt64, end: Instant) {
-        header.setLease(slot, session: session, end: clock.systemNanoseconds(at: end))
+        withPart(of: hash) { $0.read(hash, body) }
     }
 
     func beat(at now: Instant) { header.beat(at: clock.systemNanoseconds(at: now)) }

@@ -117,14 +117,6 @@ final class SharedRegions: Sendable {
             generation.wrappingAdd(1, ordering: .releasing)
         }
     }
-
-    /// Invalidates a key's copy in all shared-memory regions.
-    ///
-    /// Once this returns, it is safe to acknowledge the invalidation to the key's owner.
-    func forget(_ hash: KeyHash) {
-        for region in all { region.forget(hash) }
-        RegionHeader.settle()
-    }
 }
 
 extension SharedRegion {

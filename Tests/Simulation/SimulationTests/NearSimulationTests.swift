@@ -18,8 +18,7 @@ import Testing
         #expect(first.digest == second.digest && first.coverage == second.coverage)
     }
 
-    /// Bugs that show in short runs; `scripts/test` plants all in long ones.
-    @Test(arguments: SimulatedProtocol.near.bugs.filter { $0 != .nearCopyIsOfToday })
+    @Test(arguments: SimulatedProtocol.near.bugs)
     func plantedBugsAreFound(_ bug: PlantedBug) {
         let found = (UInt64(1)...300).contains { seed in
             let options = SimulationOptions(seed: seed, seconds: 12, bug: bug)

@@ -147,10 +147,7 @@ final class ShardHarness {
                 evicts: true),
             memory: memory.addresses, source: pool.source)
         store.reopen(pool.reopen())
-        let latest = store.latestVersion.value
-        shard = ShardInstance(
-            store: store, epoch: latest >> Version.counterBits,
-            counter: latest & (1 << Version.counterBits - 1))
+        shard = ShardInstance(resuming: store, index: 0)
         parser = RequestParser(limits: ProtocolLimits(valueBytes: itemSizeLimit))
     }
 

@@ -116,6 +116,34 @@ import Testing
         #expect(read(key) != nil && read(key, of: node) == .refused(.moved))
     }
 
+    @Test("a copy is published where it is awaited, and leaves even a region that is closing")
+    func mirrors() throws {
+        let key = try hold().key
+        let (hash, regions) = (bench.hash(key), [BenchRegion(), BenchRegion(), BenchRegion()])
+        var mirror = RegionMirror<BenchRegion>()
+        mirror.expect(hash, in: regions[0])
+        mirror.expect(hash, in: regions[1])
+        regions[1].isClosed = true
+        mirror.follow(.copyStored(Array(key.utf8), hash), in: regions, of: bench.host)
+        #expect(regions.map(\.count) == [1, 0, 0])
+        regions[0].isClosed = true
+        mirror.follow(.copyEnded(hash), in: regions, of: bench.host)
+        #expect(regions.map(\.count) == [0, 0, 0])
+    }
+
+    @Test("the oldest awaited copy is dropped at the limit", arguments: [0, 1])
+    func limitsAwaitedCopies(excess: Int) throws {
+        let key = try hold().key
+        let (hash, region) = (bench.hash(key), BenchRegion())
+        var mirror = RegionMirror<BenchRegion>()
+        mirror.expect(hash, in: region)
+        for number in 1..<RegionMirror<BenchRegion>.awaitedLimit + excess {
+            mirror.expect(KeyHash(value: UInt64(number)), in: region)
+        }
+        mirror.follow(.copyStored(Array(key.utf8), hash), in: [region], of: bench.host)
+        #expect(region.count == 1 - excess)
+    }
+
     @Test("no copy is served of a session that its owner has ended")
     func forgets() throws {
         let (key, session) = try hold()

@@ -104,6 +104,21 @@ struct LastingMemoryTests {
         #expect(refusal { header, _ in header.limitBytes = other.limitBytes } == .otherShape)
     }
 
+    @Test("only a member of the same cluster inherits items, and only the newest")
+    func predecessors() throws {
+        let header = header().header
+        #expect(header.predecessor(in: 0) == nil && header.predecessor(in: 5) == nil)
+        header.markAsClustered()
+        #expect(header.predecessor(in: 5) == nil)
+        #expect(throws: LastingRefusal.otherNode) { try header.validate(Self.shape, Self.last) }
+        header.owner = (5, 6)
+        #expect(header.predecessor(in: 5) == 6 && header.predecessor(in: 4) == nil)
+        for saved in [nil, Self.last.date] { try header.checkIsNewest(saved: saved) }
+        #expect(throws: LastingRefusal.outdated) {
+            try header.checkIsNewest(saved: Self.last.date + 1)
+        }
+    }
+
     @Test("a record holds flushes in two logs, and says when there are too many")
     func flushes() throws {
         let memory = UnsafeMutableRawPointer.allocate(

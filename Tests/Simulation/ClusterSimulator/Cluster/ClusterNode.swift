@@ -5,6 +5,7 @@ import ControlPlane
 import Placement
 import Primitives
 import Raft
+import Routing
 
 /// A node's state that survives restarts, and its running process.
 final class ClusterNode {
@@ -34,6 +35,10 @@ final class ClusterNode {
     var leaps = 0
     /// The voters in the node's configuration when its last process ended.
     var lastVoters: [NodeID] = []
+    /// The files in which items survive a restart.
+    var keeper = ItemKeeper()
+    /// The newest peer protocol version of the installed release; it changes only at a start.
+    var protocolVersion = PeerVersions.latest
 
     init(index: Int, machine: Machine, hasDisk: Bool, weight: Int, zone: String, segmentLimit: Int)
     {
@@ -66,6 +71,8 @@ final class ClusterProcess {
     var controlRestsUntil: Int64 = 0
     let loops: [ClusterLoop]
     let memory: ClusterMemory
+    /// The memory of the items, and their origin.
+    let items: OpenedItems
     /// The serve lease that the control plane last gave the loops.
     var lease = ServeLease()
     /// Members whose requests fail at once.
@@ -94,7 +101,11 @@ final class ClusterProcess {
     /// True while a drill keeps syncs from completing, or new tables from reaching the loops.
     var (isDiskHeld, areTablesHeld) = (false, false)
 
-    init(_ control: ControlPlaneInstance, _ memory: ClusterMemory, machine: Int, bootID: UInt64) {
+    init(
+        _ control: ControlPlaneInstance, _ memory: ClusterMemory, _ items: OpenedItems,
+        machine: Int, bootID: UInt64
+    ) {
+        self.items = items
         self.bootID = bootID
         self.control = control
         self.memory = memory

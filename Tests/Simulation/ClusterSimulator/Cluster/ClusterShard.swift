@@ -1,11 +1,10 @@
-// A shard of a simulated node, whose memory is lost when its process ends.
+// A shard of a simulated node, whose index is lost when its process ends.
 
 import Coherence
 import DataPlane
 import MemcacheProtocol
 import Primitives
 import Storage
-import Synchronization
 
 /// The value that the observer finds under a key.
 struct StoredValue: Equatable {
@@ -15,57 +14,43 @@ struct StoredValue: Equatable {
 
 /// One shard with its memory.
 final class ClusterShard {
-    /// The minimum segment size; the few segments hold several hundred small items.
-    private static let segmentBytes = 1 << 15
-    private static let slots = 8
     private static let indexBytes = 1 << 14
     /// The interval between maintenance rounds, in nanoseconds of the node's clock.
     private static let upkeepInterval: Int64 = 100_000_000
 
-    /// The pool behind the store.
-    private final class Pool: Sendable {
-        let pool = Mutex(
-            SegmentPool(
-                limitBytes: segmentBytes * slots, segmentBytes: segmentBytes, slotCount: slots,
-                shardCount: 1))
-
-        var source: SegmentSource {
-            SegmentSource(
-                acquire: { count in self.pool.withLock { $0.acquire(count, shard: 0) } },
-                release: { first, count in
-                    self.pool.withLock { $0.release(first, count: count, shard: 0) }
-                },
-                charge: { bytes in self.pool.withLock { $0.charge(bytes) } },
-                isOvercommitted: { self.pool.withLock { $0.isOvercommitted } })
-        }
-    }
-
     var shard: ShardInstance
     /// The shard's event counts already added to the coverage.
     var counted: [UInt64] = [0, 0, 0, 0]
+    /// The nanoseconds that loading one segment of the previous process takes.
+    private var loadingTime: Int64 = 0
     private let memory: [UnsafeMutableRawPointer]
     private var nextUpkeep = Instant(nanoseconds: .min)
 
-    init(index: Int, checksFences: Bool = true) {
-        let sizes = [
-            Self.segmentBytes * (Self.slots + 1), 64 * (Self.slots + 1), Self.indexBytes,
-            Self.indexBytes, 64,
-        ]
+    /// Creates a shard, with the segments that the previous process left for it, if any.
+    init(
+        index: Int, in pool: ClusterPool = ClusterPool(ClusterPages(shards: 1)),
+        remains: InheritedSegments? = nil, checksFences: Bool = true
+    ) {
+        let sizes = [Self.indexBytes, Self.indexBytes, 64]
         memory = sizes.map { size in
             let bytes = UnsafeMutableRawPointer.allocate(byteCount: size, alignment: 64)
             bytes.initializeMemory(as: UInt8.self, repeating: 0, count: size)
             return bytes
         }
         let addresses = memory.map { UInt(bitPattern: $0) }
-        let store = Store(
+        let pages = pool.pages
+        var places = StoreMemory(
+            segments: pages.segments, infos: pages.infos, index: addresses[0],
+            indexBytes: Self.indexBytes, overflow: addresses[1], overflowBytes: Self.indexBytes,
+            geometry: addresses[2])
+        places.record = pages.record(of: index)
+        var store = Store(
             configuration: StoreConfiguration(
-                segmentBytes: Self.segmentBytes, itemSizeLimit: 1 << 10, secret: 7, evicts: true),
-            memory: StoreMemory(
-                segments: addresses[0], infos: addresses[1], index: addresses[2],
-                indexBytes: Self.indexBytes, overflow: addresses[3],
-                overflowBytes: Self.indexBytes, geometry: addresses[4]),
-            source: Pool().source)
-        shard = ShardInstance(store: store, epoch: 0, index: index)
+                segmentBytes: pages.shape.segmentBytes, itemSizeLimit: 1 << 10,
+                secret: ClusterPages.secret, evicts: true, shard: index),
+            memory: places, source: pool.source(shard: index))
+        if let remains { store.reopen(remains) }
+        shard = ShardInstance(resuming: store, index: index)
         shard.checksFences = checksFences
         shard.changes.filterBits = 1 << 12
         // With so few keys, only a low limit is ever reached.
@@ -77,6 +62,8 @@ final class ClusterShard {
     }
 
     var epoch: UInt64 { shard.epoch }
+    /// True while the items of the previous process are loading.
+    var isLoading: Bool { shard.store.isReopening }
 
     /// Returns the value under `key`.
     func peek(_ key: [UInt8], notBefore: Version, at now: ClockReading) -> StoredValue? {
@@ -91,8 +78,18 @@ final class ClusterShard {
 
     /// Runs maintenance periodically, or continuously while work remains, as a real loop does.
     func maintain(at now: Instant) {
-        guard now >= nextUpkeep, !shard.maintain(at: now) else { return }
-        nextUpkeep = now.advanced(by: .nanoseconds(Self.upkeepInterval))
+        guard now >= nextUpkeep else { return }
+        if !shard.maintain(at: now) {
+            nextUpkeep = now.advanced(by: .nanoseconds(Self.upkeepInterval))
+        } else if isLoading {
+            nextUpkeep = now.advanced(by: .nanoseconds(loadingTime))
+        }
+    }
+
+    /// Makes each segment of the previous process, including the first, take `time` to load.
+    func loadSlowly(_ time: Int64, from now: Instant) {
+        loadingTime = time
+        nextUpkeep = now.advanced(by: .nanoseconds(time))
     }
 
     /// Returns true if a flush known to the shard covers this version of the key.

@@ -45,6 +45,7 @@ enum ClusterSimulation {
             try cluster.drill()
             try cluster.rejoin()
             try cluster.returnWarm()
+            try cluster.restartHeirs()
             try cluster.interruptDrain()
             try cluster.flushAheadOfLeader()
             try cluster.renewLate()

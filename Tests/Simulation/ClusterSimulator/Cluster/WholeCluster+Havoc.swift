@@ -59,6 +59,7 @@ extension WholeCluster {
         case .kill:
             world.coverage.add(.kills)
             stop(index, losingPower: false, forHowLong: lasting / 2)
+        case .restartWithItems: try restartWithItems(index, lasting: lasting)
         case .powerLoss:
             world.coverage.add(.powerLosses)
             stop(index, losingPower: true, forHowLong: lasting / 2)
@@ -131,6 +132,8 @@ extension WholeCluster {
         let loss = node.machine.stop(losingPower: losingPower, &disks)
         world.coverage.add(.lostWrites, UInt64(loss.lostWrites))
         if loss.tornBytes > 0 { world.coverage.add(.tornWrites) }
+        node.keeper.close(
+            process.items, node.machine.clock, at: world.now, isRebooting: losingPower)
         node.lastVoters = process.control.raft.configuration.voters
         node.process = nil
         world.note("\(node.name) stops\(losingPower ? " and loses power" : "")")
@@ -191,7 +194,7 @@ extension WholeCluster {
     }
 
     /// True if every member has more than two voters and none of them is lost or leaving.
-    private var isMissingNoDisk: Bool {
+    var isMissingNoDisk: Bool {
         let gone =
             steward.lost.map { Member.id(ofName: $0) }
             + nodes.filter { node in
@@ -317,7 +320,9 @@ extension WholeCluster {
     /// Sends an operator request to a node.
     mutating func ask(_ request: Request, at index: Int) throws(Finding) {
         steward.nextTicket += 1
+        let mustRefuse = mustRefuse(request, at: index)
         try step(.request(request, ticket: steward.nextTicket - 1), on: index)
+        if mustRefuse { try judgeRefusal(of: steward.nextTicket - 1, at: index) }
     }
 
     /// Handles a node's answer to a request.

@@ -13,6 +13,7 @@ extension WholeCluster {
         _ news: TableUpdate, on node: ClusterNode, _ process: ClusterProcess
     ) throws(Finding) {
         try judgeBounds(of: news.topology, on: node)
+        try judgeHeirs(in: news.topology)
         try judge(news.topology, of: node)
         guard let next = process.tables.add(news) else { return world.coverage.add(.tablesQueued) }
         try tellLoops(next, on: node, process)

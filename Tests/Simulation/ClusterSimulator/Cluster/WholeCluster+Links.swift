@@ -77,7 +77,7 @@ extension WholeCluster {
         switch event.kind {
         case .due:
             if link.state != .open { open(link, event.owner) }
-        case .welcome(let clock, let bootID, let receiverLoop):
+        case .welcome(let clock, let bootID, let receiverLoop, let version):
             guard link.state == .greeting else { return }
             link.state = .open
             link.receiverBootID = bootID
@@ -86,7 +86,7 @@ extension WholeCluster {
             link.lastReturn = world.now
             link.leaps = nodes[event.owner.machine].leaps
             loop.router.forwarder.opened(
-                link.number, version: PeerVersions.latest, clock: clock,
+                link.number, version: version, clock: clock,
                 heardAt: self.clock(of: event.owner.machine))
             try carryOut(loop)
         case .closed:
@@ -104,12 +104,13 @@ extension WholeCluster {
         let receiver = event.link.receiver
         guard let process = nodes[receiver].process, !postpone(action, for: receiver),
             nodes[receiver].id == event.link.member,
+            let version = negotiate(from: event.owner.machine, to: receiver),
             let delay = delivery(from: receiver, to: event.owner.machine)
         else { return }
         var answer = event
         answer.kind = .welcome(
             clock: clock(of: receiver), bootID: process.bootID,
-            loop: delays.below(Self.loopsPerNode))
+            loop: delays.below(Self.loopsPerNode), version: version)
         world.schedule(.link(answer), after: delay)
     }
 
@@ -200,6 +201,7 @@ extension WholeCluster {
         let frame = ClusterFrame(
             header, payload, operations, link, from: address, node.id, givenUpAt: givenUpAt,
             isMistimed: link.leaps != node.leaps)
+        try judgeVersion(of: frame)
         if header.kind == .handOff, holdsBack(frame) { return }
         link.lastArrival = max(world.now + delay, link.lastArrival)
         if header.kind == .handOff { releaseStragglers(before: frame) }

@@ -82,6 +82,7 @@ extension WholeCluster {
             "\(node.name).\(loop.number) executes \(operation.brief): "
                 + "\(String(describing: before)) -> \(String(describing: after))")
         try judgeTime(operation, before, after, loop)
+        countKept(operation.key, before, after, process)
         try judgeFence(operation, before, after, execution.reply, on: node, process)
         try ledger.executed(operation, before, after, at: world.now)
         // Changes made by a turn that paused past its lease are neither acknowledged nor served.
@@ -186,6 +187,8 @@ extension WholeCluster {
                 .handOff(machine: loop.address.machine, bootID: process.bootID, report),
                 after: delays.within(5_000...500_000))
         case .flushedCopies: if !has(.copiesOutliveFlushes) { process.hasFlushedCopies = true }
+        case .admitted:
+            process.items.recordOwner(process.control.identity.cluster, bootID: process.bootID)
         case .handOff, .sentHandOffBytes, .copyStored, .copyEnded, .copiesRecalled: break
         }
     }

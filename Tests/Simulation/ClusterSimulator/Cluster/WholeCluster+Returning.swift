@@ -34,7 +34,7 @@ extension WholeCluster {
         }
     }
 
-    private func isMember(_ index: Int, _ bootID: UInt64) -> Bool {
+    func isMember(_ index: Int, _ bootID: UInt64) -> Bool {
         let topology = leader.flatMap { nodes[$0].process?.control.topology }
         return topology?.members.contains {
             $0.id == nodes[index].id && $0.bootID == bootID
@@ -42,7 +42,7 @@ extension WholeCluster {
     }
 
     /// Changes a key, retrying until an owner accepts the command.
-    private mutating func change(
+    mutating func change(
         _ key: Int, by kind: ClusterOperation.Kind, through others: [Int]
     ) throws(Finding) {
         let end = world.now + Self.takeOver

@@ -48,23 +48,26 @@ extension WholeCluster {
             .flatMap { $0.name == node.name ? $0 : nil } ?? Identity(name: node.name, bootID: 0)
         identity.bootID = node.machine.bootID
         let disk = try openDisk(of: node)
+        upgrade(node)
+        let items = openItems(of: node, cluster: identity.cluster)
+        var member = member(node)
+        member.heirOf = items.heirOf
         var effects: [ControlPlaneInstance.Effect] = []
         let control: ControlPlaneInstance
         do throws(ControlPlaneError) {
             control = try ControlPlaneInstance(
-                identity: identity, member: member(node), start: wayIn(for: node),
-                disk: disk, settings: settings, seed: seeds.next(), at: clock(of: index),
-                effects: &effects)
+                identity: identity, member: member, start: wayIn(for: node), disk: disk,
+                knownFlush: items.knownFlush, settings: settings(of: node), seed: seeds.next(),
+                at: clock(of: index), effects: &effects)
         } catch {
             throw Finding("a node starts from what it wrote", "\(node.name): \(error)")
         }
-        let shards = (0..<Self.shardsPerNode).map {
-            ClusterShard(index: $0, checksFences: !has(.fencesIgnored))
-        }
         let memory = ClusterMemory(
-            shards, hashes: hashes, bootID: identity.bootID, at: clock(of: index))
+            openShards(in: items, at: clock(of: index)), hashes: hashes, bootID: identity.bootID,
+            at: clock(of: index))
         memory.ignoresBounds = has(.minVersionIgnored)
-        let process = ClusterProcess(control, memory, machine: index, bootID: node.machine.bootID)
+        let process = ClusterProcess(
+            control, memory, items, machine: index, bootID: node.machine.bootID)
         node.process = process
         world.note("\(node.name) starts, boot ID \(process.bootID), \(node.id)")
         world.schedule(
@@ -169,6 +172,7 @@ extension WholeCluster {
         case .left:
             world.coverage.add(.leaves)
             world.note("\(node.name) has left")
+            preserveItems(of: process, on: node)
             stop(node.index, losingPower: false, forHowLong: havoc.within(0...4_000_000_000))
         case .stop(let reason):
             throw Finding("no node has to stop", "\(node.name) was told to: \(reason)")

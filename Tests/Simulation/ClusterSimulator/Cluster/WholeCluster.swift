@@ -65,6 +65,8 @@ struct WholeCluster {
     var seeds: SeededGenerator
     var delays: SeededGenerator
     var locking: SeededGenerator
+    /// The random stream for kept items and releases.
+    var keeping: SeededGenerator
 
     var plan: FaultPlan
     var founding: FoundingPlan
@@ -107,6 +109,7 @@ struct WholeCluster {
         seeds = SeededGenerator(seed: options.seed, purpose: 26)
         delays = SeededGenerator(seed: options.seed, purpose: 28)
         locking = SeededGenerator(seed: options.seed, purpose: 29)
+        keeping = SeededGenerator(seed: options.seed, purpose: 50)
         ledger = PromiseLedger(keys: count)
         fences = FenceLedger(keys: count)
         lastArrivals = Array(repeating: 0, count: options.nodes * options.nodes)
@@ -128,6 +131,8 @@ struct WholeCluster {
             nodes.append(node)
         }
         assignFounders()
+        assignItemFiles()
+        assignReleases()
     }
 
     /// Draws small limits and short timeouts, so that a short run reaches all of them.

@@ -3,9 +3,10 @@
 import CNearReader
 import NearRegion
 import Primitives
+import Routing
 
 /// The region of one near node process, which programs may keep reading after the process ends.
-final class NearMemory {
+final class NearMemory: MirroredRegion {
     static let shape = RegionShape(byteCount: 0, writers: 1)
     /// The size of the copy log at a region's end, which is only read through index entries.
     static let logBytes = 2 << 20
@@ -46,7 +47,9 @@ final class NearMemory {
     let pages: Pages
     var header: RegionHeader
     var part: RegionPart
-    /// The machine's clock.
+    let clockDistance: Int64
+    let isClosed = false
+    /// The node's clock.
     var now = Instant(nanoseconds: 0)
     /// The programs that have mapped this region.
     var programs: [NearProgram] = []
@@ -61,6 +64,7 @@ final class NearMemory {
         self.bootID = bootID
         self.pages = pages
         self.random = SeededGenerator(seed: random.next())
+        clockDistance = random.within(0...10_000_000_000)
         let secret = random.next()
         let (region, counts) = (UInt(bitPattern: pages.region), UInt(bitPattern: pages.counts))
         header = RegionHeader(
@@ -78,10 +82,7 @@ final class NearMemory {
         }
     }
 
-    func setLease(_ lease: (session: UInt64, end: Instant), cell: Int) {
-        header.setLease(
-            cell, session: lease.session, end: UInt64(max(0, lease.end.nanoseconds)))
-    }
+    func withPart(of hash: KeyHash, _ body: (inout RegionPart) -> Void) { body(&part) }
 
     /// Stores large values under other keys until all earlier copies are evicted.
     func crowdOut() {
@@ -155,8 +156,8 @@ final class NearProgram {
 
     func goOn(_ loads: Int32, at now: Instant) {
         guard !hasEnded else { return }
-        let time = cachesTime ? lastTime ?? now : now
-        hasEnded = near_program_resume(reader, loads, UInt64(max(0, time.nanoseconds))) == 1
+        let time = (cachesTime ? lastTime ?? now : now).nanoseconds + memory.clockDistance
+        hasEnded = near_program_resume(reader, loads, UInt64(max(0, time))) == 1
         if hasEnded { lastTime = now }
     }
 

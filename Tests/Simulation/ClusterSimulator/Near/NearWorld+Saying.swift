@@ -3,7 +3,6 @@
 import Coherence
 import DataPlane
 import MemcacheProtocol
-import NearRegion
 import Placement
 import Primitives
 import Routing
@@ -114,11 +113,16 @@ extension NearWorld {
             Command(verb: .get, lineCount: 0), name.span.bytes, hash, .other(owner), isAlone: true,
             of: nil)
         {
+            let (host, memory) = (node.host, memory)
             name.withUnsafeBytes { key in
-                _ = node.router.readCopy(key, hash, held, of: nil) {
+                let route = node.router.readCopy(key, hash, held, of: nil) {
                     node.shard.shard.hasCopy(
-                        key.bytes, hash, under: node.host.memory.leases.cells, at: now.instant)
+                        key.bytes, hash, under: host.memory.leases.cells, at: now.instant)
+                } awaited: {
+                    host.mirror.expect(hash, in: memory)
                 }
+                guard route == nil else { return }
+                RegionMirror.publish(key.bytes, hash, in: memory, of: host, at: now.instant)
             }
         }
         try finishTurn(of: NearStation.near)
@@ -126,29 +130,23 @@ extension NearWorld {
         world.schedule(.nodesTurn(bootID: node.bootID), after: 3_000_000)
     }
 
-    /// Mirrors changes to the node's copies and to an owner's lease into shared memory.
-    private mutating func mirror(_ news: [RouterEvent], leaseOf cell: Int?, isRecall: Bool) {
-        let (node, memory) = (stations[NearStation.near], memory)
-        if let cell, case let lease = node.host.memory.leases.entries[cell].lease {
-            change(isLate: isRecall && has(.nearForgottenFirst)) {
-                memory.setLease((lease.session, lease.end), cell: cell)
-            }
-        }
-        for item in news {
-            if case .copyEnded(let hash) = item {
-                change(isLate: has(.nearObeysFirst)) { memory.part.forget(hash) }
-            }
-            guard case .copyStored(let key, let hash) = item, let held = node.shard.copy(of: key)
-            else { continue }
-            let today = node.host.memory.leases.entries[Int(held.owner)].lease.session
-            node.shard.shard.publishCopy(
-                key.span.bytes, hash, session: has(.nearCopyIsOfToday) ? today : held.session,
-                cell: Int(held.owner), in: &memory.part, at: nodeClock, clockDistance: 0)
+    /// Returns true if a planted bug keeps a message from the shared memory until the next turn.
+    private func isMirroredLate(_ message: NearMessage) -> Bool {
+        switch message.body {
+        case .invalidation: has(.nearObeysFirst)
+        case .recall: has(.nearForgottenFirst)
+        default: false
         }
     }
 
-    private mutating func change(isLate: Bool, _ body: @escaping () -> Void) {
-        if isLate { postponed.append(body) } else { body() }
+    /// Postpones the changes that the shared memory has just missed.
+    private mutating func mirrorLater(_ host: ClusterHost) {
+        let (news, memory) = (host.news, memory)
+        host.regions = [memory]
+        postponed.append {
+            for event in news { host.mirror.follow(event, in: [memory], of: host) }
+            RegionMirror.copyLeases(host.memory.leases, to: memory)
+        }
     }
 
     // MARK: Messages
@@ -182,6 +180,8 @@ extension NearWorld {
         let station = stations[message.asked]
         station.beginTurn(at: clock(message.asked))
         var answer = ByteWriter(capacity: 128)
+        let isLate = isMirroredLate(message)
+        if isLate { station.host.regions = [] }
         do {
             try message.payload.withUnsafeBytes {
                 try station.router.handleMessage(
@@ -189,14 +189,13 @@ extension NearWorld {
                     answer: &answer)
             }
         } catch { throw Finding("messages survive their encoding", "\(error)") }
+        if isLate { mirrorLater(station.host) }
         var forged: CoherenceMessage.Body?
         switch message.body {
         case .invalidation(let copy):
             world.coverage.add(.orders)
-            mirror(station.host.news, leaseOf: nil, isRecall: false)
             if has(.nearObeysForPreviousProcess) { forged = .acknowledged(copy) }
         case .recall(let session):
-            mirror([], leaseOf: message.asker, isRecall: true)
             if has(.nearForgetsForPreviousProcess) { forged = .forgotten(session: session) }
         default: break
         }
@@ -223,11 +222,9 @@ extension NearWorld {
         switch message.body {
         case .lease:
             world.coverage.add(.readLeases)
-            mirror([], leaseOf: message.asked, isRecall: false)
         case .copy(let copy):
             world.coverage.add(.fetches)
             world.coverage.add(copy.item == nil ? .fetchesRefused : .copiesKept)
-            mirror(station.host.news, leaseOf: nil, isRecall: false)
         default: break
         }
         try finishTurn(of: message.asker)

@@ -1,8 +1,8 @@
 // Simulates two owners, a near node that holds copies of their keys, and local programs that read
 // its shared memory through near.h and may pause between any two loads.
 //
-// All three nodes run the production router. The network between them loses, delays and reorders
-// messages.
+// All three nodes run the production router, and `RegionMirror` writes the shared memory. The
+// network between the nodes loses, delays and reorders messages.
 
 import Coherence
 import Placement
@@ -92,6 +92,7 @@ struct NearWorld {
             stations.append(NearStation(index, bootID: 1, at: clocks[index].local(at: 0)))
             try install(table, on: index)
         }
+        stations[NearStation.near].host.regions = [memory]
         for number in 0..<Self.programCount {
             let program = NearProgram(memory, cachesTime: options.bug == .nearTimeIsCached)
             program.map(memory)
@@ -193,6 +194,7 @@ struct NearWorld {
         memory = NearMemory(bootID: bootID, in: pages, &random)
         memories = [former, memory]
         stations[NearStation.near] = NearStation(NearStation.near, bootID: bootID, at: nodeClock)
+        stations[NearStation.near].host.regions = [memory]
         try install(table, on: NearStation.near)
         world.schedule(.nodesTurn(bootID: bootID), after: random.within(1...20_000_000))
     }

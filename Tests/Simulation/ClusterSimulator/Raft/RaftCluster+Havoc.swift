@@ -56,7 +56,7 @@ extension RaftCluster {
             world.coverage.add(.clockLeaps)
             nodes[index].machine.clock.leap(by: lasting, at: world.now)
         case .partition, .oneWayPartition, .isolation, .partialPartition, .clog, .loss,
-            .duplication, .reordering, .datagramBlock, .blindness:
+            .duplication, .reordering, .datagramBlock, .blindness, .restartWithItems:
             break
         }
     }

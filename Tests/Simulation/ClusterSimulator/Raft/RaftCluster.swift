@@ -56,9 +56,10 @@ struct RaftCluster {
         world = World(machines: count, seed: options.seed, isTraced: options.isTraced)
         // Leases assume bounded clock drift, which a leap would violate.
         let leases = settings.readsByLease
-        // Raft servers use streams and numeric addresses, so these faults do not apply.
+        // Raft servers use streams and numeric addresses, and have no items.
+        let exempt: [Disturbance] = [.datagramBlock, .blindness, .restartWithItems]
         let kinds = Disturbance.allCases.filter { kind in
-            kind != .datagramBlock && kind != .blindness && (!leases || kind != .clockLeap)
+            !exempt.contains(kind) && (!leases || kind != .clockLeap)
         }
         plan = FaultPlan(kinds: kinds, random: SeededGenerator(seed: options.seed, purpose: 7))
         for index in 0..<count {

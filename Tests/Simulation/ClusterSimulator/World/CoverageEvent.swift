@@ -43,6 +43,12 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case handOffsBegunAgain, handOffMessages, elementsApplied, keysKept, timesToLive
     case leftEmpty, leftInHaste, drainsDone, itemsAbandoned, itemsKept, itemsDelivered, itemsSettled
     case lateTables, weightsChanged, linksStalled, stragglers, killsInHandOffs
+    // Whole nodes: restarts that keep items.
+    case restartsWithItems, clustersStopped, memoryFilesReopened, savedItemsLoaded
+    case savedItemsRepacked, itemFilesRefused, changesWhileLoading, wrongHeirs, flushesMissed
+    case flushFloods, keptInMemoryServed, keptOnDiskServed, keptWhileAwayServed, keptItemsDemanded
+    // Whole nodes: older releases.
+    case olderLinks, olderHandOffMessages, upgrades, flushesRefusedForOlder
     // Whole nodes: fill leases.
     case fillsGranted, fillsStored, fillsRefused, fillsReleased, fillsHeldBack
     case fillsAwaited, fillsEnded
@@ -111,6 +117,10 @@ extension CoverageEvent {
         .handOffsBegun, .handOffsSwitched, .handOffsEnded, .handOffsAborted, .coldBeginnings,
         .handOffsBegunAgain, .handOffMessages, .elementsApplied, .keysKept, .timesToLive,
         .leftEmpty, .drainsDone, .itemsAbandoned, .itemsKept, .itemsDelivered, .itemsSettled,
+        .restartsWithItems, .clustersStopped, .memoryFilesReopened, .savedItemsLoaded,
+        .savedItemsRepacked, .itemFilesRefused, .changesWhileLoading, .wrongHeirs, .flushesMissed,
+        .flushFloods, .keptInMemoryServed, .keptOnDiskServed, .keptWhileAwayServed,
+        .keptItemsDemanded, .olderLinks, .olderHandOffMessages, .upgrades, .flushesRefusedForOlder,
         .lateTables, .weightsChanged, .linksStalled, .stragglers, .killsInHandOffs,
         .lockGrants, .lockWaits, .lockRenewals, .locksForsaken, .lockRetries, .locksRefused,
         .fencedWrites, .lateWritesRefused, .tokensLostWithOwners, .leasesOutlived,

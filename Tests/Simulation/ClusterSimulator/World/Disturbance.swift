@@ -27,6 +27,8 @@ public enum Disturbance: String, CaseIterable, Sendable {
     case reordering
     /// A process is killed; its writes survive in the kernel.
     case kill
+    /// Whole nodes are killed or stopped, and come back with a memory file or saved items.
+    case restartWithItems
     /// A machine loses its power: what was not synced is lost or torn.
     case powerLoss
     /// All machines lose their power at once.

@@ -122,8 +122,6 @@ public enum PlantedBug: String, CaseIterable, Sendable {
     case nearMemoryIsReused
     /// A recall is acknowledged before the session has ended in shared memory.
     case nearForgottenFirst
-    /// A copy is assigned to the current session instead of the one it was fetched in.
-    case nearCopyIsOfToday
 }
 
 extension PlantedBug {
@@ -140,8 +138,7 @@ extension PlantedBug {
             .renewalsNotAsked, .timeFromAnswer, .fencesIgnored:
             .cluster
         case .nearTimeIsCached, .nearObeysFirst, .nearObeysForPreviousProcess,
-            .nearForgetsForPreviousProcess, .nearMemoryIsReused, .nearForgottenFirst,
-            .nearCopyIsOfToday:
+            .nearForgetsForPreviousProcess, .nearMemoryIsReused, .nearForgottenFirst:
             .near
         default: .raft
         }

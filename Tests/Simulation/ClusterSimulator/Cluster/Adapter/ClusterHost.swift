@@ -19,6 +19,9 @@ final class ClusterHost: RouterHost {
     /// For the observer: the executed commands, and the owners whose read leases were extended.
     var executions: [ClusterExecution] = []
     var lessors: [NodeID] = []
+    /// The shared memory of a near node, and the production code that writes it.
+    var regions: [NearMemory] = []
+    var mirror = RegionMirror<NearMemory>()
 
     init(_ memory: ClusterMemory, loop: Int, of loops: Int) {
         (self.memory, self.loop, self.loops) = (memory, loop, loops)
@@ -34,8 +37,12 @@ final class ClusterHost: RouterHost {
     func shard(of hash: KeyHash) -> Int { memory.shard(of: hash) }
     func forbidsCopies(of key: UnsafeRawBufferPointer) -> Bool { false }
     func handle(_ message: CoherenceMessage) -> CoherenceMessage.Body? { nil }
-    func notify(_ news: RouterEvent) { self.news.append(news) }
     func use(_ body: (inout HandOffProgress) -> Void) { body(&memory.progress) }
+
+    func notify(_ news: RouterEvent) {
+        mirror.follow(news, in: regions, of: self)
+        self.news.append(news)
+    }
 
     func use<Result: Sendable>(_ number: Int, _ body: (inout ShardInstance) -> Result) -> Result {
         body(&memory.shards[number].shard)
@@ -50,7 +57,7 @@ final class ClusterHost: RouterHost {
     ) -> Result {
         let before = memory.endOfLease(from: owner)
         defer { if memory.endOfLease(from: owner) > before { lessors.append(owner) } }
-        return body(&memory.leases)
+        return RegionMirror.changeLease(of: owner, &memory.leases, in: regions, body)
     }
 
     func run(

@@ -1,0 +1,123 @@
+// Keeps the shared-memory regions of a near node in step with its copies and read leases.
+//
+// Programs read a region without asking the node, so the node may acknowledge nothing to a key's
+// owner that is not yet true in every region:
+//
+// 1. A lease change reaches all regions, followed by a fence, before the router continues.
+// 2. An invalidated copy leaves all regions, followed by a fence, before the acknowledgement.
+// 3. A copy is published under its shard's lock and with the session in which it was fetched.
+public import Coherence
+public import DataPlane
+public import NearRegion
+public import Primitives
+
+/// A shared-memory region, as its node writes it.
+public protocol MirroredRegion: AnyObject {
+    /// The writer of the region's leases; the caller serializes its use.
+    var header: RegionHeader { get }
+    /// The nanoseconds by which the region's clock is ahead of the node's.
+    var clockDistance: Int64 { get }
+    /// True once the region accepts no more copies.
+    var isClosed: Bool { get }
+
+    /// Calls `body` with exclusive access to the part that a key belongs to.
+    func withPart(of hash: KeyHash, _ body: (inout RegionPart) -> Void)
+}
+
+/// One event loop's rules for writing copies and read leases to shared memory.
+public struct RegionMirror<Region: MirroredRegion> {
+    /// The maximum number of copies that wait to be published.
+    ///
+    /// Dropping an entry is harmless, because the next read of its key publishes the copy.
+    public static var awaitedLimit: Int { 256 }
+
+    /// The copies being fetched, and the regions to publish them in.
+    private var awaited: [(hash: KeyHash, region: Region)] = []
+
+    /// Creates a mirror that awaits no copy.
+    public init() {}
+
+    // MARK: Copies
+
+    /// Arranges for a copy to be published in a region as soon as it arrives.
+    public mutating func expect(_ hash: KeyHash, in region: Region) {
+        guard !awaited.contains(where: { $0.hash == hash && $0.region === region }) else { return }
+        if awaited.count >= Self.awaitedLimit { awaited.removeFirst() }
+        awaited.append((hash, region))
+    }
+
+    /// Applies a router's event to the regions; call this before ``RouterHost/notify(_:)`` returns.
+    ///
+    /// - Parameters:
+    ///   - event: The event; only those about copies have an effect.
+    ///   - regions: All open regions of the node.
+    ///   - host: The event loop's access to its node.
+    public mutating func follow(
+        _ event: RouterEvent, in regions: @autoclosure () -> [Region], of host: some RouterHost
+    ) {
+        if case .copyEnded(let hash) = event {
+            // Include a region that is just closing, because its leases may not have ended yet.
+            for region in regions() { region.withPart(of: hash) { $0.forget(hash) } }
+            RegionHeader.settle()
+        } else if case .copyStored(let key, let hash) = event {
+            for entry in awaited where entry.hash == hash {
+                Self.publish(key.span.bytes, hash, in: entry.region, of: host, at: host.now)
+            }
+            awaited.removeAll { $0.hash == hash }
+        }
+    }
+
+    /// Publishes the node's copy of a key in a region, if the node itself may serve that copy.
+    @inlinable
+    public static func publish(
+        _ key: RawSpan, _ hash: KeyHash, in region: Region, of host: some RouterHost,
+        at now: Instant
+    ) {
+        guard let leases = host.leaseCells else { return }
+        host.use(host.shard(of: hash)) { shard in
+            guard let (session, owner) = shard.remoteCopies.find(key, hash),
+                leases.covers(owner, session, at: now)
+            else { return }
+            region.withPart(of: hash) { part in
+                // Checked under the part's lock, so that nothing is written to a closed region.
+                guard !region.isClosed else { return }
+                shard.publishCopy(
+                    key, hash, session: session, cell: Int(owner), in: &part, at: now,
+                    clockDistance: region.clockDistance)
+            }
+        }
+    }
+
+    // MARK: Leases
+
+    /// Calls `body` with the lease table, then writes any change of `owner`'s lease to all regions.
+    public static func changeLease<Result>(
+        of owner: NodeID, _ leases: inout ReadLeaseTable, in regions: [Region],
+        _ body: (inout ReadLeaseTable) -> Result
+    ) -> Result {
+        guard let slot = leases.entries.firstIndex(where: { $0.owner == owner }) else {
+            // A slot that `body` allocates has no lease yet.
+            return body(&leases)
+        }
+        let before = leases.entries[slot].lease
+        let result = body(&leases)
+        let lease = leases.entries[slot].lease
+        if lease.session != before.session || lease.end != before.end {
+            for region in regions { write(lease, slot, to: region) }
+            RegionHeader.settle()
+        }
+        return result
+    }
+
+    /// Writes all leases to a new region.
+    public static func copyLeases(_ leases: ReadLeaseTable, to region: Region) {
+        for (slot, entry) in leases.entries.enumerated() { write(entry.lease, slot, to: region) }
+    }
+
+    private static func write(_ lease: ReadLease, _ slot: Int, to region: Region) {
+        let distance = region.clockDistance
+        let (sum, isBeyond) = lease.end.nanoseconds.addingReportingOverflow(distance)
+        let end = isBeyond ? (distance < 0 ? 0 : UInt64.max) : UInt64(clamping: sum)
+        region.header.setLease(slot, session: lease.session, end: end)
+    }
+}
