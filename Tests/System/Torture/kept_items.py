@@ -2,7 +2,6 @@
 
 import random
 import signal
-import time
 from collections.abc import Iterator
 
 from faults import Fault
@@ -79,22 +78,21 @@ class Witnesses:
     def write(self) -> None:
         """Gives every witness a new value."""
         self.round += 1
-        with self.world.nodes[0].connect() as connection:
-            value = b"%d" % self.round
-            self.written = [
-                key
-                for key in WITNESS_KEYS
-                if connection.ask_line(b"set %b 0 0 %d\r\n%b\r\n" % (key, len(value), value)) == b"STORED"
-            ]
+        self.written = []
+        # `wait_for` retries after a lost connection, which a busy machine can cause.
+        self.world.wait_for(self._write, STEP_SECONDS)
 
     def check(self, fault: str) -> list[Violation]:
         """Returns the witnesses that have a stale value after a fault, and counts those that survived."""
-        end = time.monotonic() + LOADING_SECONDS
-        found = self._read()
+        found: dict[bytes, bytes] = {}
+
+        def is_read() -> bool:
+            with self.world.nodes[0].connect() as connection:
+                found.update({key: value for key in self.written if (value := connection.get(key)) is not None})
+            return bool(found) or fault not in TOTAL_RESTARTS
+
+        self.world.wait_for(is_read, LOADING_SECONDS)
         if fault in TOTAL_RESTARTS:
-            while not found and time.monotonic() < end:
-                time.sleep(0.05)
-                found = self._read()
             self.kept[fault] = self.kept.get(fault, 0) + len(found)
         return [
             Violation(Kind.STALE_READ, key.decode(), f"after {fault} it is {value!r}, not {self.round}", [])
@@ -102,6 +100,12 @@ class Witnesses:
             if value != b"%d" % self.round
         ]
 
-    def _read(self) -> dict[bytes, bytes]:
+    def _write(self) -> bool:
+        value = b"%d" % self.round
         with self.world.nodes[0].connect() as connection:
-            return {key: value for key in self.written if (value := connection.get(key)) is not None}
+            self.written = [
+                key
+                for key in WITNESS_KEYS
+                if connection.ask_line(b"set %b 0 0 %d\r\n%b\r\n" % (key, len(value), value)) == b"STORED"
+            ]
+        return bool(self.written)
