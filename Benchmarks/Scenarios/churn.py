@@ -100,7 +100,7 @@ class Worker:
             if (line := self.client.line()) == b"STORED":
                 until = time.monotonic() + ttl + LATE_SECONDS if ttl else math.inf
                 self.written[key] = (sequence, until)
-            elif line.startswith(b"SERVER_ERROR"):
+            elif line.startswith((b"SERVER_ERROR", b"NOT_STORED")):
                 self.counts["refused"] += 1
                 self.written.pop(key, None)  # memcached drops the old value of a refused set.
             else:

@@ -63,6 +63,8 @@ extension CoherenceMessage.Load: ProtobufMessage {
         var busy = loops.map(\.bitPattern)
         try fields.fixed64s(10, &busy, limit: CoherenceMessage.loopLimit)
         loops = busy.map { Double(finite: $0) }
+        try fields.count(11, &softAnswers)
+        try fields.count(12, &owedDeletes)
     }
 }
 

@@ -66,6 +66,10 @@ extension CoherenceMessage {
         public var limitBytes = 0
         /// The fraction of time that each event loop was busy.
         public var loops: [Double] = []
+        /// The number of soft answers since the node started.
+        public var softAnswers = 0
+        /// The number of deletes that the node owes now.
+        public var owedDeletes = 0
 
         /// Creates a load report with no traffic.
         public init() {}

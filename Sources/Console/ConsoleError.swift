@@ -98,6 +98,9 @@ extension ConsoleError: CustomStringConvertible {
         case .refused(let server, "CLIENT_ERROR unauthenticated"):
             "\(printable(server)) refused: CLIENT_ERROR unauthenticated; it requires a login:"
                 + " give --user, and the password in KILN_PASSWORD or --password-file"
+        case .refused(let server, "NOT_STORED"):
+            "\(printable(server)) refused: NOT_STORED; the key's owner is unreachable, so try again"
+                + " in a few seconds"
         case .refused(let server, let reply):
             "\(printable(server)) refused: \(printable(reply))"
         case .unexpectedReply(let server, let reply):

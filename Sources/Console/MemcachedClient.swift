@@ -68,6 +68,7 @@ public struct MemcachedClient: ~Copyable {
         }
         try connection.send("set \(key) \(flags) \(ttlSeconds) \(value.count)", value: value)
         let line = try replyLine()
+        guard line != "NOT_STORED" else { throw .refused(server: server, reply: line) }
         guard line == "STORED" else { throw unexpected(line) }
     }
 

@@ -17,6 +17,9 @@ extension Command {
         case .tell(let addresses):
             writer.message(field: 4) { _ in }
             for address in addresses { writer.part(address, field: 14) }
+        case .answer(let softly):
+            writer.message(field: 4) { _ in }
+            writer.presentVarint(softly ? 1 : 0, field: 16)
         case .flushPrefixes(let prefixes, let number):
             // Older releases decode this as unpinning an invalid key, which does nothing. That is
             // safe because prefix flushes are refused while any member runs an older release.
@@ -51,7 +54,7 @@ extension Command {
         var reader = ProtobufReader(bytes)
         var command: Command?
         var addresses: [ReportedAddress] = []
-        var flush: Command?
+        var (flush, answer): (Command?, Command?)
         while let field = try reader.nextField() {
             switch field.number {
             case 1: command = .join(try reader.part(field))
@@ -77,6 +80,7 @@ extension Command {
                 try reader.expectRoom(in: addresses.count, limit: HashRing.memberLimit, field)
                 addresses.append(try reader.part(field))
             case 15: flush = (try reader.part(field) as Flush).command
+            case 16: answer = .answer(softly: try reader.bool(field))
             case 50: command = .pin(try reader.part(field))
             case 51: command = .unpin(try reader.bytes(field, limit: Pin.keyBytes))
             case 55:
@@ -91,6 +95,7 @@ extension Command {
         guard let command else { throw .missingField(field: 1, offset: bytes.count) }
         switch command {
         case .renew where !addresses.isEmpty: self = .tell(addresses)
+        case .renew: self = answer ?? command
         case .unpin([]): self = flush ?? command
         default: self = command
         }

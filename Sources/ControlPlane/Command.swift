@@ -20,6 +20,8 @@ public enum Command: Equatable, Sendable {
     case renew
     /// Starts a new epoch with these member IP addresses, for auto-discovery clients.
     case tell([ReportedAddress])
+    /// Starts a new epoch in which soft answers are switched on or off.
+    case answer(softly: Bool)
     /// Splits an arc of the ring in two at the given position or key.
     case split(ArcMark)
     /// Splits key ranges, and assigns some of them to other members.

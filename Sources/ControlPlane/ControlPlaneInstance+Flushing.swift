@@ -49,6 +49,11 @@ extension ControlPlaneInstance {
     /// A member on an older release would keep serving flushed items. A member that has just
     /// restarted also causes a refusal, because its release may have changed.
     func refusal(ofFlushesBy topology: Topology) -> Answer.Refusal? {
+        refusal(unlessAllOf: topology, speak: settings.prefixFlushVersion)
+    }
+
+    /// Returns the reason to refuse a request that needs every member to support `version`.
+    func refusal(unlessAllOf topology: Topology, speak version: UInt16) -> Answer.Refusal? {
         var refusal: Answer.Refusal?
         for member in topology.members {
             guard let known = member.id == id ? swim.myself : swim.member(member.id),
@@ -57,7 +62,7 @@ extension ControlPlaneInstance {
                 refusal = .memberReturning
                 continue
             }
-            guard known.metadata.protocolVersion >= settings.prefixFlushVersion else {
+            guard known.metadata.protocolVersion >= version else {
                 return .formerRelease
             }
         }

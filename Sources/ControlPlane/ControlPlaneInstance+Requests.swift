@@ -24,6 +24,14 @@ extension ControlPlaneInstance {
         case .flushPrefix(let prefix):
             return flush(prefix, ticket, topology, at: now, &effects)
         case .renew: command = .renew
+        case .answer(let softly):
+            // An older release would drop the setting from its snapshots.
+            if softly,
+                let reason = refusal(unlessAllOf: topology, speak: settings.outageAnswersVersion)
+            {
+                return refuse(reason)
+            }
+            command = .answer(softly: softly)
         case .split(let mark): command = .split(mark)
         case .replicate(let mark, let replicas): command = .replicate(mark, replicas)
         case .pin(let pin): command = .pin(pin)

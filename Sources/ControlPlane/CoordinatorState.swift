@@ -114,6 +114,8 @@ extension Topology {
         case .flush: return try flushed()
         case .renew: return try renewed()
         case .tell(let addresses): return try withReportedAddresses(addresses)
+        // Start an epoch even if nothing changes, because older releases see a `renew`.
+        case .answer(let softly): return try answering(softly: softly)
         case .split(let mark): return try split(at: mark)
         case .arrange(let change): return try arranged(change)
         case .replicate(let mark, let replicas): return try replicating(mark, on: replicas)

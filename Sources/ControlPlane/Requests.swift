@@ -16,6 +16,8 @@ public enum Request: Equatable, Sendable {
     case split(ArcMark)
     /// Start a new epoch, because this node is running out of item versions.
     case renew
+    /// Switch soft answers on or off.
+    case answer(softly: Bool)
     /// Set the replicas of one of this node's arcs; an empty list removes them.
     case replicate(ArcMark, [NodeID])
     /// Pin a key, so that it has copies regardless of its traffic.

@@ -77,6 +77,8 @@ extension ControlPlaneInstance {
         public var prefixFlushVersion: UInt16 = 1
         /// The first protocol version that supports inheriting a previous process's items.
         public var heritageVersion: UInt16 = 1
+        /// The first protocol version that supports soft answers.
+        public var outageAnswersVersion: UInt16 = 1
         /// The timeout of a client's or operator's request, in milliseconds.
         public var requestMilliseconds = 5_000
         /// Milliseconds that a leaving node gets to hand off its items; 0 leaves without hand-offs.

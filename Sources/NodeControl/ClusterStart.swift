@@ -99,6 +99,7 @@ package final class ClusterStart {
         settings.protocolVersion = PeerVersions.newest
         settings.prefixFlushVersion = PeerVersions.prefixFlushes
         settings.heritageVersion = PeerVersions.heritage
+        settings.outageAnswersVersion = PeerVersions.outageAnswers
         settings.drainMilliseconds = told.drainSeconds * 1_000
         var effects: [ControlPlaneInstance.Effect] = []
         do throws(ControlPlaneError) {

@@ -1,9 +1,8 @@
 // The settings that control key placement.
 
-/// The settings that decide where keys are placed, and whether stale reads are allowed when the
-/// cluster has no quorum.
+/// The settings that decide where keys are placed, and what clients get during failures.
 ///
-/// They are fixed when the cluster is created and are the same on all its nodes.
+/// They are chosen when the cluster is created and are the same on all its nodes.
 public struct RingSettings: Hashable, Sendable {
     /// The method for computing a key's position.
     public enum Kind: UInt8, CaseIterable, Sendable {
@@ -34,16 +33,22 @@ public struct RingSettings: Hashable, Sendable {
     ///
     /// The values may be stale. Writes are refused either way.
     public var servesStale: Bool
+    /// True if a write gets an answer such as `NOT_STORED`, and not an error, while its key has no
+    /// owner.
+    ///
+    /// Operators can change this later. It is false in clusters that an older release created.
+    public var answersSoftly: Bool
 
     /// Creates settings.
     public init(
         _ kind: Kind = .xxh3, virtualNodes: Int = defaultVirtualNodes, splits: [[UInt8]] = [],
-        servesStale: Bool = false
+        servesStale: Bool = false, answersSoftly: Bool = false
     ) {
         self.kind = kind
         self.virtualNodes = virtualNodes
         self.splits = splits
         self.servesStale = servesStale
+        self.answersSoftly = answersSoftly
     }
 
     /// Checks that the settings are in range and consistent.

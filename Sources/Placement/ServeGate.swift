@@ -38,6 +38,10 @@ public struct ServeGate: Sendable {
         case withheld
         /// This node owns the key, but the previous owner may still be serving it.
         case unsettled
+        /// A later command on the key has been executed, so this one must fail.
+        ///
+        /// Older releases treat any reason that they do not know in that way.
+        case overtaken
     }
 
     /// The routing table.

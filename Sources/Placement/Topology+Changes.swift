@@ -82,6 +82,15 @@ extension Topology {
         try renewed(handOffs: handOffs)
     }
 
+    /// Returns the same topology with the next epoch, and with soft answers switched on or off.
+    public func answering(softly: Bool) throws(PlacementError) -> Topology {
+        var ring = ring
+        ring.answersSoftly = softly
+        return try Topology(
+            epoch: epoch + 1, ring: ring, members: members, overrides: overrides, records: records,
+            handOffs: handOffs, after: self)
+    }
+
     /// Returns the topology with an arc split at `mark`, or nil if there already is a split there.
     ///
     /// Both parts keep the same owner.

@@ -71,6 +71,7 @@ extension RingSettings: ProtobufMessage {
         try fields.bytes(
             3, &splits, limit: RangeMap.splitLimit, length: RangeMap.splitBytesLimit)
         try fields.bool(4, &servesStale)
+        try fields.bool(5, &answersSoftly)
         try fields.require(1)
     }
 }

@@ -45,10 +45,25 @@ extension ClusterRouter {
             return .member(reader, isToHolder: reader != owner)
         }
         // A write waits until this node may serve its key, whereas a read misses at once.
-        guard place == .unsettled, ForwardFailure(command).isOfChange, !replies.isPeer(connection),
+        guard ForwardFailure(command).isOfChange, !replies.isPeer(connection),
             let own = gate.pointee.table.ownIndex
         else { return .refused(place.refusal) }
-        return .member(own, isToHolder: false)
+        if place == .withheld, forwarder.outages.admits(command, at: now.instant) {
+            return .member(own, isToHolder: false)
+        }
+        return place == .unsettled ? .member(own, isToHolder: false) : .refused(place.refusal)
+    }
+
+    /// Returns true if a connection has a write that has waited long enough for its client to give
+    /// up, which a key's move between healthy nodes never takes.
+    public func hasStalledWrite(_ connection: ConnectionNumber) -> Bool {
+        forwarder.retries.holdsWrite(
+            of: connection, since: now.instant.advanced(by: .milliseconds(-50)))
+    }
+
+    /// Turns the waiting writes of a client that has hung up into owed deletes.
+    public mutating func giveUpWrites(of connection: ConnectionNumber) {
+        forwarder.retries.giveUpWrites(of: connection, at: now.instant)
     }
 
     /// Forwards a command to the member that ``route(_:_:_:_:isAlone:of:)`` chose.
@@ -173,9 +188,9 @@ extension ClusterRouter {
         _ command: borrowing Command, _ text: [UInt8], lostFrom start: Int?,
         of connection: ConnectionNumber, behind reply: inout ReplyBuffer
     ) -> Bool {
-        guard !replies.isPeer(connection), let key = forwarder.parser.key(of: text) else {
-            return false
-        }
+        guard !replies.isPeer(connection), let key = forwarder.parser.key(of: text),
+            !outages.owes(KeyHash(of: key.span.bytes))
+        else { return false }
         let losing = start.map { Array(reply.bytes.unsafeBytes[$0...]) }
         if let start { reply.bytes.truncate(to: start) }
         let read = WaitingRead(

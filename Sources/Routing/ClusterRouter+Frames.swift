@@ -17,6 +17,7 @@ extension ClusterRouter {
         _ bytes: UnsafeRawBufferPointer, over link: Int, at heardAt: Instant
     ) throws(PeerFrameError) -> Int {
         guard let node = forwarder.links[link]?.pointee.member.id else { throw .unasked }
+        forwarder.links[link]?.pointee.state.open?.pointee.watch.hear()
         var used = 0
         while let base = bytes.baseAddress, bytes.count - used >= PeerFrame.headerBytes {
             guard let frame = PeerFrame(at: base + used) else { throw .noFrame }

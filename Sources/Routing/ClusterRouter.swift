@@ -7,6 +7,7 @@
 //
 //     Forwarder         forwarded requests, retries and timeouts; contains `ReplyOrder`
 //     FlushBarrier      commands that wait for an earlier flush
+//     LoopOutages       soft answers and owed deletes, while a key has no owner
 //     GatheredLine      a multi-key retrieval whose keys have several owners
 //     CopyKeeper        copies of other nodes' keys
 //     DeferredCommands  writes that wait until copies of this node's keys are invalidated
@@ -33,6 +34,7 @@ public struct ClusterRouter: ~Copyable {
     var fills: LoopFills
     var handOffs: LoopHandOffs
     var slowed = SlowedClients()
+    var outages: LoopOutages
     @usableFromInline var barrier = FlushBarrier()
 
     let host: any RouterHost
@@ -86,6 +88,7 @@ public struct ClusterRouter: ~Copyable {
         copies = CopyKeeper(host, balance)
         deferred = DeferredCommands(host)
         fills = LoopFills(host)
+        outages = LoopOutages(host)
         handOffs = LoopHandOffs(loop: host.loop, of: host.loops)
     }
 
@@ -138,6 +141,7 @@ public struct ClusterRouter: ~Copyable {
     /// Removes a reply queue, ends its fill leases, and returns the change in buffered bytes.
     mutating func disconnect(_ connection: ConnectionNumber) -> Int {
         fills.disconnect(connection, &forwarder)
+        outages.disconnect(connection, &forwarder)
         return forwarder.disconnect(connection)
     }
 
@@ -146,8 +150,11 @@ public struct ClusterRouter: ~Copyable {
     /// Sets the current time and rereads the serve lease.
     public mutating func readLease(at now: ClockReading) {
         self.now = now
-        gate?.pointee.begin(host.lease, at: now.instant)
         forwarder.begin(at: now.instant)
+        guard let gate, case let lease = host.lease else { return }
+        gate.pointee.begin(lease, at: now.instant)
+        forwarder.outages.noteLease(isHeld: now.instant < lease.end)
+        outages.begin()
     }
 
     /// Sets the time of an iteration in which the router is not active.
@@ -172,7 +179,8 @@ public struct ClusterRouter: ~Copyable {
         if fills.waitMilliseconds != nil { fills.finishTurn(at: now, hasRoom: hasRoom, &forwarder) }
         guard gate != nil else { return }
         copies.renewLeases(bootID: bootID, &forwarder)
-        forwarder.resend()
+        if !forwarder.retries.isEmpty { outages.resend(&forwarder) }
+        if outages.waitMilliseconds(forwarder) != nil { outages.step(&forwarder) }
         if slowed.isActive { slowed.release(&forwarder) }
         if handOffs.isActive { handOffs.drive(host, forwarder) }
     }
@@ -182,6 +190,8 @@ public struct ClusterRouter: ~Copyable {
         var wait = min(longest, fills.waitMilliseconds ?? longest)
         // Wake up soon to retry, because a routing table change usually completes quickly.
         if !forwarder.retries.isEmpty { wait = min(wait, 3) }
+        if forwarder.outages.isWatching { wait = min(wait, LinkWatch.checkMilliseconds) }
+        wait = min(wait, outages.waitMilliseconds(forwarder) ?? wait)
         if deferred.isWaiting { wait = min(wait, DeferredCommands.stepMilliseconds) }
         if let due = copies.renewalDue {
             wait = min(wait, max(0, (due.nanoseconds - now.instant.nanoseconds) / 1_000_000 + 1))

@@ -76,6 +76,7 @@ extension Forwarder {
             for (request, _) in link.pointee.state.waiting { claims.add(request) }
         }
         for retry in retries.waiting { claims.add(retry.request) }
+        for write in outages.doubtful { claims.add(write.request) }
         claims.sort()
         for queue in replies.connections.queues {
             let broken = queue.pointee.brokenInvariant ?? claims.objection(to: queue.pointee)

@@ -12,7 +12,8 @@ public enum KeyPlace: Equatable, Sendable {
     case withheld
     /// This node owns the key and has no serve lease, but is configured to answer reads anyway.
     case stale(notBefore: Version)
-    /// This node owns the key, but the previous owner may still be serving it.
+    /// This node owns the key and the previous owner may still be serving it, or this node owes a
+    /// delete of the key.
     case unsettled
     /// Another node owns the key, and the request has already been forwarded once.
     case moved

@@ -14,4 +14,6 @@ public enum PauseReason: UInt8, CaseIterable, Sendable {
     case fill
     /// A hand-off must catch up with this client's writes.
     case handOff
+    /// A command of this client must find its key's owner.
+    case owner
 }

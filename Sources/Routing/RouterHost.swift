@@ -35,6 +35,12 @@ public protocol RouterHost: AnyObject, ShardSet, SharedHandOffProgress {
     /// False if hot key copying is disabled, so the node neither holds nor provides copies.
     var copiesHotKeys: Bool { get }
 
+    /// True if the node's ``OutageLedger`` lists any owed delete; reading this takes no lock.
+    var owesDeletes: Bool { get }
+
+    /// Calls `body` with the node's owed deletes and counts of soft answers.
+    func useOutageLedger<Result: Sendable>(_ body: (inout OutageLedger) -> Result) -> Result
+
     /// Returns true if a prefix rule forbids copies of the key.
     func forbidsCopies(of key: UnsafeRawBufferPointer) -> Bool
 

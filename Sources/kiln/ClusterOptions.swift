@@ -26,6 +26,11 @@ enum QuorumPolicy: String, CaseIterable, ExpressibleByArgument {
     case serveStale = "serve-stale"
 }
 
+/// The answers that writes get while their key has no owner.
+enum OutageAnswers: String, CaseIterable, ExpressibleByArgument {
+    case soft, errors
+}
+
 /// A list of peer addresses: `HOST[:PORT][,HOST[:PORT]]`.
 struct NodeAddressList: ExplainedArgument {
     var addresses: [NodeAddress]
@@ -197,6 +202,14 @@ struct ClusterOptions: ParsableArguments {
     var withoutQuorum: QuorumPolicy?
 
     @Option(
+        help: ArgumentHelp(
+            "What writes get while their key has no owner. soft: NOT_STORED or NOT_FOUND;"
+                + " errors: SERVER_ERROR. Applies when the cluster is created;"
+                + " `kiln outage-answers` changes it. (default: soft)",
+            valueName: "kind"))
+    var outageAnswers: OutageAnswers?
+
+    @Option(
         help: "Number of voting nodes. (default: 1 for up to 2 nodes, 3 for up to 6, otherwise 5)")
     var voters: Int?
 
@@ -224,7 +237,7 @@ struct ClusterOptions: ParsableArguments {
                 || peerListen != nil || dataDirectory != nil || clusterKeyFile != nil
                 || weight != nil
                 || zone != nil || placement != nil || rangeSplits != nil || voters != nil
-                || withoutQuorum != nil || isPeerTLSGiven
+                || withoutQuorum != nil || outageAnswers != nil || isPeerTLSGiven
             guard isGiven else { return nil }
             var cluster = ClusterConfiguration()
             cluster.join = join?.addresses ?? []
@@ -240,7 +253,9 @@ struct ClusterOptions: ParsableArguments {
             cluster.voters = voters ?? 0
             cluster.drainSeconds = drainTimeout ?? cluster.drainSeconds
             cluster.ring = RingSettings(
-                placement ?? .xxh3, splits: try splits, servesStale: withoutQuorum == .serveStale)
+                placement ?? .xxh3, splits: try splits, servesStale: withoutQuorum == .serveStale,
+                answersSoftly: outageAnswers != .errors)
+            cluster.choosesOutageAnswers = outageAnswers != nil
             return cluster
         }
     }

@@ -38,6 +38,7 @@ struct Kiln: ParsableCommand {
                 subcommands: [
                     MembersCommand.self, RingCommand.self, RaftCommand.self, RebalanceCommand.self,
                     DrainCommand.self, WeightCommand.self, LeaveCommand.self, ForgetCommand.self,
+                    OutageAnswersCommand.self,
                 ]),
             CommandGroup(name: "Other", subcommands: [BenchCommand.self, CompletionsCommand.self]),
         ]

@@ -117,6 +117,27 @@ tests:
         eval_time: 190m
         exp_samples:
           - {labels: 'ALERTS{alertname="KilnVersionsDiffer",alertstate="firing",job="kiln",severity="warning"}', value: 1}
+  - name: KilnWritesNotStored
+    interval: 1m
+    input_series:
+      - {series: 'kiln_soft_answers_total{job="kiln",instance="n1",kind="early"}', values: '0 0 0 40x10'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KilnWritesNotStored",alertstate="firing",instance="n1",job="kiln",severity="warning"}', value: 1}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 12m
+        exp_samples: []
+  - name: KilnDeletesOwed
+    interval: 1m
+    input_series:
+      - {series: 'kiln_owed_deletes{job="kiln",instance="n1"}', values: '7x10'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KilnDeletesOwed",alertstate="firing",instance="n1",job="kiln",severity="warning"}', value: 1}
   - name: KilnForwardsFail
     interval: 1m
     input_series:

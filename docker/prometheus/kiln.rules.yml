@@ -133,6 +133,23 @@ groups:
           runbook: >-
             Check kiln_forwards_total. result="refused" means that other nodes are not ready (see KilnNodeNotReady);
             "unanswered" means a network fault or a hung node. The log names the unavailable peer.
+      - alert: KilnWritesNotStored
+        expr: sum by (job, instance) (increase(kiln_soft_answers_total[5m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has answered writes without storing them"
+          runbook: >-
+            Some keys had no owner, and clients got NOT_STORED or NOT_FOUND and no error. A few seconds of this are
+            normal after a node fails; `kiln events` names the node. If it continues, check the network between nodes.
+      - alert: KilnDeletesOwed
+        expr: kiln_owed_deletes > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot deliver {{ $value }} deletes"
+          runbook: >-
+            The node cannot reach the owners of keys whose writes it did not store, so other nodes may serve their old
+            values. Its log names the unavailable peer. If you must stop the node first, send flush_all afterwards.
       - alert: KilnHandOffsFail
         expr: max by (job) (increase(kiln_handoff_total{outcome=~"aborted|lost"}[15m])) > 5
         labels: {severity: warning}

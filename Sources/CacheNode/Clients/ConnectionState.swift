@@ -127,7 +127,7 @@ extension ConnectionState {
         case receiveInStream
         /// Turn the events of a paused connection off; most paused clients never cause one.
         case stopWatching
-        /// Like ``stopWatching``, and end the wait for a fill if the client has sent EOF.
+        /// Like ``stopWatching``, and end a wait for a fill or an owner if the client sent EOF.
         case stopWatchingWaiter
     }
 
@@ -140,7 +140,8 @@ extension ConnectionState {
             let isWritable = events & (EPOLLOUT.rawValue | failure) != 0
             if output != nil { return isWritable ? .send : .receiveRest }
             if isWritable { return .close }
-            return isPaused(for: .fill) ? .stopWatchingWaiter : .stopWatching
+            return isPaused(for: .fill) || isPaused(for: .owner)
+                ? .stopWatchingWaiter : .stopWatching
         }
         if isStreaming { return .receiveInStream }
         // The client can no longer read its replies, and epoll would keep reporting the error.

@@ -90,16 +90,18 @@ extension LoopClients {
 
     // MARK: Waiting commands
 
-    /// Ends a client's wait for a missing key to be filled if the client has sent EOF.
+    /// Ends a client's wait for a fill or for a key's next owner if the client has sent EOF.
     ///
     /// Such a client has probably disconnected, and would otherwise keep occupying a slot.
     mutating func endWaitIfGone(_ connection: ConnectionPointer, _ router: inout ClusterRouter) {
         // Keep waiting if the client sent more commands after the read.
         guard let queue = connection.pointee.routed,
+            connection.state.isPaused(for: .fill) || router.hasStalledWrite(queue),
             connection.pointee.input.count == 0, connection.pointee.isAtEndOfInput
         else { return }
         connection.state.beginClosing()
         router.endWait(of: queue)
+        router.giveUpWrites(of: queue)
     }
 
     /// Unpauses a connection and schedules its buffered commands for the next iteration.

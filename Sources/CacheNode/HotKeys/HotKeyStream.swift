@@ -9,6 +9,7 @@ internal import NodeTransport
 internal import NodeViews
 internal import Placement
 internal import Primitives
+internal import Routing
 internal import Storage
 internal import Synchronization
 
@@ -197,6 +198,8 @@ extension HotKeyStream {
         json.add("connections", load.connections)
         json.add("bytes", load.liveBytes)
         json.add("limit_bytes", load.limitBytes)
+        json.add("soft_answers", load.softAnswers)
+        json.add("owed_deletes", load.owedDeletes)
         json.add(
             "loops",
             load.loops.map { busy in
@@ -209,12 +212,16 @@ extension HotKeyStream {
 }
 
 extension CoherenceMessage.Load {
-    /// Adds the node's connection count and memory usage.
+    /// Adds the node's connection count, memory usage and soft answers.
     mutating func addTotals(of shared: NodeShared) {
         let totals = NodeTotals(publishedBy: shared)
         connections = Int(clamping: totals[.currentConnections])
         liveBytes = totals.store.liveBytes
         limitBytes = shared.shards.pool.limitBytes
+        guard let outages = shared.cluster?.outages else { return }
+        (softAnswers, owedDeletes) = outages.use {
+            (Int(clamping: $0.earlyAnswers + $0.lateAnswers), $0.count)
+        }
     }
 }
 

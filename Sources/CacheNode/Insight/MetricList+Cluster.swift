@@ -6,6 +6,7 @@ internal import NodeTransport
 internal import Placement
 internal import Primitives
 internal import Raft
+internal import Routing
 internal import Synchronization
 
 extension MetricList {
@@ -27,9 +28,26 @@ extension MetricList {
             .gauge, by: "state", figures.members.map { ($0.state, $0.count) })
         gauge("kiln_locks", "Locks that are held in the cluster.", figures.locks)
         gauge("kiln_lock_waiters", "Clients waiting for a lock.", figures.lockWaiters)
+        addOutages(cluster)
         addHandOffs(figures)
         addRaft(figures)
         addGossip(figures)
+    }
+
+    private mutating func addOutages(_ cluster: ClusterShared) {
+        let (early, late, owed, total, overflows) = cluster.outages.use {
+            ($0.earlyAnswers, $0.lateAnswers, $0.count, $0.total, $0.overflows)
+        }
+        add(
+            "kiln_soft_answers_total",
+            "Writes answered without an error although their key had no owner; kind=late means"
+                + " that the write had been sent to the lost owner.",
+            .counter, by: "kind", [("early", early), ("late", late)])
+        gauge("kiln_owed_deletes", "Deletes that wait for their key's next owner.", owed)
+        counter("kiln_owed_deletes_recorded_total", "Deletes that have been owed.", total)
+        counter(
+            "kiln_owed_delete_overflows_total",
+            "Writes that got an error because too many deletes were owed.", overflows)
     }
 
     private mutating func addHandOffs(_ figures: ClusterMetrics) {

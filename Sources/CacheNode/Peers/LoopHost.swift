@@ -32,6 +32,7 @@ final class LoopHost: RouterHost {
     var leaseCells: LeaseCells? { shared.coherence?.leases.cells }
     var copiesHotKeys: Bool { shared.hotKeys.mode == .on }
     var count: Int { shards.count }
+    var owesDeletes: Bool { shared.cluster?.outages.owesDeletes ?? false }
 
     /// The cluster and hot-key replication state, which must not be accessed on a standalone node.
     private var clustered: (cluster: ClusterShared, copies: CoherenceShared) {
@@ -49,6 +50,10 @@ final class LoopHost: RouterHost {
 
     func use(_ body: (inout HandOffProgress) -> Void) {
         clustered.cluster.handOffs.withLock { body(&$0) }
+    }
+
+    func useOutageLedger<Result: Sendable>(_ body: (inout OutageLedger) -> Result) -> Result {
+        clustered.cluster.outages.use(body)
     }
 
     func useSessions<Result: Sendable>(_ body: (inout ReadSessions) -> Result) -> Result {

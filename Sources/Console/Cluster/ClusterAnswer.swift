@@ -200,6 +200,17 @@ struct LeavingAnswer: ClusterAnswer {
     var heading: [(name: String, value: String)] { [("leaving", printable(leaving))] }
 }
 
+/// The reply to `kiln outage-answers`.
+struct OutageSettingAnswer: ClusterAnswer {
+    let setting, inForce: String
+
+    var heading: [(name: String, value: String)] {
+        let fallback = "\(printable(inForce)) until every node runs a release with soft answers"
+        return [("outage answers", printable(setting))]
+            + (setting == inForce ? [] : [("in force", fallback)])
+    }
+}
+
 /// The reply to a command that changes the cluster's state.
 struct ChangeAnswer: ClusterAnswer {
     let epoch: Int

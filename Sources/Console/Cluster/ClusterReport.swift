@@ -21,6 +21,8 @@ public struct ClusterReport: Report {
         public static let locks = Kind(answer: LocksAnswer.self, hasHead: true)
         /// `kiln rebalance`.
         public static let rebalancing = Kind(answer: RebalancingAnswer.self, hasHead: true)
+        /// `kiln outage-answers`.
+        public static let outageAnswers = Kind(answer: OutageSettingAnswer.self)
         /// `kiln usage`.
         public static let usage = Kind(answer: UsageAnswer.self)
         /// `kiln flush`.

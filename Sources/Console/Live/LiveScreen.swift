@@ -53,16 +53,23 @@ struct LiveScreen {
         return shown.map { node in
             let busy = node.loops.map(\.busy).max() ?? 0
             let facts =
-                " \(percentage(busy)) busy  \(rateText(node.opsPerS))"
+                " \(percentage(busy)) busy  \(rateText(node.opsPerS))" + outages(node)
                 + "  hits \(percentage(node.hitRatio))  \(byteText(node.bytes))"
                 + " of \(byteText(node.limitBytes))  \(node.connections) conns"
                 + (node.state == "alive" ? "" : "  \(node.state.uppercased())")
             let name = padded(printable(node.name), to: nameWidth)
             let width = max(8, min(30, columns - nameWidth - 3 - facts.count))
             let line = clipped("\(name) [\(bar(busy, width: width))]\(facts)")
-            let colour: Style = node.state != "alive" ? .red : busy >= 0.9 ? .yellow : .plain
+            let needsAttention = busy >= 0.9 || node.owedDeletes ?? 0 > 0
+            let colour: Style = node.state != "alive" ? .red : needsAttention ? .yellow : .plain
             return style(line, colour)
         }
+    }
+
+    /// Returns a node's soft answers and owed deletes, or nothing if it has had none.
+    private func outages(_ node: LiveSnapshot.Node) -> String {
+        let (soft, owed) = (node.softAnswers ?? 0, node.owedDeletes ?? 0)
+        return soft > 0 || owed > 0 ? "  \(soft) soft  \(owed) owed" : ""
     }
 
     private func bar(_ share: Double, width: Int) -> String {

@@ -18,6 +18,10 @@ struct LiveSnapshot: Decodable, Equatable, Sendable {
         /// The memory used by items and buffers, and its limit.
         let bytes, limitBytes: UInt64
         let loops: [Loop]
+        /// The soft answers since the node started, and the deletes that it owes now.
+        ///
+        /// They are nil if the answering node runs an older release.
+        var softAnswers, owedDeletes: Int?
     }
 
     /// The window over which rates are taken, in milliseconds.

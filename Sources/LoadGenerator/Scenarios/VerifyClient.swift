@@ -148,7 +148,9 @@ struct VerifyClient: ~Copyable {
             let time = monotonicNanoseconds() - start
             if refusal == nil {
                 writeLatency.record(time, count: 1)
-            } else if refusal?.hasPrefix("SERVER_ERROR") == true {
+            } else if refusal?.hasPrefix("SERVER_ERROR") == true || refusal == "NOT_STORED"
+                || refusal == "NS"
+            {
                 refusalLatency.record(time, count: 1)
             }
             return refusal

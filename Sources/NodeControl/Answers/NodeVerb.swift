@@ -49,6 +49,8 @@ package struct NodeVerb: Equatable {
         NodeVerb("rebalance resume", "", .administrators),
         NodeVerb("drain", "NAME [cancel]", .administrators),
         NodeVerb("weight", "NAME W|own", .administrators),
+        NodeVerb("outage-answers"), NodeVerb("outage-answers soft", "", .administrators),
+        NodeVerb("outage-answers errors", "", .administrators),
         NodeVerb("forget", "NAME", .administrators), NodeVerb("leave", "", .administrators),
     ]
 

@@ -71,6 +71,9 @@ struct ChangeText: Equatable {
                 orElse: "rebalancing is already paused")
         case ("rebalance", "resume"):
             self.init("rebalancing has resumed", orElse: "rebalancing was not paused")
+        case ("outage-answers", let setting):
+            let text = "outage answers are now \(setting) on all nodes"
+            self.init(text, orElse: text)
         case ("hotkeys", "pin"):
             let name = key(words.count > 2 ? words[2] : "")
             let copies = last.drop { $0 != "=" }.dropFirst()

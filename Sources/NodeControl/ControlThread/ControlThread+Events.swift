@@ -38,6 +38,9 @@ extension ControlThread {
             if instance.raft.role == .leader { HandOffMoment.reach(command) }
         }
         log(text, isWarning: event.isWarning)
+        if case .leaseHeld(true) = event, let warning = ignoredOutageAnswers {
+            log(warning, isWarning: true)
+        }
     }
 
     /// Logs an event, unless it has repeated so often that it is only counted.
@@ -127,6 +130,7 @@ extension ControlThread {
         case .flushPrefixes: "keys with some prefixes were flushed on all nodes"
         case .renew: "started a new epoch because item versions were running out"
         case .tell: "the list of members for clients was updated"
+        case .answer(let softly): "outage answers are now \(softly ? "soft" : "errors")"
         case .split(let mark): "an arc of the ring is split in two at \(mark)"
         case .arrange(let change):
             "key ranges were split at \(change.cuts.count) keys;"
@@ -243,7 +247,7 @@ extension Event {
             switch command {
             case .join, .admit, .remove: .member
             case .flush, .flushPrefixes: .flush
-            case .renew, .tell: .cluster
+            case .renew, .tell, .answer: .cluster
             case .pin, .unpin: .hotKey
             case .lock: .lock
             default: .move

@@ -63,6 +63,9 @@ extension ControlThread {
         case ("rebalance", _): rebalance(Array(words.dropFirst()), request)
         case ("drain", 2...3): drain(Array(words.dropFirst()), request)
         case ("weight", 3): weigh(words[1], words[2], request)
+        case ("outage-answers", 1): describeOutageAnswers(request)
+        case ("outage-answers", 2) where words[1] == "soft" || words[1] == "errors":
+            ask(.answer(softly: words[1] == "soft"), request)
         case ("leave", 1):
             var json = JSONLine()
             json.add("schema_version", JSONLine.schemaVersion)
@@ -354,7 +357,7 @@ extension ControlThread {
             ("serve_lease_ms", "\(leftMilliseconds)"),
             ("health_multiplier", "\(instance.swim.healthMultiplier)"),
         ]
-        return (lines + node.clusterStatistics).map { "STAT cluster_\($0.0) \($0.1)\r\n" }.joined()
-            + "END\r\n"
+        return (lines + node.clusterStatistics + outageStatistics)
+            .map { "STAT cluster_\($0.0) \($0.1)\r\n" }.joined() + "END\r\n"
     }
 }

@@ -100,6 +100,8 @@ package final class ClusterShared: Sendable {
     package let moves = Mutex<[ArcMove]>([])
     /// The event loops' progress on hand-offs.
     package let handOffs = Mutex(HandOffProgress())
+    /// The owed deletes, and the counts of soft answers.
+    package let outages = SharedOutages()
     /// The event loops' item counts for this node's key ranges.
     package let ranges: RangeStatistics
     /// The latest cluster metrics.

@@ -50,6 +50,8 @@ extension ClusterRouter {
     @usableFromInline @inline(never)
     func clusterPlace(_ key: UnsafeRawBufferPointer, _ hash: KeyHash, isPeer: Bool) -> KeyPlace {
         guard let gate else { return .withheld }
+        // Until an owed delete is done, the key's reads miss and its writes wait.
+        if !isPeer && outages.owes(hash) { return .unsettled }
         return KeyPlace(ServeGate.verdict(gate, key.bytes, hash), isPeer: isPeer)
     }
 

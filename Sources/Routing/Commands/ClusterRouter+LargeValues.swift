@@ -90,7 +90,7 @@ extension ClusterRouter {
             abandonUpload(done)
             if isFlushing { return .flushing(request.map { $0.bytes + value } ?? text) }
             return redirect(
-                command, text, key, hash, request?.head, to: isWhole ? place : .withheld,
+                command, text, key, hash, request?.head, to: isWhole ? place : nil,
                 of: &connection, behind: &reply)
         }
         guard isWhole else {
@@ -117,14 +117,18 @@ extension ClusterRouter {
     }
 
     /// Forwards or refuses a write whose key left this node while the value was arriving.
+    ///
+    /// The write is refused if `place` is nil.
     private mutating func redirect(
         _ command: Command, _ text: [UInt8], _ key: [UInt8], _ hash: KeyHash, _ head: BinaryHead?,
-        to place: KeyPlace, of connection: inout RoutedConnection, behind reply: inout ReplyBuffer
+        to place: KeyPlace?, of connection: inout RoutedConnection, behind reply: inout ReplyBuffer
     ) -> ClientUpload.End {
         let write = PeerCommand(command.verb, hash, ForwardFailure(command))
-        let route = route(
-            command, key.span.bytes, hash, place, isAlone: false, of: connection.queue)
-        guard case .member(let owner, _) = route else {
+        let queued = connection.queue
+        let route = place.map {
+            self.route(command, key.span.bytes, hash, $0, isAlone: false, of: queued)
+        }
+        guard case .member(let owner, _)? = route else {
             if let head {
                 head.appendWithheld(key.span.bytes, isChange: true, to: &reply.bytes)
             } else {
@@ -164,7 +168,11 @@ extension ClusterRouter {
         let deletion = PeerCommand(.metaDelete, hash, .silent)
         let place = place(key, hash, isRead: false, isPeer: connection.isPeer)
         guard case .here(let notBefore) = place else {
-            guard replaces, case .other(let owner) = place else { return }
+            // With soft answers, the deletion is owed if the key has no owner now.
+            guard replaces, !connection.isPeer, place.isElsewhere || forwarder.outages.isEnabled,
+                case .member(let owner, _) = route(
+                    command, key.bytes, hash, place, isAlone: false, of: connection.queue)
+            else { return }
             let queue = queue(of: &connection)
             return Command.quietDeletion(of: key).withUnsafeBytes {
                 forward(deletion, $0, to: owner, of: queue, behind: &reply)

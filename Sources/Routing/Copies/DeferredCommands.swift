@@ -143,7 +143,7 @@ struct DeferredCommands: ~Copyable {
             replies[earlier.ticket]?.isOvertaken = true
         }
         if let request = reply.request {
-            let refusal: ServeGate.Refusal = reply.isOvertaken ? .withheld : .moved
+            let refusal: ServeGate.Refusal = reply.isOvertaken ? .overtaken : .moved
             let frame = PeerFrame(
                 result.reply == nil ? .notExecuted : .reply, identifier: request,
                 epoch: forwarder.epoch, deadline: forwarder.now)

@@ -27,6 +27,12 @@ extension Forwarder {
             let open = links[link]?.pointee.state.open
         else { throw .unasked }
         guard let request = open.pointee.takeAnswered(by: frame, heardAt: heardAt) else {
+            if frame.identifier == LinkWatch.probeNumber {
+                open.pointee.watch.endProbe(epoch: frame.epoch)
+            }
+            return nil
+        }
+        if request.line != PendingRequest.noLine, endWrite(request, frame, payload, link) {
             return nil
         }
         guard frame.kind == .reply else {
@@ -142,10 +148,7 @@ extension Forwarder {
         // The retry uses the command text that the peer sent back, so verify that the text still
         // has the original key.
         let text = Array(payload.dropFirst())
-        guard
-            request.isPart
-                || parser.key(of: text).map({ KeyHash(of: $0.span.bytes) }) == request.hash
-        else { return false }
+        guard request.isPart || parser.hash(ofKeyIn: text) == request.hash else { return false }
         return keepForRetry(request, text, epoch: reason == .moved ? epoch : 0)
     }
 }

@@ -27,10 +27,10 @@ extension Forwarder {
             guard opened.pointee.takesRequests,
                 request.deadline > now, let open = opened.pointee.state.open
             else {
-                fail(request, isKnown: true)
+                text.withUnsafeBytes { _ = holdOrFail(request, $0, failedOn: link) }
                 continue
             }
-            text.withUnsafeBytes { send(request, $0, over: open, &opened.pointee.output.bytes) }
+            text.withUnsafeBytes { send(request, $0, over: opened, open) }
         }
     }
 
@@ -38,8 +38,10 @@ extension Forwarder {
     public mutating func closed(_ link: Int) {
         guard let closed = links[link] else { return }
         let (sent, unsent) = closed.pointee.state.close()
-        for request in sent { fail(request, isKnown: false) }
-        for request in unsent { fail(request, isKnown: true) }
+        for request in sent { lose(request, on: closed) }
+        for (request, text) in unsent {
+            text.withUnsafeBytes { _ = holdOrFail(request, $0, failedOn: link) }
+        }
         resumeBlocked(on: link)
     }
 
@@ -95,11 +97,17 @@ extension Forwarder {
             // After one timeout the link is considered stalled, and new requests fail immediately.
             // Requests in flight may still be executed, each until its own deadline.
             while let late = open.pointee.takeExpired(at: now) {
-                fail(late, isKnown: false)
+                lose(late, on: looked)
                 // The link is not stalled if it is busy receiving a large reply.
                 if isReceiving { continue }
                 if !open.pointee.isStalled { effects.append(.suspect(link: link)) }
                 open.pointee.isStalled = true
+            }
+            if outages.isEnabled || open.pointee.watch.isSilent {
+                for read in looked.pointee.watch(open, &outages, at: now) {
+                    fail(read, isKnown: false)
+                }
+                if open.pointee.stallIfSilent() { effects.append(.suspect(link: link)) }
             }
             if open.pointee.isStalled && open.pointee.inFlight == 0 {
                 effects.append(.hangUp(link: link))
@@ -108,8 +116,8 @@ extension Forwarder {
                     at: now, epoch: epoch, output: &looked.pointee.output.bytes)
             }
         } else {
-            for late in looked.pointee.state.takeOverdue(at: now) {
-                fail(late, isKnown: true)
+            for (late, text) in looked.pointee.takeOverdue(&outages, at: now) {
+                text.withUnsafeBytes { _ = holdOrFail(late, $0, failedOn: link) }
             }
         }
         if looked.pointee.isRetiring { forgetIfRetired(link) }

@@ -110,7 +110,8 @@ extension Forwarder {
 
     /// Sends a request, or queues it until its link opens.
     ///
-    /// If neither is possible, this fails the request and returns false.
+    /// If neither is possible and the request cannot wait for an owner, this fails the request and
+    /// returns false.
     mutating func dispatch(
         _ request: PendingRequest, _ text: UnsafeRawBufferPointer, over number: Int
     ) -> Bool {
@@ -118,17 +119,28 @@ extension Forwarder {
             if link.pointee.takesRequests,
                 let open = link.pointee.state.open
             {
-                send(request, text, over: open, &link.pointee.output.bytes)
+                send(request, text, over: link, open)
                 return true
             }
             if !link.pointee.isSuspect && link.pointee.state.keep(request, text) { return true }
         }
-        fail(request, isKnown: true)
-        return false
+        return holdOrFail(request, text, failedOn: number)
     }
 
     /// Appends a request's frame to a link's output.
     mutating func send(
+        _ request: PendingRequest, _ text: UnsafeRawBufferPointer,
+        over link: UnsafeMutablePointer<Link>, _ open: UnsafeMutablePointer<OpenLink>
+    ) {
+        var request = request
+        if outages.isEnabled && request.failure.mayBeSoft && request.line == PendingRequest.noLine {
+            request.line = link.pointee.lines.add(text, epoch: epoch)
+        }
+        send(request, text, over: open, &link.pointee.output.bytes)
+    }
+
+    @inline(__always)
+    private mutating func send(
         _ request: PendingRequest, _ text: UnsafeRawBufferPointer,
         over link: UnsafeMutablePointer<OpenLink>, _ output: inout ByteWriter
     ) {

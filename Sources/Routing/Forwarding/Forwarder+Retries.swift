@@ -5,47 +5,58 @@ internal import Primitives
 
 extension Forwarder {
     /// Queues a request for a retry, or returns false if it cannot be retried.
+    ///
+    /// `link` leads to an owner that does not execute writes now, for which only a write with a
+    /// soft answer waits. `isWhole` is false if `text` lacks the write's value.
     mutating func keepForRetry(
-        _ request: PendingRequest, _ text: [UInt8], epoch: UInt64
+        _ request: PendingRequest, _ text: [UInt8], epoch: UInt64, failedOn link: Int? = nil,
+        isWhole: Bool = true
     ) -> Bool {
         // Refuse the retry if there is no routing table, because it would never be sent.
-        guard table != nil, now < request.lastSending,
-            let queue = replies.connections.find(request.connection)
-        else { return false }
+        guard table != nil, let queue = replies.connections.find(request.connection) else {
+            return false
+        }
         var request = request
-        request.attempts += 1
-        request.isUnordered = false
+        if request.attempts < .max { request.attempts += 1 }
+        (request.isUnordered, request.line) = (false, PendingRequest.noLine)
         // If the key has moved, make the first retry immediately. Back off after that, because the
         // nodes' routing tables may differ for a while.
         let isFirst = epoch > 0 && request.attempts == 1
         let due = isFirst ? now : request.nextSending(at: now)
-        guard retries.add(Retry(request: request, text: text, due: due, epoch: epoch)) else {
-            return false
-        }
-        // Pause the connection, because its later commands might use the same key.
-        queue.pointee.pauseUntilAnswered()
-        effects.append(.pause(request.connection, .replies))
+        let plain = Retry(request: request, text: text, due: due, epoch: epoch)
+        let failed = link.flatMap { links[$0] }
+        let soft = outages.soften(plain, isWhole: isWhole, failed, parser, at: now)
+        guard var retry = soft ?? (link == nil ? plain : nil), now < retry.end else { return false }
+        if !retries.hasRoom(for: retry) && retry.answer?.early != nil { retry.giveUp(at: now) }
+        guard retries.add(retry) else { return false }
+        pause(queue)
         return true
     }
 
-    /// Resends the requests that are due, each to its key's current owner.
-    mutating func resend() {
-        guard !retries.isEmpty else { return }
+    /// Pauses a connection until it has all its replies, because later commands might use the key
+    /// of one that waits.
+    mutating func pause(_ queue: UnsafeMutablePointer<ReplyQueue>) {
+        queue.pointee.pauseUntilAnswered()
+        effects.append(.pause(queue.pointee.number, .owner))
+    }
+
+    /// Removes and returns the retries that are due.
+    mutating func takeDueRetries() -> [Retry] {
         var waiting = RetryList()
         swap(&waiting, &retries)
-        let due = waiting.take(at: now, epoch: epoch) { hasConflictingCommand($0) }
-        swap(&waiting, &retries)
-        for retry in due {
-            guard let queue = replies.connections.find(retry.request.connection) else { continue }
-            guard now < retry.request.lastSending, !queue.pointee.isBehindCut(retry.request.slot),
-                let key = parser.key(of: retry.text),
-                let link = findLink(toOwnerOf: key.span.bytes)
-            else {
-                fail(retry.request, isKnown: true)
-                continue
-            }
-            retry.text.withUnsafeBytes { _ = dispatch(retry.request, $0, over: link) }
-        }
+        defer { swap(&waiting, &retries) }
+        return waiting.take(at: now, epoch: epoch) { hasConflictingCommand($0) }
+    }
+
+    /// Resends a request to its key's current owner.
+    mutating func resend(_ retry: Retry) {
+        guard replies.connections.find(retry.request.connection) != nil else { return }
+        guard retry.isWanted(at: now, replies), let key = parser.key(of: retry.text),
+            let link = findLink(toOwnerOf: key.span.bytes)
+        else { return fail(retry.request, isKnown: true) }
+        var request = retry.request
+        if now >= request.lastSending { request.postponeDeadline(from: now) }
+        retry.text.withUnsafeBytes { _ = dispatch(request, $0, over: link) }
     }
 
     /// Returns true if another command on the same connection and key is in flight or deferred.
@@ -55,6 +66,7 @@ extension Forwarder {
             queue.pointee.waitingCount > 1
         else { return false }
         return queue.pointee.deferred.contains { $0.hash == request.hash }
+            || outages.doubtful.contains { $0.request.mayConflict(request) }
             || links.places.contains { $0?.pointee.hasBeside(request) ?? false }
     }
 
@@ -92,6 +104,11 @@ extension RequestParser {
             case .complete = parse(text.span.bytes, from: 0, into: &command)
         else { return nil }
         return command.echo(in: text.span.bytes)
+    }
+
+    /// Returns the hash of a single-key request's key, or nil if the request cannot be parsed.
+    func hash(ofKeyIn text: [UInt8]) -> KeyHash? {
+        key(of: text).map { KeyHash(of: $0.span.bytes) }
     }
 
     /// Returns the key of a single-key request, or nil if the request cannot be parsed.

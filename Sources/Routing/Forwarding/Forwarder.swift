@@ -33,6 +33,8 @@ public struct Forwarder: ~Copyable {
     public private(set) var epoch: UInt64 = 0
     /// Requests that wait to be sent again.
     var retries = RetryList()
+    /// The state that decides whether a write without an owner waits or fails.
+    var outages = OutageState()
     /// The holders that recently refused a read because they had no copy.
     var refusals = HolderRefusals()
     /// The time of the current event loop iteration.
@@ -53,6 +55,7 @@ public struct Forwarder: ~Copyable {
     mutating func begin(at now: Instant) {
         assert(now >= self.now, "time ran backwards: \(self.now) -> \(now)")
         self.now = now
+        outages.isWatching = false
     }
 
     /// Returns and resets the number of first attempts and retries sent.
@@ -71,6 +74,7 @@ public struct Forwarder: ~Copyable {
             links[number]?.pointee.isRetiring = true
             forgetIfRetired(number)
         }
+        outages.install(table, after: epoch, at: now)
         self.table = table
         epoch = table.epoch
         replies.pauseAllWaiting(effects: &effects)

@@ -31,17 +31,21 @@ struct Link: ~Copyable {
     /// The connections paused until this link is less busy, each listed once.
     var blocked: [ConnectionNumber] = []
     var state = LinkState.opening(WaitingRequests())
+    /// The period in which the peer has executed no writes, if one has had to wait.
+    var outage: Outage?
+    /// The command lines of the writes in flight, kept only in a cluster with soft answers.
+    var lines = SentLines()
 
     /// True if the link is open, healthy and has capacity for another request.
     var takesRequests: Bool {
         guard let open = state.open, !isSuspect else { return false }
-        return !open.pointee.isStalled && open.pointee.inFlight < 2 * OpenLink.inFlightLimit
+        return open.pointee.isAnswering && open.pointee.inFlight < 2 * OpenLink.inFlightLimit
             && output.unsent < OpenLink.outputLimit
     }
 
     /// True if the link's backlog is so large that new client requests must wait.
     var isBusy: Bool {
-        guard let open = state.open, !isSuspect, !open.pointee.isStalled else { return false }
+        guard let open = state.open, !isSuspect, open.pointee.isAnswering else { return false }
         return open.pointee.inFlight >= OpenLink.inFlightLimit
             || output.unsent >= OpenLink.busyOutput
     }
@@ -50,7 +54,7 @@ struct Link: ~Copyable {
     ///
     /// They can once the backlog is down to half its limit, or the link is unusable.
     var isCalm: Bool {
-        guard let open = state.open, !isSuspect, !open.pointee.isStalled else { return true }
+        guard let open = state.open, !isSuspect, open.pointee.isAnswering else { return true }
         return open.pointee.inFlight <= OpenLink.inFlightLimit / 2
             && output.unsent <= OpenLink.busyOutput / 2
     }
@@ -113,7 +117,7 @@ enum LinkState: ~Copyable {
     }
 
     /// Removes and returns the requests that timed out while waiting for the link to open.
-    mutating func takeOverdue(at now: Instant) -> [PendingRequest] {
+    mutating func takeOverdue(at now: Instant) -> [(request: PendingRequest, text: [UInt8])] {
         switch consume self {
         case .opening(var waiting):
             let overdue = waiting.takeOverdue(at: now)
@@ -141,11 +145,13 @@ enum LinkState: ~Copyable {
     }
 
     /// Marks the link as closed, and returns its sent and unsent requests.
-    mutating func close() -> (sent: [PendingRequest], unsent: [PendingRequest]) {
+    mutating func close() -> (
+        sent: [PendingRequest], unsent: [(request: PendingRequest, text: [UInt8])]
+    ) {
         switch consume self {
         case .opening(let waiting):
             self = .closed(next: OpenLink.firstNumber)
-            return ([], waiting.items.map(\.request))
+            return ([], waiting.items)
         case .closed(let next):
             self = .closed(next: next)
             return ([], [])

@@ -43,6 +43,8 @@ struct OpenLink: ~Copyable {
     private(set) var clockDistance: ClockOffset
     /// True after a request timed out; no new requests are sent while the link is stalled.
     var isStalled = false
+    /// Detects a silent peer in a cluster with soft answers.
+    var watch = LinkWatch()
     /// The number of requests in flight.
     private(set) var inFlight = 0
     /// The send time of the outstanding clock probe, if any.
@@ -67,6 +69,18 @@ struct OpenLink: ~Copyable {
         self.clockDistance = clockDistance
         oldest = first
         next = first
+    }
+
+    /// True unless the peer has left requests unanswered.
+    var isAnswering: Bool { !isStalled && !watch.isSilent }
+
+    /// Marks the link as stalled and returns true once it has been silent for a full timeout.
+    ///
+    /// The reads that were given up before can no longer stall it by timing out.
+    mutating func stallIfSilent() -> Bool {
+        guard watch.silence >= PendingRequest.timeoutNanoseconds, !isStalled else { return false }
+        isStalled = true
+        return true
     }
 
     /// The number of the next request.
@@ -159,6 +173,13 @@ struct OpenLink: ~Copyable {
         oldest = next
         inFlight = 0
         return all
+    }
+
+    /// Removes and returns the requests that change nothing, oldest first.
+    mutating func takeReads() -> [PendingRequest] {
+        (stragglers.map(\.number) + (oldest..<next)).compactMap { number in
+            request(number)?.failure.isOfChange == false ? take(number) : nil
+        }
     }
 
     /// Returns the request with this number, if it is still in flight.

@@ -19,7 +19,7 @@ struct PendingRequest: Sendable {
     /// The hash of the key, if the request has only one.
     var hash: KeyHash
     /// The time at which the request times out.
-    let deadline: Instant
+    private(set) var deadline: Instant
     /// A 64-bit Bloom filter of the request's keys, with one bit per key.
     var keyBits: UInt64
     /// The flags that any reply to a meta get must echo.
@@ -31,8 +31,12 @@ struct PendingRequest: Sendable {
     /// The request's index within a retrieval split across nodes, or ``noPart`` if no merge is
     /// needed.
     let part: Int32
-    /// The number of retries so far.
-    var attempts: Int32 = 0
+    /// The time by which the deadline was postponed, because the request waited for an owner.
+    private var postponedMilliseconds: Int16 = 0
+    /// The request's entry in its link's ``SentLines``, or ``noLine`` or ``owedDelete``.
+    var line = Self.noLine
+    /// The number of retries so far, up to 255.
+    var attempts: UInt8 = 0
     /// The command type, used to label the request's latency metric.
     let verb: Verb
     let failure: ForwardFailure
@@ -50,6 +54,8 @@ struct PendingRequest: Sendable {
 
     /// The value of ``part`` for a request whose reply is not merged.
     static let noPart: Int32 = -1
+    /// The values of ``line`` if no command line is kept, and for a delete that has no client.
+    static let (noLine, owedDelete): (Int16, Int16) = (-1, -2)
 
     init(
         _ command: borrowing PeerCommand, of connection: ConnectionNumber, slot: Int,
@@ -75,7 +81,23 @@ struct PendingRequest: Sendable {
 
     /// The time at which the client's command started.
     var beganAt: Instant {
-        Instant(nanoseconds: deadline.nanoseconds - Self.timeoutNanoseconds)
+        let postponed = Int64(postponedMilliseconds) &* 1_000_000
+        return Instant(nanoseconds: deadline.nanoseconds &- Self.timeoutNanoseconds &- postponed)
+    }
+
+    /// The time at which a write that waits for its key's next owner gets an error.
+    var endOfWaiting: Instant {
+        Instant(nanoseconds: beganAt.nanoseconds + Outage.limitNanoseconds)
+    }
+
+    /// Gives a request that has waited for an owner a full timeout from `now`.
+    ///
+    /// - Precondition: `now` is before ``endOfWaiting``.
+    mutating func postponeDeadline(from now: Instant) {
+        let began = beganAt.nanoseconds
+        postponedMilliseconds = Int16((now.nanoseconds - began) / 1_000_000)
+        deadline = Instant(
+            nanoseconds: began + Int64(postponedMilliseconds) * 1_000_000 + Self.timeoutNanoseconds)
     }
 
     /// Returns one read from this batch as a separate request.

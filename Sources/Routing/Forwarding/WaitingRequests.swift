@@ -19,12 +19,12 @@ struct WaitingRequests {
     }
 
     /// Removes and returns the requests that have timed out, which are always at the front.
-    mutating func takeOverdue(at now: Instant) -> [PendingRequest] {
-        let overdue = items.prefix { $0.request.deadline <= now }
+    mutating func takeOverdue(at now: Instant) -> [(request: PendingRequest, text: [UInt8])] {
+        let overdue = Array(items.prefix { $0.request.deadline <= now })
         guard !overdue.isEmpty else { return [] }
         for (_, text) in overdue { bytes -= text.count }
         items.removeFirst(overdue.count)
-        return overdue.map(\.request)
+        return overdue
     }
 
     /// Returns true if a waiting request is on the same connection as `request` and may share a

@@ -24,8 +24,10 @@ public enum PeerVersions {
     public static let prefixFlushes: UInt16 = 9
     /// Lets a restarted node keep the items that it had before the restart.
     public static let heritage: UInt16 = 10
+    /// Adds the cluster's setting for soft answers, and the refusal `overtaken`.
+    public static let outageAnswers: UInt16 = 11
     /// The newest version that this release supports.
-    public static let latest = heritage
+    public static let latest = outageAnswers
 
     /// Negotiates the version to use with the sender of `hello`.
     ///

@@ -9,6 +9,9 @@ public struct ConnectionNumber: Hashable, Comparable, Sendable {
     /// The generation: how many connections used this index before.
     let generation: UInt32
 
+    /// A number that no open connection has, for a request without a client.
+    static let nobody = ConnectionNumber(place: 0, generation: .max)
+
     /// Orders numbers by index and then by generation.
     public static func < (one: ConnectionNumber, other: ConnectionNumber) -> Bool {
         (one.place, one.generation) < (other.place, other.generation)

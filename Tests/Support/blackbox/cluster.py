@@ -14,6 +14,8 @@ from .servers import Server, kiln_binary
 from .waiting import wait_until
 
 RING_SECONDS = 60.0
+#: The flags of a cluster whose writes get SERVER_ERROR while their key has no owner.
+ERRORS = ("--outage-answers", "errors")
 
 
 class Node(Server):

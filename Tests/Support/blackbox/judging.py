@@ -68,7 +68,10 @@ class JudgingClient(threading.Thread):
             self.allowed[key] = {value}
             return
         self.refused.add(answer)
-        if b"unknown" not in answer:
+        if answer == b"NOT_STORED":
+            # The old value goes once the key has an owner, but other nodes may serve it until then.
+            self.allowed[key] = before | {None}
+        elif b"unknown" not in answer:
             self.allowed[key] = before
 
     def _judge(self, key: str, found: bytes | None) -> None:

@@ -20,7 +20,7 @@ def five() -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def apart(tmp_path: Path) -> Iterator[Callable[[int], NetworkCluster]]:
+def apart(tmp_path: Path) -> Iterator[Callable[..., NetworkCluster]]:
     """Starts clusters of so many nodes, each in a network of its own."""
     reason = reason_to_skip()
     if reason:
@@ -29,4 +29,4 @@ def apart(tmp_path: Path) -> Iterator[Callable[[int], NetworkCluster]]:
     key.write_text("0f" * 32)
     key.chmod(0o600)
     with ExitStack() as clusters:
-        yield lambda count: clusters.enter_context(NetworkCluster(count, key))
+        yield lambda count, *flags: clusters.enter_context(NetworkCluster(count, key, *flags))

@@ -7,7 +7,7 @@ import pytest
 
 from blackbox import binary, binary_script
 from blackbox.binary import ask, drain, read, request, store
-from blackbox.cluster import Cluster
+from blackbox.cluster import ERRORS, Cluster
 from blackbox.servers import Server
 from blackbox.waiting import wait_until
 from test_hot_copies import copy_reads
@@ -16,7 +16,7 @@ from test_pinned_keys import pin
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    with Cluster([1, 1, 1], "--fill-wait", "page:=20000", disks=False) as running:
+    with Cluster([1, 1, 1], "--fill-wait", "page:=20000", *ERRORS, disks=False) as running:
         yield running
 
 

@@ -2,7 +2,7 @@
 
 import time
 
-from blackbox.cluster import Cluster
+from blackbox.cluster import ERRORS, Cluster
 from blackbox.pausing import pause, resume
 from blackbox.timing import Timing
 from blackbox.waiting import wait_until
@@ -16,7 +16,7 @@ FAILURES = (UNKNOWN, b"SERVER_ERROR owner unreachable")
 
 def test_a_write_that_waits_for_a_copy_keeps_no_other_request(timing: Timing) -> None:
     """Its owner answers thousands of others meanwhile."""
-    with Cluster([1, 1, 1]) as cluster:
+    with Cluster([1, 1, 1], *ERRORS) as cluster:
         home, owner, holder = cluster.nodes
         hot, other = owned_by(cluster, 1, 2)
         store(owner, b"old", hot.decode())
@@ -54,7 +54,7 @@ def test_a_write_that_waits_for_a_copy_keeps_no_other_request(timing: Timing) ->
 
 def test_copies_of_large_values_close_no_link(timing: Timing) -> None:
     """The value has to cross the link within a request's time-out."""
-    with Cluster([1, 1], "-I", "32m", "-m", "1024") as cluster:
+    with Cluster([1, 1], *ERRORS, "-I", "32m", "-m", "1024") as cluster:
         home, owner = cluster.nodes
         hot, other = owned_by(cluster, 1, 2)
         size = 24_000_000
@@ -75,7 +75,7 @@ def test_copies_of_large_values_close_no_link(timing: Timing) -> None:
 
 def test_clients_that_pipeline_wait_for_each_other() -> None:
     """More is under way to one owner than a link takes at once: nothing fails for that."""
-    with Cluster([1, 1]) as cluster:
+    with Cluster([1, 1], *ERRORS) as cluster:
         home, owner = cluster.nodes
         (key,) = owned_by(cluster, 1)
         store(owner, b"x", key.decode())
@@ -96,7 +96,7 @@ def test_clients_that_pipeline_wait_for_each_other() -> None:
 
 def test_questions_that_take_long_cost_no_lease(timing: Timing) -> None:
     """Each is answered in a turn of its own."""
-    with Cluster([1, 1, 1]) as cluster:
+    with Cluster([1, 1, 1], *ERRORS) as cluster:
         node = cluster.nodes[2]
         epoch = node.verb("members")["epoch"]
         words = " ".join(f"weight=n{number}:100" for number in range(3))

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from bench import end_of, start, wait_for_reads
-from blackbox.cluster import Cluster, run_kiln
+from blackbox.cluster import ERRORS, Cluster, run_kiln
 from blackbox.pausing import pause, resume
 from blackbox.timing import IDLE, LOADED, Timing
 from blackbox.waiting import wait_until
@@ -31,7 +31,7 @@ def take_over_seconds(cluster: Cluster, number: int) -> float:
 
 @pytest.fixture
 def three():  # noqa: ANN201
-    with Cluster([1, 1, 1]) as cluster:
+    with Cluster([1, 1, 1], *ERRORS) as cluster:
         yield cluster
 
 

@@ -4,7 +4,7 @@ import random
 from collections.abc import Iterator
 
 import pytest
-from blackbox.cluster import Cluster
+from blackbox.cluster import ERRORS, Cluster
 from blackbox.pausing import pause, resume
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
@@ -21,7 +21,7 @@ def value(key: bytes) -> bytes:
 
 @pytest.fixture(scope="module")
 def trio() -> Iterator[Cluster]:
-    with Cluster([1, 1, 1], threads=2) as cluster, cluster.nodes[0].connect() as connection:
+    with Cluster([1, 1, 1], *ERRORS, threads=2) as cluster, cluster.nodes[0].connect() as connection:
         for key in KEYS:
             assert connection.set(key, value(key)) == b"STORED"
         yield cluster

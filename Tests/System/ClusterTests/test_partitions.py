@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
-from blackbox.cluster import Cluster
+from blackbox.cluster import ERRORS, Cluster
 from blackbox.faults import await_balance
 from blackbox.network import NetworkCluster
 from blackbox.servers import kiln_binary
@@ -23,9 +23,9 @@ REFUSALS = {
 
 
 @pytest.fixture
-def five_apart(apart: Callable[[int], NetworkCluster]) -> NetworkCluster:
+def five_apart(apart: Callable[..., NetworkCluster]) -> NetworkCluster:
     """Five nodes whose network can be cut."""
-    return apart(5)
+    return apart(5, *ERRORS)
 
 
 def write(cluster: Cluster, number: int, value: str) -> set[bytes]:

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from blackbox.cluster import Cluster
+from blackbox.cluster import ERRORS, Cluster
 from blackbox.pausing import pause, resume
 from blackbox.waiting import wait_until
 from test_hot_copies import copy_reads, read, store
@@ -15,7 +15,7 @@ from test_pinned_keys import pin
 @pytest.fixture
 def trio() -> Iterator[Cluster]:
     """Without disks the founder alone has a vote: where it stands still, nobody gets a lease."""
-    with Cluster([1, 1, 1], disks=False) as cluster:
+    with Cluster([1, 1, 1], *ERRORS, disks=False) as cluster:
         yield cluster
         for node in cluster.nodes:
             resume(node.process)

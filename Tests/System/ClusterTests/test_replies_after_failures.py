@@ -11,7 +11,7 @@ from dataclasses import dataclass
 import pytest
 
 from blackbox import binary
-from blackbox.cluster import Cluster
+from blackbox.cluster import ERRORS, Cluster
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection, ServerClosed
 
@@ -37,7 +37,7 @@ class Outage:
 
 @pytest.fixture
 def outage() -> Iterator[Outage]:
-    with Cluster([1, 1, 1]) as cluster:
+    with Cluster([1, 1, 1], *ERRORS) as cluster:
         owners = cluster.owners([f"key{number}" for number in range(90)])
         keys = {node: [key.encode() for key, owner in owners.items() if owner == node] for node in range(3)}
         with cluster.nodes[0].connect() as connection:

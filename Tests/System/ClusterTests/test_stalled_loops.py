@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from blackbox.cluster import Cluster
+from blackbox.cluster import ERRORS, Cluster
 from blackbox.threads import loops, stopped
 from blackbox.timing import Timing
 from blackbox.waiting import wait_until
@@ -26,7 +26,7 @@ def first_to_answer(connections: list[Connection], command: bytes, seconds: floa
 
 
 def test_a_write_of_unknown_outcome_does_not_undo_the_next_one(timing: Timing) -> None:
-    with Cluster([1, 1], threads=2) as cluster:
+    with Cluster([1, 1], *ERRORS, threads=2) as cluster:
         home, owner = cluster.nodes
         owners = cluster.owners([f"k{number}" for number in range(50)])
         key = next(key for key, number in owners.items() if number == 1).encode()

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from blackbox.cluster import Cluster
+from blackbox.cluster import ERRORS, Cluster
 from blackbox.pausing import pause, resume
 from blackbox.waiting import wait_until
 from blackbox.wire import ServerClosed
@@ -14,7 +14,7 @@ KEYS = [f"k{number}" for number in range(60)]
 
 @pytest.mark.parametrize("policy", ["refuse", "serve-stale"])
 def test_the_last_of_three(policy: str) -> None:
-    with Cluster([1, 1, 1], "--without-quorum", policy) as cluster:
+    with Cluster([1, 1, 1], *ERRORS, "--without-quorum", policy) as cluster:
         last = cluster.nodes[2]
         own = [key for key, owner in cluster.owners(KEYS).items() if owner == 2]
         assert own
@@ -38,7 +38,7 @@ def test_the_last_of_three(policy: str) -> None:
 
 
 def test_a_flush_that_wants_no_answer_does_not_fail_in_silence() -> None:
-    with Cluster([1, 1, 1]) as cluster:
+    with Cluster([1, 1, 1], *ERRORS) as cluster:
         last = cluster.nodes[2]
         for node in cluster.nodes[:2]:
             node.kill()
@@ -49,7 +49,7 @@ def test_a_flush_that_wants_no_answer_does_not_fail_in_silence() -> None:
 
 
 def test_a_delayed_flush_is_tried_until_it_is_done() -> None:
-    with Cluster([1, 1, 1]) as cluster:
+    with Cluster([1, 1, 1], *ERRORS) as cluster:
         asked, others = cluster.nodes[2], cluster.nodes[:2]
         with asked.connect() as connection:
             assert connection.ask_line(b"flush_all 2\r\n") == b"OK"

@@ -150,6 +150,14 @@ def test_a_write_that_may_still_be_executed_is_not_repeated(client_class, clean_
     assert keys == [b"k"] and client_class(clean_server.address).get("k") is None
 
 
+def test_a_soft_answer_is_not_taken_for_a_stored_value(client_class, clean_server, tmp_path):
+    path = tmp_path / "near.sock"
+    with scripted_node(path, lambda key: b"NOT_STORED\r\n" if key == b"b" else b"STORED\r\n"):
+        client = client_class(path, [clean_server.address], timeout=20)
+        assert client.set("b", b"1") is False
+        assert client.set_many(dict.fromkeys("abc", b"1")) == ["b"]
+
+
 def test_a_socket_without_permission_is_logged_once(client_class, caplog):
     if os.geteuid() != 0:
         pytest.skip("only root can be another user")

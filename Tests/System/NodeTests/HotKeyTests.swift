@@ -140,7 +140,8 @@ import Testing
                     + " ring locate KEY.., ring split KEY,"
                     + " raft, events, locks, locks break NAME, rebalance,"
                     + " rebalance plan [drain=NAME] [weight=NAME:W], rebalance pause,"
-                    + " rebalance resume, drain NAME [cancel], weight NAME W|own, forget NAME,"
+                    + " rebalance resume, drain NAME [cancel], weight NAME W|own,"
+                    + " outage-answers, outage-answers soft, outage-answers errors, forget NAME,"
                     + " leave are known"
             ),
         ])

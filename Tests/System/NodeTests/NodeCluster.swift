@@ -6,17 +6,19 @@ final class NodeCluster {
     let directory: String
     private let weights: [Int]
     private let threads: Int
+    private let flags: String
     private(set) var nodes: [NodeProcess] = []
 
     /// Starts one node for each weight and waits until every pair has met; the first that owns keys
     /// founds the cluster.
-    init(weights: [Int], threads: Int = 1) throws {
+    init(weights: [Int], threads: Int = 1, flags: String = "") throws {
         var template = Array("/tmp/kiln-cluster-test-XXXXXX".utf8CString)
         guard mkdtemp(&template) != nil else { throw NodeTestError.system("mkdtemp", errno) }
         directory = String(
             decoding: template.dropLast().map { UInt8(bitPattern: $0) }, as: UTF8.self)
         self.weights = weights
         self.threads = threads
+        self.flags = flags
         let founder = weights.firstIndex { $0 > 0 } ?? 0
         let first = try start(founder, joining: nil)
         nodes = try weights.indices.map { position in
@@ -35,7 +37,7 @@ final class NodeCluster {
         return try NodeProcess(
             """
             -t \(threads) --node-name n\(position) --weight \(weights[position]) \
-            --peer-listen 127.0.0.1:0 --data-dir \(directory)/n\(position) \(join)
+            --peer-listen 127.0.0.1:0 --data-dir \(directory)/n\(position) \(join) \(flags)
             """)
     }
 
@@ -57,7 +59,8 @@ final class NodeCluster {
         while time(nil) < deadline {
             let listed = try client.list("config get cluster").joined().count { $0 == "|" } / 2
             var isReached = listed == weights.count
-            for key in 0..<64 where try client.ask("touch warm-\(key) 0") != "NOT_FOUND" {
+            // Only a delete's NOT_FOUND is certain to come from an owner.
+            for key in 0..<64 where try client.ask("delete warm-\(key)") != "NOT_FOUND" {
                 isReached = false
                 break
             }

@@ -1,7 +1,7 @@
 import Glibc
 import Testing
 
-/// Tests the replies to clients when the owner of a key does not answer.
+/// Tests the replies to clients when the owner of a key does not answer, without soft answers.
 @Suite(.serialized) struct UnreachableOwnerTests {
     private static let plainReads = ["get k": "END", "gets k": "END", "mg k v": "EN"]
     private static let others = [
@@ -25,7 +25,7 @@ import Testing
     }
 
     @Test func aStoppedOwnerIsGivenUpAfterASecond() throws {
-        let cluster = try NodeCluster(weights: [0, 1])
+        let cluster = try NodeCluster(weights: [0, 1], flags: "--outage-answers errors")
         let client = try cluster.client(0)
         #expect(try client.ask("set k 0 0 1\r\n1") == "STORED")
         cluster.nodes[1].signal(SIGSTOP)
@@ -41,7 +41,7 @@ import Testing
     }
 
     @Test func aKilledOwnerIsFoundAgain() throws {
-        let cluster = try NodeCluster(weights: [0, 1])
+        let cluster = try NodeCluster(weights: [0, 1], flags: "--outage-answers errors")
         let client = try cluster.client(0)
         let leaving = try cluster.client(0)
         #expect(try client.ask("set k 0 0 1\r\n1") == "STORED")

@@ -94,6 +94,9 @@ class Client(threading.Thread):
             is_steady = self.world.is_steady(self._node, start, end)
             given_up = max(end, start + FORWARD_SECONDS) if is_steady else end + FORWARD_SECONDS
             self.note(key, verb, argument, start, given_up + SLACK_SECONDS, UNKNOWN)
+        elif line == b"NOT_STORED" and request.startswith(b"add "):
+            # A lost owner may have stored the value, and served it, before the key was emptied.
+            self.note(key, verb, argument, start, end, UNKNOWN)
         elif line in (b"STORED", b"DELETED", b"NOT_FOUND", b"HD", b"NF") and verb != "incr":
             if verb != "cas" or line == b"STORED":
                 self.note(key, verb if line != b"NOT_FOUND" else "delete", argument, start, end, OK)
@@ -181,7 +184,8 @@ class Client(threading.Thread):
         if line.isdigit():
             return self.note(key, "incr", "", start, time.monotonic(), counted(line))
         if line == b"NOT_FOUND":
-            self.note(key, "delete", "", start, time.monotonic(), OK)
+            # This may be a soft answer, so it proves no more than a miss.
+            self.note(key, "get", "", start, time.monotonic(), MISS)
             base = self.random.getrandbits(40) | 1
             first = b"%d" % (base * COUNTER_ROOM)
             self.change(connection, b"add %b 0 0 %d\r\n%b\r\n" % (name, len(first), first), key, "set", f"{base}:0")

@@ -34,6 +34,17 @@ struct LiveScreenTests {
         return state
     }
 
+    @Test func aNodesLineCountsSoftAnswersAndOwedDeletes() throws {
+        let usual = try liveAnswer([])
+        var node = usual.nodes[0]
+        (node.softAnswers, node.owedDeletes) = (12, 3)
+        var state = LiveState(server: "127.0.0.1:11211")
+        state.update(
+            LiveSnapshot(windowMs: 1, timeUnixS: 0, nodes: [node], hotKeys: [], events: []))
+        let drawn = LiveScreen(columns: 80, lines: 24, styled: false).draw(state)
+        #expect(drawn[1].hasPrefix("n1 [####....] 50.0 % busy  1000/s  12 soft  3 owed  hits"))
+    }
+
     @Test("the whole screen of 80x24, to the letter")
     func drawsAScreen() throws {
         let drawn = LiveScreen(columns: 80, lines: 24, styled: false).draw(try state())

@@ -246,6 +246,7 @@ import Testing
         + [.steer(.drain(.init(a, bootID: .max))), .steer(.weigh(.init(a, 0)))]
         + [.pin(Pin(key: [0, 255], copies: 64)), .unpin([0, 255]), .unpin([])]
         + [.tell([ReportedAddress(member: a, bootID: 5, address: "192.0.2.1")])]
+        + [Command.answer(softly: true), Command.answer(softly: false)]
         + [.flushPrefixes([[0], [97, 58]], sweptThrough: 7), .flushPrefixes([], sweptThrough: 0)]
 
     @Test func commandsReadBack() throws {

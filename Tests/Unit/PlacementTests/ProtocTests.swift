@@ -22,7 +22,7 @@ import Testing
         near.isNear = true
         (near.heirOf, near.protocolVersion) = (5, 10)
         var ring = RingSettings(virtualNodes: 3)
-        ring.servesStale = true
+        (ring.servesStale, ring.answersSoftly) = (true, true)
         samples.append(try Topology(founding: members(1) + [near], ring: ring))
         for topology in samples {
             let bytes = try schema.pass(topology.protobuf, as: "Topology")

@@ -35,12 +35,14 @@ final class Bench {
     var clocks: ClockReading { ClockReading(instant: now, unixSeconds: 1_800_000_000) }
 
     /// Creates a cluster in which the router belongs to `m0`; the links to the others are open.
-    init(members: Int = 3, isOpen: Bool = true, loop: Int = 0, balance: ReadBalance = .twoChoices)
-        throws
-    {
+    init(
+        members: Int = 3, isOpen: Bool = true, loop: Int = 0, balance: ReadBalance = .twoChoices,
+        isSoft: Bool = false
+    ) throws {
         (host.loop, host.loops) = (loop, loop + 1)
         router = ClusterRouter(host, id: Self.member(0).id, bootID: 1, balance: balance)
-        let topology = try Topology(founding: (0..<members).map(Self.member))
+        let topology = try Topology(
+            founding: (0..<members).map(Self.member), ring: RingSettings(answersSoftly: isSoft))
         table = try RoutingTable(topology, for: Self.member(0).id)
         install()
         guard isOpen else { return }
@@ -54,7 +56,10 @@ final class Bench {
 
     /// Changes the table: the members with these numbers are left.
     func install(members: [Int]) throws {
-        let topology = try table.topology.changing(members: members.map(Self.member))
+        try install(table.topology.changing(members: members.map(Self.member)))
+    }
+
+    func install(_ topology: Topology) throws {
         table = try RoutingTable(topology, for: Self.member(0).id)
         install()
     }

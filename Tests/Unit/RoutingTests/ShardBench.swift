@@ -35,6 +35,7 @@ final class ShardBench: RouterHost {
     var sessions = ReadSessions(bootID: 1, at: Instant(nanoseconds: 0))
     var leases: ReadLeaseTable
     var progress = HandOffProgress()
+    var outages = OutageLedger()
     var (loop, loops) = (0, 1)
     var now = Instant(nanoseconds: 5_000_000_000)
     var lease = ServeLease(end: Instant(nanoseconds: .max / 2), settled: .max, delivered: .max)
@@ -82,6 +83,7 @@ final class ShardBench: RouterHost {
     }
 
     var count: Int { 1 }
+    var owesDeletes: Bool { outages.count > 0 }
     var leaseCells: LeaseCells? { isAlone ? nil : leases.cells }
 
     func shard(of hash: KeyHash) -> Int { 0 }
@@ -92,6 +94,10 @@ final class ShardBench: RouterHost {
 
     func use<Result: Sendable>(_ number: Int, _ body: (inout ShardInstance) -> Result) -> Result {
         body(&shard)
+    }
+
+    func useOutageLedger<Result: Sendable>(_ body: (inout OutageLedger) -> Result) -> Result {
+        body(&outages)
     }
 
     func useSessions<Result: Sendable>(_ body: (inout ReadSessions) -> Result) -> Result {

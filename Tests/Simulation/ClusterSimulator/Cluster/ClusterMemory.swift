@@ -16,6 +16,8 @@ final class ClusterMemory {
     /// The read leases for this node's copies of other nodes' keys.
     var leases: ReadLeaseTable
     var progress = HandOffProgress()
+    /// The deletes that the process owes.
+    var outages = OutageLedger()
     /// True if the planted bug that serves items below their arc's minimum version is active.
     var ignoresBounds = false
     /// The hashes of the run's keys, by key index.

@@ -28,6 +28,7 @@ final class ClusterHost: RouterHost {
     }
 
     var count: Int { memory.shards.count }
+    var owesDeletes: Bool { memory.outages.count > 0 }
     var leaseCells: LeaseCells? { memory.leases.cells }
     var now: Instant {
         defer { clock.time = clock.time.advanced(by: .nanoseconds(clock.pace)) }
@@ -46,6 +47,10 @@ final class ClusterHost: RouterHost {
 
     func use<Result: Sendable>(_ number: Int, _ body: (inout ShardInstance) -> Result) -> Result {
         body(&memory.shards[number].shard)
+    }
+
+    func useOutageLedger<Result: Sendable>(_ body: (inout OutageLedger) -> Result) -> Result {
+        body(&memory.outages)
     }
 
     func useSessions<Result: Sendable>(_ body: (inout ReadSessions) -> Result) -> Result {

@@ -1,0 +1,44 @@
+// Passes the writes that an owner has not executed or not answered on to `LoopOutages`.
+internal import Primitives
+
+extension Forwarder {
+    /// Lets a request that cannot be sent wait for an owner, or else fails it and returns false.
+    @inline(never) @discardableResult
+    mutating func holdOrFail(
+        _ request: PendingRequest, _ text: UnsafeRawBufferPointer, failedOn link: Int,
+        isWhole: Bool = true
+    ) -> Bool {
+        let isHeld =
+            outages.isEnabled && request.failure.mayBeSoft
+            && keepForRetry(request, Array(text), epoch: 0, failedOn: link, isWhole: isWhole)
+        if !isHeld { fail(request, isKnown: true) }
+        return isHeld
+    }
+
+    /// Handles a request that was sent and will get no reply.
+    mutating func lose(_ request: PendingRequest, on link: UnsafeMutablePointer<Link>) {
+        guard request.line != PendingRequest.owedDelete else {
+            return outages.deleteResults.append((request.slot, nil))
+        }
+        guard let write = link.pointee.doubt(request, parser),
+            outages.admitsWrite(isNew: false, at: now)
+        else { return fail(request, isKnown: false) }
+        outages.doubtful.append(write)
+        if let queue = replies.connections.find(request.connection) { pause(queue) }
+    }
+
+    /// Handles the frame that ends a write or an owed delete, or returns false if it is ordinary.
+    @inline(never)
+    mutating func endWrite(
+        _ request: PendingRequest, _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer,
+        _ link: Int
+    ) -> Bool {
+        switch links[link]?.pointee.endWrite(request, frame, payload, parser) {
+        case .ordinary, nil: return false
+        case .owedDelete(let epoch): outages.deleteResults.append((request.slot, epoch))
+        case .refused(let text, let isWhole):
+            _ = text.withUnsafeBytes { holdOrFail(request, $0, failedOn: link, isWhole: isWhole) }
+        }
+        return true
+    }
+}

@@ -1,0 +1,86 @@
+// The parts of outage handling that concern one link: its silence, and its writes in flight.
+internal import MemcacheProtocol
+internal import Placement
+internal import Primitives
+
+extension Link {
+    /// The next step for a write or an owed delete that a frame has ended.
+    enum WriteEnd {
+        /// The frame is handled like any other.
+        case ordinary
+        /// An owed delete has ended; `epoch` is that of the owner's table if it was executed.
+        case owedDelete(epoch: UInt64?)
+        /// The owner does not execute writes now; `isWhole` is false if it kept the value.
+        case refused([UInt8], isWhole: Bool)
+    }
+
+    /// Frees the command line of a write that `frame` ends, and decides what happens next.
+    mutating func endWrite(
+        _ request: PendingRequest, _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer,
+        _ parser: RequestParser
+    ) -> WriteEnd {
+        if frame.kind == .reply { outage = nil }
+        guard request.line != PendingRequest.owedDelete else {
+            let isDone = frame.kind == .reply && !payload.starts(with: "SERVER_ERROR".utf8)
+            return .owedDelete(epoch: isDone ? frame.epoch : nil)
+        }
+        // A key that has moved is no sign of an outage, and an overtaken write must fail.
+        guard frame.kind == .notExecuted,
+            let reason = payload.first.flatMap({ ServeGate.Refusal(rawValue: $0) }),
+            reason != .moved && reason != .overtaken
+        else {
+            lines.release(request.line)
+            return .ordinary
+        }
+        let (line, returned) = (lines.take(request.line).line, Array(payload[1...]))
+        guard line.withUnsafeBytes({ SoftAnswer($0, request.failure, parser) }) != nil else {
+            return .ordinary
+        }
+        let isWhole = parser.hash(ofKeyIn: returned) == request.hash
+        return .refused(isWhole ? returned : line, isWhole: isWhole)
+    }
+
+    /// Frees the command line of a write that will get no reply, and returns the write if it has a
+    /// soft answer.
+    mutating func doubt(_ request: PendingRequest, _ parser: RequestParser) -> DoubtfulWrite? {
+        guard request.line != PendingRequest.noLine else { return nil }
+        let (line, epoch) = lines.take(request.line)
+        return line.withUnsafeBytes { SoftAnswer($0, request.failure, parser) }
+            .map { DoubtfulWrite(request: request, answer: $0, sent: (member.id, epoch)) }
+    }
+
+    /// Removes and returns the requests that have waited too long for the link to open.
+    ///
+    /// With soft answers they wait only as long as for an owner.
+    mutating func takeOverdue(
+        _ outages: inout OutageState, at now: Instant
+    ) -> [(request: PendingRequest, text: [UInt8])] {
+        guard outages.isEnabled, !state.waiting.isEmpty else { return state.takeOverdue(at: now) }
+        outages.isWatching = true
+        let rest = PendingRequest.timeoutNanoseconds - Outage.waitNanoseconds
+        return state.takeOverdue(at: Instant(nanoseconds: now.nanoseconds + rest))
+    }
+
+    /// Probes a peer that leaves requests waiting, and stops using it after 400 ms of silence.
+    ///
+    /// - Returns: The reads that are given up, which the caller must fail.
+    mutating func watch(
+        _ open: UnsafeMutablePointer<OpenLink>, _ outages: inout OutageState, at now: Instant
+    ) -> [PendingRequest] {
+        open.pointee.watch.check(isAwaited: open.pointee.inFlight > 0, at: now)
+        if open.pointee.inFlight > 0 || open.pointee.watch.isSilent { outages.isWatching = true }
+        if open.pointee.watch.beginProbe(sightingAfter: outages.sightingWanted, at: now) {
+            // Epoch 0 keeps the peer from waiting for this node's table.
+            PeerFrame(.request, identifier: LinkWatch.probeNumber, epoch: 0)
+                .encode(into: &output.bytes)
+        }
+        let silence = open.pointee.watch.silence
+        guard silence >= Outage.waitNanoseconds, !open.pointee.watch.isSilent else {
+            if outage?.isIdle(at: now) == true && takesRequests { outage = nil }
+            return []
+        }
+        open.pointee.watch.isSilent = true
+        outage = outage ?? Outage(since: Instant(nanoseconds: now.nanoseconds - silence))
+        return open.pointee.takeReads()
+    }
+}

@@ -1,0 +1,56 @@
+// Detects a peer that has stopped answering, well before its requests time out.
+internal import Primitives
+
+/// Measures how long an open link has been silent, and probes the peer.
+///
+/// A healthy owner may keep a write waiting for half a second, but it answers a probe at once.
+struct LinkWatch: Sendable {
+    /// The request number reserved for probes.
+    static let probeNumber = UInt64.max - 1
+    /// The longest time between two checks while a reply is awaited.
+    static let checkMilliseconds: Int64 = 20
+    /// The silence after which the peer is probed.
+    private static let probeNanoseconds: Int64 = 50_000_000
+    /// The most that one check adds to the silence, so that a loop does not blame the peer for a
+    /// stall of its own.
+    private static let stepNanoseconds: Int64 = 50_000_000
+
+    /// The time for which a reply has been awaited and nothing has arrived.
+    private(set) var silence: Int64 = 0
+    /// True if the peer gets no requests until it is heard again.
+    var isSilent = false
+    /// The routing tables that the peer had when it answered probes.
+    private(set) var sightings = EpochSightings()
+    private var lastCheck: Instant?
+    private var lastProbe = Instant(nanoseconds: .min / 2)
+    private var isProbing = false
+
+    /// Records that bytes have arrived.
+    mutating func hear() { (silence, isSilent, lastCheck) = (0, false, nil) }
+
+    /// Updates the silence; `isAwaited` is true if requests are in flight.
+    mutating func check(isAwaited: Bool, at now: Instant) {
+        guard isAwaited || isSilent else { return hear() }
+        if let lastCheck {
+            silence += min(now.nanoseconds - lastCheck.nanoseconds, Self.stepNanoseconds)
+        }
+        lastCheck = now
+    }
+
+    /// Returns true if the caller must send a probe now.
+    ///
+    /// `wanted` is the time from which a sighting of the peer's epoch is needed.
+    mutating func beginProbe(sightingAfter wanted: Instant, at now: Instant) -> Bool {
+        guard silence >= Self.probeNanoseconds || lastProbe < wanted, !isProbing,
+            now >= lastProbe.advanced(by: .milliseconds(Self.checkMilliseconds))
+        else { return false }
+        (lastProbe, isProbing) = (now, true)
+        return true
+    }
+
+    /// Records the reply to the probe, which carries the epoch of the peer's table.
+    mutating func endProbe(epoch: UInt64) {
+        if isProbing { sightings.note(epoch, at: lastProbe) }
+        isProbing = false
+    }
+}

@@ -1,0 +1,183 @@
+// Answers writes while their key has no owner, in a cluster with soft answers.
+//
+//     not sent ─▶ waits in `RetryList` ─▶ sent, if an owner appears
+//                                     └─▶ after 400 ms: early answer, and a delete is owed
+//     sent, no reply ─▶ a delete is owed ─▶ done at a new, empty owner: late answer
+//                                       └─▶ done at any other owner: outcome unknown
+//
+// 1. An early answer acknowledges nothing, and its write is never executed.
+// 2. A write that was sent is never sent again, and never gets an early answer.
+// 3. A late answer follows a delete at the key's only owner.
+// 4. While any loop of this node owes a key's delete, reads of it miss and writes to it wait.
+// 5. An owed delete is dropped only when an owner has confirmed it.
+internal import MemcacheProtocol
+internal import Primitives
+
+/// One event loop's soft answers and owed deletes.
+struct LoopOutages {
+    /// The keys that were found to be owed during this event loop iteration.
+    ///
+    /// They stay owed until the next iteration, even if another loop delivers the delete meanwhile.
+    /// Otherwise a client's command could overtake its previous one, which is waiting.
+    private final class OwedKeys {
+        var hashes: Set<KeyHash> = []
+    }
+
+    private let host: any RouterHost
+    private var deletes: OwedDeletes
+    private let seen = OwedKeys()
+    /// True if the node owed any delete when the event loop last read its clock.
+    private var isOwing = false
+
+    init(_ host: any RouterHost) {
+        self.host = host
+        deletes = OwedDeletes(host)
+    }
+
+    /// Returns the longest time until ``step(_:)`` must be called, or nil if there is no work.
+    func waitMilliseconds(_ forwarder: borrowing Forwarder) -> Int64? {
+        deletes.isEmpty && forwarder.outages.doubtful.isEmpty ? nil : deletes.waitMilliseconds
+    }
+
+    /// Returns true if commands on a key must wait for an owed delete.
+    @inline(__always)
+    func owes(_ hash: KeyHash) -> Bool { isOwing && isInLedger(hash) }
+
+    @inline(never)
+    private func isInLedger(_ hash: KeyHash) -> Bool {
+        if seen.hashes.contains(hash) { return true }
+        guard host.useOutageLedger({ $0.contains(hash) }) else { return false }
+        seen.hashes.insert(hash)
+        return true
+    }
+
+    /// Checks for owed deletes; call this after commands are received and before they are placed.
+    mutating func begin() {
+        if isOwing { seen.hashes = [] }
+        isOwing = host.owesDeletes
+    }
+
+    // MARK: Writes that were not executed
+
+    /// Resends the retries that are due, unless they get a soft answer or must wait for a delete.
+    mutating func resend(_ forwarder: inout Forwarder) {
+        for retry in forwarder.takeDueRetries() where !intercept(retry, &forwarder) {
+            forwarder.resend(retry)
+        }
+    }
+
+    private mutating func intercept(_ retry: Retry, _ forwarder: inout Forwarder) -> Bool {
+        let request = retry.request
+        guard request.failure.isOfChange, retry.isWanted(at: forwarder.now, forwarder.replies)
+        else { return false }
+        if retry.isGivenUp, let answer = retry.answer {
+            answerEarly(request, answer, &forwarder)
+            return true
+        }
+        if host.owesDeletes, host.useOutageLedger({ $0.contains(request.hash) }) {
+            let link = retry.answer.flatMap { forwarder.findLink(toOwnerOf: $0.key.span.bytes) }
+            if !forwarder.keepForRetry(request, retry.text, epoch: 0, failedOn: link) {
+                forwarder.fail(request, isKnown: true)
+            }
+            return true
+        }
+        // A delete that has waited must not remove what other clients have stored at a new owner.
+        guard let answer = retry.answer, answer.early == nil, answer.late != nil,
+            OwedDeletes.isNewer(answer.key, than: request.beganAt, forwarder)
+        else { return false }
+        forwarder.outages.doubtful.append(
+            DoubtfulWrite(request: request, answer: answer, sent: nil))
+        return true
+    }
+
+    /// Answers a write that no node has executed.
+    private mutating func answerEarly(
+        _ request: PendingRequest, _ answer: SoftAnswer, _ forwarder: inout Forwarder
+    ) {
+        guard answer.isAdd || deletes.owe(answer, began: request.beganAt, &forwarder),
+            let text = answer.early
+        else { return forwarder.fail(request, isKnown: true) }
+        host.useOutageLedger { $0.earlyAnswers += 1 }
+        reply(to: request, with: text, as: .refused, &forwarder)
+    }
+
+    private func reply(
+        to request: PendingRequest, with text: [UInt8], as result: FinishedRequest.Result,
+        _ forwarder: inout Forwarder
+    ) {
+        forwarder.effects.append(.finished(FinishedRequest(request, result, at: forwarder.now)))
+        text.withUnsafeBytes { forwarder.complete(request, with: $0) }
+    }
+
+    /// Turns the waiting writes of a closed connection into owed deletes.
+    mutating func disconnect(_ connection: ConnectionNumber, _ forwarder: inout Forwarder) {
+        guard !forwarder.retries.isEmpty else { return }
+        for retry in forwarder.retries.take(of: connection) {
+            guard let answer = retry.answer, !answer.isAdd else { continue }
+            // The ledger counts an overflow; there is no client left to tell.
+            _ = deletes.owe(answer, began: retry.request.beganAt, &forwarder)
+        }
+    }
+
+    // MARK: Writes that wait for a delete
+
+    /// Delivers owed deletes, and answers the writes that have waited for them.
+    mutating func step(_ forwarder: inout Forwarder) {
+        var writes: [DoubtfulWrite] = []
+        swap(&writes, &forwarder.outages.doubtful)
+        // Record new deletes first, so that an earlier delete of the key cannot settle them.
+        writes = writes.compactMap { owe(for: $0, &forwarder) }
+        let settled = deletes.takeResults(&forwarder)
+        forwarder.outages.doubtful = writes.compactMap { review($0, settled, &forwarder) }
+        deletes.send(&forwarder)
+    }
+
+    /// Records the delete that a write waits for; returns nil if the write has been answered.
+    private mutating func owe(for write: DoubtfulWrite, _ forwarder: inout Forwarder)
+        -> DoubtfulWrite?
+    {
+        guard write.stage == .new else { return write }
+        guard deletes.owe(write.answer, began: write.request.beganAt, &forwarder),
+            write.request.failure != .silent
+        else {
+            forwarder.fail(write.request, isKnown: write.sent == nil)
+            return nil
+        }
+        var write = write
+        write.stage = .owed
+        return write
+    }
+
+    /// Answers a write if its outcome is decided, or else returns it.
+    private func review(
+        _ write: DoubtfulWrite, _ settled: [[UInt8]: OwedDeletes.Ownership],
+        _ forwarder: inout Forwarder
+    ) -> DoubtfulWrite? {
+        var (write, isUnknown) = (write, false)
+        let (request, now) = (write.request, forwarder.now)
+        if write.stage == .owed, let ownership = settled[write.answer.key] {
+            write.stage = .deleted
+            isUnknown = !write.isErased(by: ownership)
+        }
+        guard write.stage == .deleted, !isUnknown, let text = write.answer.late else {
+            if write.stage == .owed && now < request.endOfWaiting { return write }
+            forwarder.fail(request, isKnown: false)
+            return nil
+        }
+        // Wait until the write can no longer be executed, in case its old owner comes back.
+        guard write.sent == nil || now >= request.deadline else { return write }
+        host.useOutageLedger { $0.lateAnswers += 1 }
+        reply(to: request, with: text, as: .silent, &forwarder)
+        return nil
+    }
+}
+
+extension DoubtfulWrite {
+    /// Returns true if, under this ownership, it makes no difference whether the write was
+    /// executed.
+    fileprivate func isErased(by ownership: OwedDeletes.Ownership) -> Bool {
+        guard let sent else { return ownership.emptySince > 0 }
+        // The same node may have executed an `add` under the newer table, and its item is spared.
+        return ownership.emptySince > sent.epoch && !(answer.isAdd && ownership.owner == sent.owner)
+    }
+}

@@ -1,0 +1,48 @@
+// The clock that decides whether a write waits, gets a soft answer or gets an error.
+internal import Primitives
+
+/// A period in which one owner executes no writes, counted from the first write that had to wait.
+struct Outage: Equatable, Sendable {
+    /// The age up to which writes wait for the owner; MediaWiki's timeout is 500 ms.
+    static let waitNanoseconds: Int64 = 400_000_000
+    /// The age from which writes get errors; a lost node is replaced in about half this time.
+    static let limitNanoseconds: Int64 = 5_000_000_000
+    /// The time without writes after which the clock no longer describes what clients have seen.
+    static let gapNanoseconds: Int64 = 2_000_000_000
+
+    private(set) var began: Instant
+    private var lastWrite: Instant
+    private var hasRestarted = false
+
+    init(since began: Instant) { (self.began, lastWrite) = (began, began) }
+
+    /// Records a client's write that cannot be executed.
+    ///
+    /// After a gap the clock restarts, but only once. A node that was cut off from its clients as
+    /// well thereby gets time to reconnect, and a lasting outage still ends in errors.
+    mutating func noteWrite(at now: Instant) {
+        if !hasRestarted && isIdle(at: now) { (began, hasRestarted) = (now, true) }
+        lastWrite = now
+    }
+
+    /// Returns true if no write has run into the outage for a while.
+    func isIdle(at now: Instant) -> Bool {
+        now.nanoseconds - lastWrite.nanoseconds >= Self.gapNanoseconds
+    }
+
+    /// Returns true if the outage has lasted too long for soft answers.
+    func isOverLimit(at now: Instant) -> Bool {
+        now.nanoseconds - began.nanoseconds >= Self.limitNanoseconds
+    }
+}
+
+extension Outage? {
+    /// Records a write, starting the outage if necessary, and returns false if it gets an error.
+    ///
+    /// `isNew` is false for a write that has been recorded before.
+    mutating func admitsWrite(isNew: Bool, at now: Instant) -> Bool {
+        if self == nil { self = Outage(since: now) }
+        if isNew { self?.noteWrite(at: now) }
+        return self?.isOverLimit(at: now) == false
+    }
+}

@@ -1,0 +1,116 @@
+// The forwarder's share of outage handling: it notices failures, and `LoopOutages` acts on them.
+internal import MemcacheProtocol
+public import Placement
+internal import Primitives
+
+/// A write whose client waits until the key has been deleted at its next owner.
+struct DoubtfulWrite: Sendable {
+    /// The state of the delete that the write waits for.
+    enum Stage: Equatable, Sendable {
+        /// The delete has not been recorded yet.
+        case new
+        case owed
+        /// The delete is done, and the write gets its late answer.
+        case deleted
+    }
+
+    let request: PendingRequest
+    let answer: SoftAnswer
+    /// The node that may have executed the write, and this node's epoch when it was sent.
+    ///
+    /// It is nil for a delete that was never sent.
+    let sent: (owner: NodeID, epoch: UInt64)?
+    var stage = Stage.new
+}
+
+/// The state with which a forwarder decides between waiting and failing.
+struct OutageState {
+    /// True if the cluster gives soft answers.
+    private(set) var isEnabled = false
+    /// The writes that wait for a delete, oldest first.
+    ///
+    /// Their connections are paused, so the limit on a connection's replies bounds their number.
+    var doubtful: [DoubtfulWrite] = []
+    /// The owed deletes that have ended since `LoopOutages` last looked.
+    ///
+    /// `epoch` is that of the owner's table, or nil if the delete is not confirmed.
+    var deleteResults: [(number: Int, epoch: UInt64?)] = []
+    /// The time from which the other nodes' epochs must be sighted.
+    var sightingWanted = Instant(nanoseconds: .min)
+    /// The routing tables that this event loop has used.
+    private(set) var ownSightings = EpochSightings()
+    /// True if a link has to be checked for silence soon.
+    var isWatching = false
+    private var hasLease = true
+    /// The time for which this node has had no serve lease.
+    private var leaseless: Outage?
+
+    /// Records a new routing table, which replaces the one of epoch `previous`.
+    mutating func install(_ table: RoutingTable, after previous: UInt64, at now: Instant) {
+        isEnabled = table.topology.givesSoftAnswers
+        ownSightings.note(previous, at: now)
+    }
+
+    /// Records whether this node has a serve lease.
+    mutating func noteLease(isHeld: Bool) {
+        hasLease = isHeld
+        if isHeld { leaseless = nil }
+    }
+
+    /// Returns false if a write that cannot be executed must get an error.
+    ///
+    /// A node that stays without a lease gives errors, so that its clients move to another node.
+    mutating func admitsWrite(isNew: Bool, at now: Instant) -> Bool {
+        isEnabled && (hasLease || leaseless.admitsWrite(isNew: isNew, at: now))
+    }
+
+    /// Returns true if a new command on a key that this node may not serve should wait.
+    mutating func admits(_ command: borrowing Command, at now: Instant) -> Bool {
+        SoftAnswer.applies(to: command) && admitsWrite(isNew: true, at: now)
+    }
+
+    /// Returns the retry of a write that gets a soft answer if it waits too long, or nil if the
+    /// write must be handled as if there were no soft answers.
+    ///
+    /// - Parameters:
+    ///   - retry: The retry as it would be without soft answers.
+    ///   - isWhole: False if only the command line is left, so that a value cannot be sent again.
+    ///   - link: The link to the owner, if that has failed to execute the write.
+    ///   - parser: The parser for commands between nodes.
+    ///   - now: The current time.
+    /// - Returns: The retry.
+    mutating func soften(
+        _ retry: Retry, isWhole: Bool, _ link: UnsafeMutablePointer<Link>?,
+        _ parser: RequestParser, at now: Instant
+    ) -> Retry? {
+        // A write for this node's own key first reaches a link with its second attempt.
+        let (request, isNew) = (retry.request, retry.request.attempts <= 2)
+        guard isEnabled,
+            let answer = retry.text.withUnsafeBytes({ SoftAnswer($0, request.failure, parser) }),
+            admitsWrite(isNew: isNew, at: now),
+            link?.pointee.outage.admitsWrite(isNew: isNew, at: now) != false
+        else { return nil }
+        var retry = retry
+        retry.answer = answer
+        guard answer.early != nil else {
+            if isNew { sightingWanted = now }
+            return retry
+        }
+        let began = min(request.beganAt, link?.pointee.outage?.began ?? now)
+        let end = began.advanced(by: .nanoseconds(Outage.waitNanoseconds))
+        retry.due = min(retry.due, end)
+        if now >= end || !isWhole { retry.giveUp(at: now) }
+        return retry
+    }
+}
+
+extension Topology {
+    /// True if soft answers are switched on and no member runs a release without them.
+    ///
+    /// A version of 0 means that the member's release is not recorded. Owed deletes are ordinary
+    /// commands, so they work with any release.
+    public var givesSoftAnswers: Bool {
+        ring.answersSoftly
+            && !members.contains { (1..<PeerVersions.outageAnswers).contains($0.protocolVersion) }
+    }
+}

@@ -1,0 +1,349 @@
+import MemcacheProtocol
+import Placement
+import Primitives
+import Testing
+
+@testable import Routing
+
+/// Writes to a key of member 1, which is lost, in a cluster with soft answers.
+@Suite struct OutageTests {
+    private let bench: Bench
+    private let client: ConnectionNumber
+    /// A key that member 1 owns, and that member 2 owns without it.
+    private let key: String
+    private var set: String { "set \(key) 0 0 1\r\nx\r\n" }
+
+    init() throws {
+        let (bench, after) = (try Bench(isSoft: true), try Bench())
+        try after.install(members: [0, 2])
+        let keys = (0..<1_000).map { "key-\($0)" }
+        key = try #require(keys.first { bench.owner(of: $0) == 1 && after.owner(of: $0) == 2 })
+        (self.bench, client) = (bench, bench.connect())
+    }
+
+    /// Lets time pass in short turns; the members in `awake` answer probes.
+    @discardableResult
+    private func pass(_ milliseconds: Int, awake: [Int] = [2]) -> [Int: [Bench.Request]] {
+        var requests: [Int: [Bench.Request]] = [:]
+        for _ in 0..<milliseconds / 10 {
+            bench.pass(milliseconds: 10)
+            for member in awake {
+                for request in bench.requests(member) {
+                    guard request.text.isEmpty else {
+                        requests[member, default: []].append(request)
+                        continue
+                    }
+                    reply(member, request, "")
+                }
+            }
+        }
+        return requests
+    }
+
+    private func reply(_ member: Int, _ request: Bench.Request, _ text: String, ahead: UInt64 = 0) {
+        bench.receive(
+            bench.link(member), .reply, request.identifier, Array(text.utf8),
+            epoch: bench.table.epoch + ahead)
+    }
+
+    /// Returns the one request that a member gets next.
+    private func next(_ member: Int) throws -> Bench.Request {
+        let requests = pass(60, awake: [member])[member] ?? []
+        try #require(requests.count == 1, "\(requests)")
+        return requests[0]
+    }
+
+    private func place(isPeer: Bool = false) -> KeyPlace {
+        bench.turn()
+        return Array(key.utf8).withUnsafeBytes {
+            bench.router.place($0, bench.hash(key), isRead: true, isPeer: isPeer)
+        }
+    }
+
+    /// Loses the owner, and has a set answered early.
+    private func refuseSet() {
+        bench.close(1)
+        bench.forward(set, of: client, to: 1)
+        pass(420)
+        #expect(bench.take(client) == "NOT_STORED\r\n")
+    }
+
+    // MARK: Writes that were not sent
+
+    @Test func theFirstWriteWaits400MillisecondsAndLaterOnesDoNot() {
+        bench.close(1)
+        bench.forward(set, of: client, to: 1)
+        pass(390)
+        #expect(bench.take(client) == "" && bench.paused == [client])
+        pass(30)
+        #expect(bench.take(client) == "NOT_STORED\r\n")
+        bench.forward("incr other 1\r\n", of: client, to: 1)
+        bench.turn()
+        #expect(bench.take(client) == "NOT_FOUND\r\n" && bench.paused.isEmpty)
+        #expect(bench.host.outages.earlyAnswers == 2 && bench.host.outages.count == 2)
+    }
+
+    @Test func anOwnerThatReturnsInTimeGetsTheWrite() throws {
+        bench.close(1)
+        bench.forward(set, of: client, to: 1)
+        pass(200)
+        bench.open(1)
+        let request = try next(1)
+        #expect(request.text == set)
+        reply(1, request, "STORED\r\n")
+        #expect(bench.take(client) == "STORED\r\n" && bench.host.outages.total == 0)
+    }
+
+    @Test func anAddOwesNothingAndASilentWriteKeepsItsConnection() {
+        bench.close(1)
+        bench.forward("add \(key) 0 0 1 noreply\r\nx\r\n", of: client, to: 1)
+        pass(420)
+        #expect(bench.take(client) == "" && bench.closed.isEmpty && bench.paused.isEmpty)
+        #expect(bench.host.outages.earlyAnswers == 1 && bench.host.outages.total == 0)
+    }
+
+    @Test func anOwedKeyMissesAndLaterWritesFollowTheDelete() throws {
+        refuseSet()
+        #expect(place() == .unsettled && place(isPeer: true) == .moved)
+        bench.open(1)
+        let delete = try next(1)
+        #expect(delete.text == "md \(key)\r\n")
+        bench.forward(set, of: client, to: 0)
+        reply(1, delete, "HD\r\n")
+        #expect(try next(1).text == set)
+        #expect(place() == .other(bench.place(1)) && bench.host.outages.count == 0)
+    }
+
+    @Test func anOwedDeleteIsRepeatedUntilItIsConfirmed() throws {
+        refuseSet()
+        bench.open(1)
+        bench.refuse(1, try next(1), .unsettled)
+        reply(1, try next(1), "SERVER_ERROR too many commands wait for this key\r\n")
+        _ = try next(1)
+        bench.close(1)
+        bench.open(1)
+        reply(1, try next(1), "NF\r\n")
+        #expect(pass(100, awake: [1]).isEmpty && bench.host.outages.count == 0)
+    }
+
+    @Test func aNewOwnersItemIsSparedOnlyIfItMustBeNewer() throws {
+        refuseSet()
+        try bench.install(members: [0, 2])
+        let sparing = try next(2)
+        #expect(sparing.text == "md \(key) C0\r\n")
+        // An owner with a newer table may have been handed the old value.
+        reply(2, sparing, "EX\r\n", ahead: 1)
+        reply(2, try next(2), "EX\r\n")
+        bench.turn()
+        #expect(bench.host.outages.count == 0)
+    }
+
+    @Test func anOwnerThatMayHaveHadTheKeyAllAlongDeletesIt() throws {
+        bench.close(1)
+        bench.forward(set, of: client, to: 1)
+        pass(420, awake: [])
+        try bench.install(members: [0, 2])
+        #expect(try next(2).text == "md \(key)\r\n")
+    }
+
+    @Test func aDeleteWaitsForItsOwnerAndGetsAFullTimeout() throws {
+        bench.close(1)
+        bench.forward("delete \(key)\r\n", of: client, to: 1)
+        pass(3_000)
+        #expect(bench.take(client) == "")
+        bench.open(1)
+        let request = try next(1)
+        pass(800, awake: [1])
+        reply(1, request, "DELETED\r\n")
+        #expect(bench.take(client) == "DELETED\r\n")
+    }
+
+    @Test func aDeleteThatWaitedSparesWhatOthersStoredAtTheNewOwner() throws {
+        bench.close(1)
+        bench.forward("delete \(key)\r\n", of: client, to: 1)
+        pass(2_000)
+        try bench.install(members: [0, 2])
+        let request = try #require(pass(100)[2]?.first)
+        #expect(request.text == "md \(key) C0\r\n" && bench.take(client) == "")
+        reply(2, request, "EX\r\n")
+        bench.turn()
+        #expect(bench.take(client) == "NOT_FOUND\r\n")
+    }
+
+    @Test(arguments: [false, true])
+    func aWriteWhoseClientHasHungUpBecomesADelete(isReset: Bool) throws {
+        bench.close(1)
+        bench.forward(set, of: client, to: 1)
+        let before = bench.router.hasStalledWrite(client)
+        pass(100)
+        let after = bench.router.hasStalledWrite(client)
+        #expect(!before && after)
+        if isReset {
+            _ = bench.router.disconnect(client)
+        } else {
+            bench.router.giveUpWrites(of: client)
+        }
+        bench.open(1)
+        #expect(try next(1).text == "md \(key)\r\n")
+    }
+
+    @Test func aWriteThatExpiredAtItsOwnerIsAnsweredEarly() throws {
+        bench.forward(set, of: client, to: 1)
+        let request = try next(1)
+        bench.refuse(1, Bench.Request(identifier: request.identifier, text: ""), .expired)
+        bench.turn()
+        #expect(bench.take(client) == "NOT_STORED\r\n")
+    }
+
+    @Test func aWriteThatWasOvertakenFails() throws {
+        bench.forward(set, of: client, to: 1)
+        bench.refuse(1, try next(1), .overtaken)
+        #expect(bench.take(client) == "SERVER_ERROR owner unreachable\r\n")
+    }
+
+    // MARK: Writes that were sent
+
+    @Test(arguments: [
+        ("set KEY 0 0 1\r\nx", "STORED"), ("add KEY 0 0 1\r\nx", "NOT_STORED"),
+        ("delete KEY", "NOT_FOUND"), ("incr KEY 1", "SERVER_ERROR outcome unknown"),
+    ])
+    func aWriteToALostOwnerIsAnsweredAfterTheDelete(command: String, answer: String) throws {
+        let words = command.split(separator: " ").map { $0 == "KEY" ? key : String($0) }
+        bench.forward(words.joined(separator: " ") + "\r\n", of: client, to: 1)
+        bench.close(1)
+        pass(2_000)
+        try bench.install(members: [0, 2])
+        let request = try next(2)
+        #expect(request.text == "md \(key) C0\r\n" && bench.take(client) == "")
+        reply(2, request, "NF\r\n")
+        bench.turn()
+        #expect(bench.take(client) == answer + "\r\n")
+    }
+
+    @Test(arguments: [("set", ""), ("add", " C0")])
+    func theOutcomeStaysUnknownIfTheOwnerComesBack(verb: String, flag: String) throws {
+        bench.forward("\(verb) \(key) 0 0 1\r\nx\r\n", of: client, to: 1)
+        _ = try next(1)
+        bench.close(1)
+        bench.open(1)
+        let request = try next(1)
+        #expect(request.text == "md \(key)\(flag)\r\n")
+        reply(1, request, "HD\r\n")
+        bench.turn()
+        #expect(bench.take(client) == "SERVER_ERROR outcome unknown\r\n")
+    }
+
+    // MARK: Silence
+
+    @Test func aSilentOwnersReadsMissAndItsLateAnswerCounts() throws {
+        let reader = bench.connect()
+        bench.forward(set, of: client, to: 1)
+        bench.forward("get \(key)\r\n", of: reader, to: 1)
+        pass(390)
+        #expect(bench.take(reader) == "")
+        pass(30)
+        #expect(bench.take(reader) == "END\r\n")
+        bench.forward("touch other 0\r\n", of: reader, to: 1)
+        bench.turn()
+        #expect(bench.take(reader) == "NOT_FOUND\r\n")
+        reply(1, try #require(bench.requests(1).first), "STORED\r\n")
+        #expect(bench.take(client) == "STORED\r\n")
+    }
+
+    @Test func aSilentLinkIsClosedAfterASecond() {
+        bench.forward("get \(key)\r\n", of: client, to: 1)
+        pass(1_020)
+        #expect(bench.hungUp == [bench.link(1)])
+    }
+
+    @Test func neitherASlowCommandNorAStallOfThisLoopIsSilence() {
+        bench.forward("get \(key)\r\n", of: client, to: 1)
+        pass(450, awake: [1])
+        bench.pass(milliseconds: 450)
+        #expect(bench.take(client) == "")
+    }
+
+    // MARK: Limits
+
+    @Test func afterFiveSecondsWritesGetErrors() {
+        let (deleter, writer) = (bench.connect(), bench.connect())
+        bench.forward(set, of: writer, to: 1)
+        bench.close(1)
+        bench.forward("delete other\r\n", of: deleter, to: 1)
+        for second in 0..<7 {
+            bench.forward("add \(second) 0 0 1\r\nx\r\n", of: client, to: 1)
+            pass(900)
+        }
+        let unreachable = "SERVER_ERROR owner unreachable\r\n"
+        #expect(bench.take(deleter) == unreachable)
+        #expect(bench.take(writer) == "SERVER_ERROR outcome unknown\r\n")
+        #expect(bench.take(client).hasSuffix(unreachable))
+    }
+
+    @Test func anOutageRestartsOnceAfterAGap() {
+        var outage: Outage?
+        let admitted = [0, 1, 10, 11, 20].map { (second: Int64) in
+            outage.admitsWrite(isNew: true, at: Instant(nanoseconds: second * 1_000_000_000))
+        }
+        #expect(admitted == [true, true, true, true, false])
+    }
+
+    @Test func aNodeWithoutALeaseGivesErrorsAfterFiveSeconds() throws {
+        bench.host.lease.end = bench.now
+        let routes = ["ms k 1 G1"] + Array(repeating: "set k 0 0 1", count: 6)
+        let waits = routes.map { line in
+            pass(1_000)
+            let route = bench.router.route(
+                bench.command(line + "\r\n"), Array("k".utf8).span.bytes, bench.hash("k"),
+                .withheld,
+                isAlone: true, of: client)
+            return route != .refused(.withheld)
+        }
+        #expect(waits == [false, true, true, true, true, true, false])
+    }
+
+    @Test func aFullLedgerGivesErrors() {
+        var number: UInt64 = 0
+        while bench.host.outages.add(KeyHash(value: number), keyBytes: 0) { number += 1 }
+        #expect(Int(number) == OutageLedger.bytesLimit / OutageLedger.overheadBytes)
+        bench.close(1)
+        bench.forward(set, of: client, to: 1)
+        pass(420)
+        #expect(bench.take(client) == "SERVER_ERROR owner unreachable\r\n")
+        #expect(bench.host.outages.overflows == 2 && bench.host.outages.earlyAnswers == 0)
+    }
+
+    @Test func aValueThatDoesNotFitTheRetryListIsAnsweredAtOnce() {
+        bench.close(1)
+        let value = String(repeating: "x", count: 1_000_000)
+        let clients = (0..<5).map { _ in bench.connect() }
+        for client in clients {
+            bench.forward("set \(key) 0 0 1000000\r\n\(value)\r\n", of: client, to: 1)
+        }
+        bench.turn()
+        #expect(clients.map(bench.take) == ["", "", "", "", "NOT_STORED\r\n"])
+    }
+
+    @Test func atMost1024DeletesAreInFlight() throws {
+        refuseSet()
+        let keys = (0..<5_000).map { "many-\($0)" }.filter { bench.owner(of: $0) == 1 }
+        for key in keys.prefix(1_100) {
+            bench.forward("touch \(key) 0\r\n", of: client, to: 1)
+            bench.turn()
+        }
+        bench.open(1)
+        let first = try #require(pass(200, awake: [1])[1])
+        #expect(first.count == 1_024)
+        for request in first { reply(1, request, "NF\r\n") }
+        #expect(pass(50, awake: [1])[1]?.count == 77)
+    }
+
+    @Test func aMemberOfAnOlderReleaseTurnsSoftAnswersOff() throws {
+        var members = bench.table.topology.members
+        members[2].protocolVersion = PeerVersions.heritage
+        try bench.install(bench.table.topology.changing(members: members))
+        bench.close(1)
+        bench.forward(set, of: client, to: 1)
+        #expect(bench.take(client) == "SERVER_ERROR owner unreachable\r\n")
+    }
+}
