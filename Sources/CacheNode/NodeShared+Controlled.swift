@@ -42,6 +42,8 @@ extension NodeShared: ControlledNode {
 
     func wake(loop: Int) { inboxes[loop].ring() }
 
+    func cancelFlush() { flushes.cancel() }
+
     func shownName(_ key: [UInt8]) -> String { hotKeys.name(key) }
 
     func holders(of hash: UInt64, isOwn: Bool) -> [NodeID] {

@@ -30,6 +30,7 @@ final class NodeShared: Sendable {
     let processIdentifier: Int32
     let clientCount: ClientCount
     let warnings: ClientWarnings
+    let flushes: LocalFlushes
     /// Settings that a reload may change.
     let live = LiveSettings()
     /// Set when shutdown begins, while other nodes take over this node's keys.
@@ -90,6 +91,7 @@ final class NodeShared: Sendable {
                 settings, checks: listeners.compactMap(\.clientCheck), at: clock.now)
         }
         self.shards = shards
+        flushes = LocalFlushes(shards)
         usage = UsageBoard(
             shards: shards.access.count, delimiter: prefixes.delimiter, at: clock.now)
         self.listeners = listeners
@@ -115,9 +117,10 @@ final class NodeShared: Sendable {
         warnOfOpenKeys()
         registerUsagePrefixes()
         if prefixes.isEnabled { applyWatching() }
-        flushDue.store(shards.pool.flushDue, ordering: .relaxed)
         // Run an overdue delayed flush now. A cluster node must commit it through Raft instead.
-        if cluster == nil, takeDueFlush(at: clock.reading) { flush(at: clock.reading) }
+        if cluster == nil, flushes.takeDue(at: clock.reading) {
+            flushes.flushAll(at: clock.reading)
+        }
     }
 
     /// Tells every shard which events to record for watchers.
@@ -208,58 +211,5 @@ final class NodeShared: Sendable {
     /// Returns the sum of a counter over all loops.
     func total(_ counter: LoopCounter) -> UInt64 {
         counters.reduce(0) { $0 &+ $1[counter] }
-    }
-
-    // MARK: flush_all
-
-    /// The time at which a delayed flush is due, in nanoseconds of the node's clock; 0 for none.
-    private let flushDue = Atomic<Int64>(0)
-
-    /// Serializes prefix flushes on a standalone node, and updates to the persisted flush deadline.
-    let flushLock = Mutex<Void>(())
-
-    /// Invalidates every item stored so far.
-    func flush(at now: ClockReading) {
-        flushDue.store(0, ordering: .relaxed)
-        for shard in 0..<shards.access.count {
-            shards.access.withShard(shard) { $0.flush(at: now) }
-        }
-        endDueFlush()
-    }
-
-    /// Records that a delayed flush is complete, so that the next process does not repeat it.
-    func endDueFlush() {
-        flushLock.withLock { _ in
-            // Another delayed flush may have been scheduled in the meantime.
-            if flushDue.load(ordering: .relaxed) == 0 { shards.pool.recordFlush(due: 0) }
-        }
-    }
-
-    /// Cancels a scheduled flush.
-    func cancelFlush() {
-        flushDue.store(0, ordering: .relaxed)
-        endDueFlush()
-    }
-
-    /// Schedules a delayed flush, replacing any earlier schedule as memcached does.
-    func scheduleFlush(after exptime: Int64, from now: ClockReading) {
-        let seconds = exptime > Self.relativeSeconds ? max(0, exptime - now.unixSeconds) : exptime
-        let (distance, overflow) = seconds.multipliedReportingOverflow(by: 1_000_000_000)
-        let due = overflow ? Int64.max : now.instant.nanoseconds &+ min(distance, Int64.max / 2)
-        flushLock.withLock { _ in
-            flushDue.store(due, ordering: .relaxed)
-            shards.pool.recordFlush(due: due)
-        }
-    }
-
-    /// The longest relative time; larger values are Unix timestamps.
-    private static let relativeSeconds: Int64 = 60 * 60 * 24 * 30
-
-    /// Returns true if a delayed flush is due, and clears its deadline so that it runs only once.
-    func takeDueFlush(at now: ClockReading) -> Bool {
-        let due = flushDue.load(ordering: .relaxed)
-        guard due != 0 && now.instant.nanoseconds >= due else { return false }
-        flushDue.store(0, ordering: .relaxed)
-        return true
     }
 }

@@ -30,12 +30,12 @@ extension PeerTraffic {
         }
         clients.counters.add(.flushCommands, 1)
         if delay > 0 {
-            shared.scheduleFlush(after: delay, from: clients.now)
+            shared.flushes.schedule(after: delay, from: clients.now)
         } else if let cluster = shared.cluster {
             return clients.ask(
                 clients.beginFlush([], cluster, &router), connection, isSilent: isSilent, &router)
         } else {
-            shared.flush(at: clients.now)
+            shared.flushes.flushAll(at: clients.now)
         }
         if !isSilent { clients.reply.bytes.append("OK\r\n") }
         return true
@@ -67,7 +67,7 @@ extension PeerTraffic {
             let query = clients.beginFlush(prefix, cluster, &router)
             return clients.ask(query, connection, isSilent: isSilent, success: success, &router)
         }
-        guard shared.flush(prefix) else {
+        guard shared.flushes.flush(prefix) else {
             return clients.failRequest(
                 "\(ControlAnswer.flushesAreFull)", connection, isSilent, &router)
         }
@@ -78,15 +78,15 @@ extension PeerTraffic {
     /// Runs a delayed flush that is due, retrying in a cluster until it is committed.
     mutating func flushIfDue(at now: ClockReading) {
         guard let cluster = shared.cluster else {
-            if shared.takeDueFlush(at: now) { shared.flush(at: now) }
+            if shared.flushes.takeDue(at: now) { shared.flushes.flushAll(at: now) }
             return
         }
         if let answer = dueFlush?.take() {
             dueFlush = nil
             // Do not retry a committed flush, even if some nodes have not confirmed it, because a
             // second flush would remove newer items.
-            if answer == .flushed || answer == .flushIncomplete { return shared.endDueFlush() }
-        } else if !shared.takeDueFlush(at: now) {
+            if answer == .flushed || answer == .flushIncomplete { return shared.flushes.endDue() }
+        } else if !shared.flushes.takeDue(at: now) {
             return
         }
         let number = cluster.flushes.begin([])
@@ -96,7 +96,7 @@ extension PeerTraffic {
             dueFlush = request
         } else {
             cluster.flushes.end(number)
-            shared.scheduleFlush(after: 1, from: now)
+            shared.flushes.schedule(after: 1, from: now)
         }
     }
 }
