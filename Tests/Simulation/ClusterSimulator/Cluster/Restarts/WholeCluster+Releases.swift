@@ -33,6 +33,7 @@ extension WholeCluster {
         settings.protocolVersion = node.protocolVersion
         settings.prefixFlushVersion = PeerVersions.prefixFlushes
         settings.heritageVersion = PeerVersions.heritage
+        settings.outageAnswersVersion = PeerVersions.outageAnswers
         return settings
     }
 
