@@ -166,6 +166,9 @@ public struct ClusterRouter: ~Copyable {
         readLease(at: now)
         if !answers.isEmpty { takeAnswers() }
         forwarder.replies.resumeForTable(at: now.instant, effects: &forwarder.effects)
+        forwarder.reads.beginTurn(
+            forwarder.links, forwarder.replies.connections, at: now.instant,
+            effects: &forwarder.effects)
     }
 
     /// Ends an event loop iteration; the caller then checks link timeouts and sends all output.
@@ -181,6 +184,7 @@ public struct ClusterRouter: ~Copyable {
         copies.renewLeases(bootID: bootID, &forwarder)
         if !forwarder.retries.isEmpty { outages.resend(&forwarder) }
         if outages.waitMilliseconds(forwarder) != nil { outages.step(&forwarder) }
+        forwarder.reads.finishTurn(forwarder.links, forwarder.replies.connections, at: now.instant)
         if slowed.isActive { slowed.release(&forwarder) }
         if handOffs.isActive { handOffs.drive(host, forwarder) }
     }
@@ -188,6 +192,7 @@ public struct ClusterRouter: ~Copyable {
     /// Returns the milliseconds until the router's next timer is due, capped at `longest`.
     public func waitMilliseconds(longest: Int64) -> Int64 {
         var wait = min(longest, fills.waitMilliseconds ?? longest)
+        wait = min(wait, forwarder.reads.waitMilliseconds ?? wait)
         // Wake up soon to retry, because a routing table change usually completes quickly.
         if !forwarder.retries.isEmpty { wait = min(wait, 3) }
         if forwarder.outages.isWatching { wait = min(wait, LinkWatch.checkMilliseconds) }

@@ -47,6 +47,9 @@ extension ClusterRouter {
     package func checkInvariants() throws(BrokenInvariant) {
         try forwarder.checkInvariants()
         try deferred.checkInvariants(forwarder)
+        if let broken = forwarder.reads.brokenInvariant(forwarder.replies.connections) {
+            throw BrokenInvariant(description: broken)
+        }
         for queue in replies.connections.queues {
             let (number, read) = (queue.pointee.number, fills.reads.read(of: queue.pointee.number))
             // Allow 1.5 s extra, because a request sent just before the deadline may be in flight.

@@ -26,10 +26,14 @@ extension DataLoop {
         let route = router.route(
             batch.commands[slot], key.bytes, hash, place,
             isAlone: line == 0..<windows[window].count, of: connection.pointee.routed)
-        guard line != nil, case .member(let member, _) = route,
-            batch.isBusy(member, { router.isLinkBusy(to: member) })
-        else { return route }
-        router.block(router.queue(of: connection), on: member)
+        guard case .member(let member, _) = route else { return route }
+        if batch.isBusy(member, { router.isLinkBusy(to: member) }) {
+            router.block(router.queue(of: connection), on: member)
+        } else if !batch.commands[slot].verb.mayReturnValue
+            || router.admitsRead(of: router.queue(of: connection))
+        {
+            return route
+        }
         connection.state.pause(for: .link)
         return nil
     }

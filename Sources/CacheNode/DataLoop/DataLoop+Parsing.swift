@@ -199,8 +199,11 @@ extension DataLoop {
                 let lineStart = lineEnd &- lineCount
                 let line = isOnly ? lineStart..<lineEnd : nil
                 guard let route = route(slot, bytes, hash, place, window, line) else {
-                    windows[window].parsed = lineStart
-                    return
+                    windows[window].parsed = isOnly ? lineStart : start - base
+                    if isOnly { return }
+                    // Answer the keys so far, and parse the rest when the client is resumed.
+                    connection.state.continueRetrieval(LongRetrieval(verb: verb, exptime: exptime))
+                    return runBatch()
                 }
                 appendKey(
                     route, window, verb, KeyBytes(start, count), hash, exptime: exptime,

@@ -60,7 +60,8 @@ extension Forwarder {
         var bytes = request.isPart ? PeerReply(payload).hits : payload
         if request.failure == .silent { bytes = UnsafeRawBufferPointer(start: nil, count: 0) }
         if request.verb.mayReturnValue {
-            queue.pointee.fit(bytes.count, Int(max(request.readCount, request.keyCount)))
+            queue.pointee.fit(bytes.count, request.readKeys)
+            reads.recordReplies(bytes.count, count: request.readKeys)
         }
         guard request.part == PendingRequest.noPart else {
             return queue.pointee.complete(request.slot, part: Int(request.part), with: bytes)

@@ -31,6 +31,8 @@ public struct Forwarder: ~Copyable {
     private(set) var table: RoutingTable?
     /// The epoch of the routing table, or 0 if there is none.
     public private(set) var epoch: UInt64 = 0
+    /// The limit on reads in flight.
+    var reads = ReadWindow()
     /// Requests that wait to be sent again.
     var retries = RetryList()
     /// The state that decides whether a write without an owner waits or fails.

@@ -15,6 +15,15 @@ public final class SendBuffer {
 
     /// The number of bytes not yet sent.
     public var unsent: Int { bytes.count - sent }
+
+    /// The capacity that an idle buffer keeps, in bytes.
+    static let keptBytes = 32 << 10
+
+    /// Shrinks the buffer if it is empty and has grown large.
+    func releaseIfIdle() {
+        guard bytes.count == 0, bytes.capacity > Self.keptBytes else { return }
+        bytes = ByteWriter(capacity: Self.keptBytes)
+    }
 }
 
 /// A link to another node, in any state.
@@ -47,7 +56,7 @@ struct Link: ~Copyable {
     var isBusy: Bool {
         guard let open = state.open, !isSuspect, open.pointee.isAnswering else { return false }
         return open.pointee.inFlight >= OpenLink.inFlightLimit
-            || output.unsent >= OpenLink.busyOutput
+            || output.unsent >= OpenLink.busyOutput || open.pointee.isLagging
     }
 
     /// True if clients blocked on this link can resume.
@@ -56,7 +65,7 @@ struct Link: ~Copyable {
     var isCalm: Bool {
         guard let open = state.open, !isSuspect, open.pointee.isAnswering else { return true }
         return open.pointee.inFlight <= OpenLink.inFlightLimit / 2
-            && output.unsent <= OpenLink.busyOutput / 2
+            && output.unsent <= OpenLink.busyOutput / 2 && !open.pointee.isLagging
     }
 
     /// True if requests are in flight.

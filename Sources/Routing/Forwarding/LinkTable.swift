@@ -104,6 +104,14 @@ public struct LinkTable: ~Copyable {
 
     // MARK: Load
 
+    /// Shrinks the empty buffers that a burst of requests has grown.
+    mutating func releaseIdleBuffers() {
+        for case let link? in places {
+            link.pointee.output.releaseIfIdle()
+            link.pointee.state.open?.pointee.releaseIdleBuffers()
+        }
+    }
+
     /// Returns true if the link to a member is so backlogged that new client requests must wait.
     ///
     /// Clients wait because sending more would use too much memory, and failing their requests

@@ -15,6 +15,8 @@ struct OpenLink: ~Copyable {
     static let (outputLimit, busyOutput) = (64 << 20, 16 << 20)
     /// The number of the first request on a link; coherence messages use 0.
     static let firstNumber: UInt64 = 1
+    /// The initial size of the ring buffer of requests.
+    private static let firstPlaces = 64
     /// The request number reserved for clock probes, which no client waits for.
     private static let timeQuestion = UInt64.max
     /// The maximum number of reads per frame; more would delay the first reply too long.
@@ -47,10 +49,16 @@ struct OpenLink: ~Copyable {
     var watch = LinkWatch()
     /// The number of requests in flight.
     private(set) var inFlight = 0
+    /// The number of values that the replies to those requests may contain.
+    private(set) var awaitedReads = 0
+    /// The time of the last reply, or of the first request after the link was idle.
+    private(set) var progressAt = Instant(nanoseconds: 0)
+    /// True if the link is silent and has a whole ``ReadWindow`` of reads in flight.
+    var isLagging = false
     /// The send time of the outstanding clock probe, if any.
     private var timeAskedAt: Instant?
     /// The requests in flight, in a ring buffer that grows by doubling and starts at ``oldest``.
-    private var requests: [PendingRequest?] = Array(repeating: nil, count: 64)
+    private var requests: [PendingRequest?] = Array(repeating: nil, count: Self.firstPlaces)
     private var oldest: UInt64
     private var next: UInt64
     /// Slow requests that were moved out of the ring buffer to make room, oldest first.
@@ -113,7 +121,9 @@ struct OpenLink: ~Copyable {
                 passAnswered()
             }
         }
+        if inFlight == 0 { progressAt = request.beganAt }
         inFlight += 1
+        awaitedReads += request.readKeys
         requests[place(of: next)] = request
         next += 1
         return next - 1
@@ -127,6 +137,7 @@ struct OpenLink: ~Copyable {
         }
         let found = requests[place(of: number)].take()
         if found != nil { inFlight -= 1 }
+        awaitedReads -= found?.readKeys ?? 0
         passAnswered()
         return found
     }
@@ -141,6 +152,7 @@ struct OpenLink: ~Copyable {
     private mutating func takeStraggler(at place: Int) -> PendingRequest? {
         guard let request = stragglers[place].request.take() else { return nil }
         inFlight -= 1
+        awaitedReads -= request.readKeys
         answeredStragglers += 1
         if 2 * answeredStragglers > stragglers.count {
             stragglers.removeAll { $0.request == nil }
@@ -171,7 +183,7 @@ struct OpenLink: ~Copyable {
             if let request = requests[place(of: number)].take() { all.append(request) }
         }
         oldest = next
-        inFlight = 0
+        (inFlight, awaitedReads) = (0, 0)
         return all
     }
 
@@ -180,6 +192,14 @@ struct OpenLink: ~Copyable {
         (stragglers.map(\.number) + (oldest..<next)).compactMap { number in
             request(number)?.failure.isOfChange == false ? take(number) : nil
         }
+    }
+
+    /// Shrinks the ring buffer if it is empty and has grown large.
+    mutating func releaseIdleBuffers() {
+        guard inFlight == 0, requests.count > 4 * Self.firstPlaces else { return }
+        requests = Array(repeating: nil, count: Self.firstPlaces)
+        stragglers = []
+        answeredStragglers = 0
     }
 
     /// Returns the request with this number, if it is still in flight.
@@ -241,6 +261,7 @@ struct OpenLink: ~Copyable {
         var places = requests.mutableSpan
         guard (places[place]?.readCount = frame.readCount + 1) != nil else { return false }
         places[place]?.keyBits |= 1 &<< hash.value
+        awaitedReads += 1
         output.append(unsafe: text)
         let payload = output.count - frame.start - PeerFrame.headerBytes
         output.overwrite(UInt32(truncatingIfNeeded: payload), at: frame.start)
@@ -256,6 +277,7 @@ struct OpenLink: ~Copyable {
     /// frame's timestamp.
     mutating func takeAnswered(by frame: PeerFrame, heardAt now: Instant) -> PendingRequest? {
         let request = take(frame.identifier)
+        progressAt = now
         if let count = request?.readCount, frame.kind == .reply {
             usualReplyBytes = (usualReplyBytes * 7 + frame.payloadCount / Int(count)) / 8
         }
@@ -289,8 +311,9 @@ struct OpenLink: ~Copyable {
 
     /// A description of the link's first violated invariant, or nil if all hold.
     var brokenInvariant: String? {
-        var count = 0
-        forEach { _ in count += 1 }
+        var (count, reads) = (0, 0)
+        forEach { (count, reads) = (count + 1, reads + $0.readKeys) }
+        if reads != awaitedReads { return "\(reads) reads in flight, but \(awaitedReads) counted" }
         if count != inFlight { return "\(count) requests in flight, but \(inFlight) counted" }
         if oldest < next && requests[place(of: oldest)] == nil { return "the oldest slot is empty" }
         if zip(stragglers, stragglers.dropFirst()).contains(where: { $0.number >= $1.number }) {

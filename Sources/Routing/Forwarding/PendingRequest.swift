@@ -100,6 +100,9 @@ struct PendingRequest: Sendable {
             nanoseconds: began + Int64(postponedMilliseconds) * 1_000_000 + Self.timeoutNanoseconds)
     }
 
+    /// The number of values that the reply may contain.
+    var readKeys: Int { verb.mayReturnValue ? Int(max(readCount, keyCount)) : 0 }
+
     /// Returns one read from this batch as a separate request.
     func single(_ number: Int, _ hash: KeyHash) -> PendingRequest {
         var single = self

@@ -26,15 +26,21 @@ public struct ConnectionTable: ~Copyable {
     /// Each queue is allocated separately, so that adding one does not move the others.
     private var places: [UnsafeMutablePointer<ReplyQueue>] = []
     private var free: [Int32] = []
+    /// A counter that the queues update; see ``heldBytes``.
+    private let held = UnsafeMutablePointer<Int>.allocate(capacity: 1)
 
-    init() {}
+    init() { held.initialize(to: 0) }
 
     deinit {
+        held.deallocate()
         for place in places {
             place.deinitialize(count: 1)
             place.deallocate()
         }
     }
+
+    /// The total size of the replies that wait for an earlier reply to the same client.
+    var heldBytes: Int { held.pointee }
 
     /// The queues of all open connections.
     var queues: [UnsafeMutablePointer<ReplyQueue>] { places.filter { $0.pointee.client != 0 } }
@@ -47,11 +53,13 @@ public struct ConnectionTable: ~Copyable {
             let number = ConnectionNumber(
                 place: place, generation: queue.pointee.number.generation &+ 1)
             queue.pointee = ReplyQueue(client, number, isPeer: isPeer)
+            queue.pointee.heldBytes = held
             return number
         }
         let number = ConnectionNumber(place: Int32(places.count), generation: 0)
         let queue = UnsafeMutablePointer<ReplyQueue>.allocate(capacity: 1)
         queue.initialize(to: ReplyQueue(client, number, isPeer: isPeer))
+        queue.pointee.heldBytes = held
         places.append(queue)
         return number
     }
@@ -59,6 +67,7 @@ public struct ConnectionTable: ~Copyable {
     /// Releases a connection's queue and its buffered replies.
     mutating func close(_ number: ConnectionNumber) {
         guard let queue = find(number) else { return }
+        held.pointee -= queue.pointee.keptBytes
         queue.pointee = ReplyQueue(0, number)
         free.append(number.place)
     }

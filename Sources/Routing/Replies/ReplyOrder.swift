@@ -65,6 +65,11 @@ public struct ReplyOrder: ~Copyable {
         if !cut.isEmpty { cut.removeAll { $0 == connection } }
     }
 
+    /// Frees the buffers of the queues that are empty.
+    mutating func releaseIdleBuffers() {
+        for queue in connections.queues { queue.pointee.releaseIdleBuffers() }
+    }
+
     /// Marks a connection to be closed, and discards its replies after a failed quiet command.
     mutating func cut(_ queue: UnsafeMutablePointer<ReplyQueue>, behind slot: Int) {
         if !queue.pointee.isCut { cut.append(queue.pointee.number) }

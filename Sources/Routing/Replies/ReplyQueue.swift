@@ -48,6 +48,8 @@ struct ReplyQueue: ~Copyable {
     static let handedBytes = 1 << 20
     /// The number of reads allowed in flight before any reply size is known.
     static let firstWindow = 32
+    /// The capacity for ready replies that a busy connection keeps, and that an idle one keeps.
+    static let (busyCapacity, idleCapacity) = (16 << 10, 1 << 10)
 
     /// The event loop's identifier for the connection, or 0 if the queue is unused.
     let client: UInt
@@ -58,6 +60,8 @@ struct ReplyQueue: ~Copyable {
     var isDirty = false
     /// The numbers of the backlogged links that this connection is waiting for.
     var blockedBy: [Int] = []
+    /// The connection's place among the clients that wait for the ``ReadWindow``.
+    var readTurn = ReadWindow.Turn.none
     /// The time at which to stop waiting for the peer's newer routing table.
     ///
     /// It stays set after it has passed, so that the peer's later requests do not wait again.
@@ -81,7 +85,12 @@ struct ReplyQueue: ~Copyable {
     private var furtherKeys = 0
     /// The reply number of `slots[head]`.
     private var headNumber = 0
-    private var keptBytes = 0
+    /// The size of the replies that wait for an earlier reply.
+    private(set) var keptBytes = 0 {
+        didSet { heldBytes?.pointee += keptBytes - oldValue }
+    }
+    /// The sum of `keptBytes` over the event loop's connections.
+    var heldBytes: UnsafeMutablePointer<Int>?
     /// The number of replies that may be pending before further reads must wait.
     ///
     /// This bounds memory use, because owners reply at full speed even if the client reads slowly.
@@ -259,8 +268,17 @@ struct ReplyQueue: ~Copyable {
         }
         handed = end
         guard handed == readyBytes.count else { return }
-        readyBytes.removeAll(keepingCapacity: readyBytes.count < 64 << 10)
+        readyBytes.removeAll(keepingCapacity: readyBytes.capacity <= Self.busyCapacity)
         handed = 0
+    }
+
+    /// The memory allocated for ready replies and for slots, in bytes.
+    var capacity: Int { readyBytes.capacity + slots.capacity * MemoryLayout<Slot>.stride }
+
+    /// Frees the buffers if the queue is empty and they have grown large.
+    mutating func releaseIdleBuffers() {
+        guard isEmpty && capacity > Self.idleCapacity else { return }
+        (readyBytes, handed, slots, head) = ([], 0, [], 0)
     }
 
     // MARK: Binary clients
