@@ -31,6 +31,7 @@ public enum CacheNodeMain {
         endCrashesAtOnce()
         blockSignals()
         limitMallocArenas()
+        var process = ProcessMemory()
         let limit = try raiseDescriptorLimit(for: configuration)
         let opening = Opening.listen(backlog: configuration.backlog)
         let listeners = try Listener.openAll(configuration, opening)
@@ -86,7 +87,8 @@ public enum CacheNodeMain {
         shared.shards.pool.prepareMemory(&preparedMemory)
         try announce(shared, peers: sockets, pages: pages)
         manager?.notify("READY=1")
-        waitForSignal(shared, manager, &preparedMemory, reload)
+        process.release()
+        waitForSignal(shared, manager, &preparedMemory, &process, reload)
         shared.announceStop(manager)
         let second = watchForSecondSignal(isFirst: shared.stopIsAsked.load(ordering: .relaxed))
         if let control {
@@ -202,7 +204,7 @@ public enum CacheNodeMain {
 
     private static func waitForSignal(
         _ shared: NodeShared, _ manager: ServiceManager?, _ preparedMemory: inout UInt,
-        _ reload: () -> NodeConfiguration?
+        _ process: inout ProcessMemory, _ reload: () -> NodeConfiguration?
     ) {
         var set = stopSignals()
         var hugePages = Array(repeating: 0, count: shared.shards.count)
@@ -214,6 +216,7 @@ public enum CacheNodeMain {
                 shared.regions?.prepare(shared.inboxes)
                 guard turn % 10 == 0 else { continue }
                 shared.shards.collapseIndexes(&hugePages)
+                process.release()
                 manager?.pingWatchdog(
                     shared.counters.map { Int64(bitPattern: $0[.lastTurn]) },
                     at: shared.clock.now.nanoseconds)

@@ -20,6 +20,8 @@ package final class SharedPool: Sendable {
         var nextPage = 0
         /// The number of consecutive failures to create a huge page.
         var refusals = 0
+        /// Decides how much memory is faulted in ahead of use.
+        var lead = PrefaultLead()
         /// Decides when a shortage of space in the file system is logged.
         var shortage = SpaceShortage()
         /// The reasons for discarding items that have been logged, kept to avoid duplicate lines.
@@ -37,11 +39,6 @@ package final class SharedPool: Sendable {
     private let segmentBytes: Int
     /// The memory that survives a restart; nil if items are not preserved.
     private let file: MemoryFile?
-    /// The minimum and maximum amount of memory that is faulted in ahead of use.
-    ///
-    /// The minimum spares a new node's clients the first page faults. The maximum is what clients
-    /// can store in a tenth of a second.
-    private static let (leastPreparedBytes, mostPreparedBytes) = (4 << 20, 8 << 20)
     /// The extra memory committed whenever the segments need more.
     ///
     /// It is large because each commit briefly blocks the process's page faults.
@@ -207,21 +204,23 @@ package final class SharedPool: Sendable {
         updateCapacity()
         defer { for _ in 0..<Self.pagesAtOnce { collapseNext() } }
         let size = UInt(AddressRange.hugePageBytes)
-        let (least, most) = (Self.leastPreparedBytes, Self.mostPreparedBytes)
         let (start, end) = state.withLock { state in
-            let next = state.pool.upcoming(least / segmentBytes...most / segmentBytes)
+            let most = state.lead.update(usedBytes: state.pool.usedEnd * segmentBytes)
+            let next = state.pool.upcoming(
+                PrefaultLead.leastBytes / segmentBytes...most / segmentBytes)
             // Skip a huge page that already holds a segment, because it is already faulted in. Slot
             // 0 never holds a segment.
             let first =
                 next.lowerBound == 1
                 ? segments : (address(of: next.lowerBound) + size - 1) & ~(size - 1)
-            if next.isEmpty && done > first {
-                // The limit has been reached, so release the pages prepared beyond it.
-                giveBack(first, Int(done - first))
-                done = first
+            let end = max(first, address(of: next.upperBound) & ~(size - 1))
+            if done > end {
+                // The cache has stopped growing or reached its limit, so release the surplus.
+                giveBack(end, Int(done - end))
+                done = end
             }
             guard state.makeUsable(next.upperBound) else { return (first, first) }
-            return (max(done, first), address(of: next.upperBound) & ~(size - 1))
+            return (max(done, first), end)
         }
         guard start < end else { return }
         // One page per call, so that other threads can change the memory map in between.

@@ -4,7 +4,7 @@
 public enum PauseReason: UInt8, CaseIterable, Sendable {
     /// Pending replies must arrive, because there are too many or a command could overtake them.
     case replies
-    /// The link to the owner of the next command's key must have room.
+    /// The link to the owner of the next command's key must have room, and so must the read window.
     case link
     /// This node must get the newer routing table that the sending peer has.
     case table

@@ -43,7 +43,7 @@ groups:
           runbook: >-
             The node exits soon after each start, and its keys miss each time. Check the last log lines before each
             start. "Killed" in the kernel log, or OOMKilled, means that the machine or container has less memory than
-            -m plus about 20 MiB.
+            -m plus at most 16 MiB.
       - alert: KilnLoopBusy
         expr: max by (job, instance) (kiln_loop_busy_ratio) > 0.9
         for: 10m

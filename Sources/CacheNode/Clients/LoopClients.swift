@@ -105,14 +105,24 @@ struct LoopClients: ~Copyable {
         yielded.append(connection)
     }
 
-    /// Counts buffer growth against the memory limit and shrinks an oversized reply buffer.
-    mutating func maintainBuffers() {
+    /// Counts buffer growth against the memory limit and shrinks oversized buffers.
+    mutating func maintainBuffers(_ router: inout ClusterRouter) {
         let growth = memory.takeGrowth()
         if growth != 0 { shared.shards.pool.charge(growth) }
         if reply.bytes.capacity > Self.keptReplyBytes && reply.count == 0 {
             reply = ReplyBuffer(capacity: Self.replyBytes)
         }
         counters.set(.bufferBytes, to: UInt64(max(0, memory.bufferBytes)))
+        if now.second != lastIdleCheckSecond { releaseIdleBuffers(&router) }
+    }
+
+    /// Returns the empty buffers that a burst has grown to the system; this runs once per second.
+    private mutating func releaseIdleBuffers(_ router: inout ClusterRouter) {
+        if reply.bytes.capacity > Self.replyBytes && reply.count == 0 {
+            reply = ReplyBuffer(capacity: Self.replyBytes)
+        }
+        router.releaseIdleBuffers()
+        ProcessMemory.trimThreadHeap()
     }
 
     // MARK: Opening

@@ -103,6 +103,7 @@ struct DataLoop: ~Copyable {
         traffic = PeerTraffic(clients, parser.forNodes)
         sampling = LoopSampling(shared, loop: number, at: clients.now.instant)
         acceptor = Acceptor(shared, epoll: epoll)
+        router.sizeReadWindow(memoryBytes: clients.memory.share)
         arenaBytes = min(
             Self.largestArenaBytes, max(4 * Self.receiveBytes, clients.memory.share / 16))
         arena = .allocate(byteCount: arenaBytes, alignment: 64)
@@ -252,7 +253,7 @@ struct DataLoop: ~Copyable {
         let time = now
         if time.instant >= nextTick {
             nextTick = time.instant.advanced(by: .milliseconds(Self.tickMilliseconds))
-            clients.maintainBuffers()
+            clients.maintainBuffers(&router)
             acceptor.resume()
             counters.set(.lastTurn, to: UInt64(bitPattern: time.instant.nanoseconds))
             clients.closeIdle(&router)

@@ -21,7 +21,7 @@ extension PeerTraffic {
             use(link, &clients, &router) { _, _, _ throws(PeerFailure) in try link.open(at: now) }
         case .connecting, .securing, .greeting, .proving:
             if now >= link.due { return drop(link, "no answer in time", &clients, &router) }
-        case .open: break
+        case .open: if link.input.count == 0 && !link.isHeard(at: now) { link.input.release() }
         }
         router.checkLink(link.slot, isReceiving: link.isReceiving(at: now))
         carryOut(&clients, &router)

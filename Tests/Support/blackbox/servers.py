@@ -138,11 +138,11 @@ class Server:
         return int(match.group(1))
 
     def resident_bytes(self) -> int:
-        """Memory in use; 0 under a sanitizer, so that what is done for the sake of it is done there, too."""
-        return 0 if IS_SANITIZED else self.status("VmRSS") * 1024
+        """Allocated memory, without the code pages that a node drops and maps again; 0 under a sanitizer."""
+        return 0 if IS_SANITIZED else (self.status("RssAnon") + self.status("RssShmem")) * 1024
 
     def peak_resident_bytes(self) -> int:
-        """The most that :meth:`resident_bytes` has been."""
+        """The most resident memory so far, including code."""
         return 0 if IS_SANITIZED else self.status("VmHWM") * 1024
 
     def reset_peak(self) -> None:

@@ -96,10 +96,10 @@ final class NodeProcess: Sendable {
         }
     }
 
-    /// Kilobytes of memory the process has in use, as the system counts them.
+    /// Kilobytes of allocated memory, without the code pages that a node drops and maps again.
     func residentKilobytes() -> Int {
         let lines = Self.lines(ofFile: "/proc/\(processIdentifier)/status")
-        let words = lines.first { $0.hasPrefix("VmRSS:") }?.split(separator: " ") ?? []
+        let words = lines.first { $0.hasPrefix("RssAnon:") }?.split(separator: " ") ?? []
         return words.count > 1 ? Int(words[1]) ?? 0 : 0
     }
 

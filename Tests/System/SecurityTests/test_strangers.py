@@ -101,13 +101,14 @@ def test_hostile_logins(server: Server, request_bytes: bytes) -> None:
     """Rows 12, 13 and 24: nothing is kept for what is only announced, and nobody can go on for ever."""
     before = server.resident_bytes()
     server.reset_peak()
+    peak = server.peak_resident_bytes()
     reply = b""
     with stranger(server) as connection, contextlib.suppress(ConnectionError):
         connection.send(request_bytes)
         reply = connection.read_to_end()
     assert len(reply) < 1_000
     assert server.resident_bytes() - before < 2 << 20
-    assert server.peak_resident_bytes() - before < 8 << 20  # Nor was it kept for a moment.
+    assert server.peak_resident_bytes() - peak < 8 << 20  # Nor was it kept for a moment.
 
 
 def test_a_login_has_five_seconds(server: Server, timing: Timing) -> None:
