@@ -62,7 +62,7 @@ extension TextFile {
         return status.st_mode & 0o077 == 0 || isHandedOver && status.st_mode & 0o037 == 0
     }
 
-    private static func systemText(_ code: Int32) -> String {
+    static func systemText(_ code: Int32) -> String {
         strerror(code).map { String(cString: $0) } ?? "errno \(code)"
     }
 }

@@ -37,6 +37,11 @@ public struct TextFile: Equatable, Sendable {
 
     fileprivate static let mark: [UInt8] = [0xEF, 0xBB, 0xBF]
 
+    /// Returns true if a file that starts with these bytes needs no conversion.
+    static func isUTF8(_ bytes: [UInt8]) -> Bool {
+        if case .bytes = form(of: bytes) { true } else { false }
+    }
+
     private static func form(of bytes: [UInt8]) -> Form {
         let start = Array(bytes.prefix(4))
         if start.starts(with: mark) { return .bytes(markBytes: mark.count) }
@@ -106,10 +111,12 @@ extension TextFile {
     /// A sequence of the lines of a text, which may end in LF, CR LF or CR.
     public struct Lines: Sequence, IteratorProtocol, Sendable {
         private var rest: ArraySlice<UInt8>
-        private var number = 0
+        private var number: Int
 
-        fileprivate init(_ bytes: [UInt8]) {
+        /// Creates the lines of a text that follows line `number`.
+        init(_ bytes: [UInt8], after number: Int = 0) {
             rest = bytes[...]
+            self.number = number
         }
 
         /// Returns the next line, or nil after the last one, which may have no line ending.

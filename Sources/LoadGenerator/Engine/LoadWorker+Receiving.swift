@@ -34,6 +34,7 @@ extension LoadWorker {
         let client = connections[index].client
         var run: (command: PendingCommand, count: UInt64, keys: UInt64, hits: UInt64)?
         var position = 0
+        var hasFilled = false
         while position < bytes.count {
             guard let command = connections[index].pending.first else {
                 throw unexpected("a reply without a request", on: index)
@@ -45,9 +46,12 @@ extension LoadWorker {
             connections[index].pending.removeFirst()
             clients[client].outstanding -= 1
             outstanding -= 1
+            var isFilling = false
             switch outcome {
             case .answered(let hits) where command.group < 0:
-                if hits == 0, command.operation == .get { miss(command.key, at: now) }
+                if hits == 0, command.operation == .get {
+                    isFilling = miss(command.key, on: index, at: now)
+                }
                 if let present = run, present.command.sent == command.sent,
                     present.command.intended == command.intended,
                     present.command.operation == command.operation
@@ -71,17 +75,27 @@ extension LoadWorker {
                 }
             case .garbage(let text): throw unexpected(text, on: index)
             }
+            // A fill takes over its read's key and place in the pipeline.
+            hasFilled = hasFilled || isFilling
+            guard !isFilling else { continue }
+            replay?.finish(command.key, at: now)
             if plan.isOpenLoop { freeSlot(of: client, command, at: now) }
         }
         record(run, at: now)
+        if hasFilled { return try flush(index) }
         if !plan.isOpenLoop && clients[client].outstanding == 0 { try sendBatch(client, at: now) }
     }
 
-    /// Queues a missed key to be stored after the simulated origin's delay, if an origin is
-    /// simulated.
-    private mutating func miss(_ key: UInt64, at now: Int64) {
-        guard let seconds = plan.settings.originSeconds else { return }
-        missed.append(key, due: now + Int64(seconds * 1e9))
+    /// Handles a miss, and returns true if the key is being stored now.
+    ///
+    /// Otherwise the key is stored after the simulated origin's delay, if an origin is simulated.
+    private mutating func miss(_ key: UInt64, on index: Int, at now: Int64) -> Bool {
+        if plan.settings.fillsMisses {
+            fill(key, on: index, at: now)
+        } else if let seconds = plan.settings.originSeconds {
+            missed.append(key, due: now + Int64(seconds * 1e9))
+        }
+        return plan.settings.fillsMisses
     }
 
     @inline(__always)
@@ -94,7 +108,7 @@ extension LoadWorker {
             isOpenLoop: plan.isOpenLoop)
         shown.requests += run.count
         shown.latencies &+= UInt64(max(now - run.command.intended, 0)) &* run.count
-        if run.command.operation != .set {
+        if run.command.operation.isRead {
             shown.keysRead += run.keys
             shown.hits += run.hits
         }

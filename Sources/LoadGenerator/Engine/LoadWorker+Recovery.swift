@@ -28,6 +28,7 @@ extension LoadWorker {
         while let command = connections[index].pending.popFirst() {
             clients[client].outstanding -= 1
             outstanding -= 1
+            replay?.finish(command.key, at: now)
             if command.group < 0 {
                 fail(command.operation, client: client, at: now)
             } else if groups.finishPart(command.group, hits: 0, failed: true) != nil {

@@ -37,6 +37,7 @@ extension LoadWorker {
         var settings = phase.settings
         settings.seed = settings.seed &+ UInt64(index)
         source = RequestSource(settings: settings, thread: thread)
+        replay?.rewind()
         recording = Recording(start: begin, servers: plan.servers.count)
         if let rate = settings.rate {
             schedule = ArrivalSchedule(
@@ -44,7 +45,7 @@ extension LoadWorker {
                 threads: settings.threads, seed: RequestSource.seed(settings.seed ^ 1, thread))
         }
         if case .requests(let count) = phase.length {
-            allowance = plan.share(of: count, thread: thread)
+            allowance = replay?.share(of: count) ?? plan.share(of: count, thread: thread)
         } else {
             allowance = .max
         }
@@ -63,6 +64,7 @@ extension LoadWorker {
         while now < end && !state.stops.load(ordering: .relaxed) {
             if allowance == 0 && outstanding == 0 { break }
             if plan.isOpenLoop { now = try sendDue(until: now, phaseEnd: end) }
+            if !idle.isEmpty { try resumeIdle(at: now) }
             try wait(atMost: max(0, min(end - now, sleep(at: now))))
             now = monotonicNanoseconds()
             if !broken.isEmpty || !parked.isEmpty { try recover(at: now) }
@@ -92,7 +94,9 @@ extension LoadWorker {
 
     /// Returns the time until the next operation is due, in nanoseconds.
     private func sleep(at now: Int64) -> Int64 {
-        guard let schedule, !freeSlots.isEmpty, allowance > 0 else { return Self.longestWait }
+        guard let schedule, !freeSlots.isEmpty, allowance > 0, isNextReady else {
+            return Self.longestWait
+        }
         return min(max(schedule.next - now, 0), Self.longestWait)
     }
 

@@ -2,7 +2,6 @@
 import CLinux
 import DequeModule
 import Glibc
-import MemcacheProtocol
 import Primitives
 import TLS
 
@@ -10,12 +9,31 @@ extension LoadWorker {
     /// In a closed-loop run, sends a client's next batch of pipelined requests.
     mutating func sendBatch(_ client: Int, at now: Int64) throws(LoadError) {
         guard isSending, allowance > 0 else { return }
-        let count = Int(min(UInt64(plan.settings.pipeline), allowance))
-        if allowance != .max { allowance -= UInt64(count) }
+        guard isNextReady else { return idle.append(client) }
         let fixed = fixedConnection(of: client)
-        for _ in 0..<count { compose(client, fixed, intended: now, sent: now) }
+        for _ in 0..<min(UInt64(plan.settings.pipeline), allowance) {
+            guard isNextReady else { break }
+            if allowance != .max { allowance -= 1 }
+            compose(client, fixed, intended: now, sent: now)
+        }
         try flushAll(of: client, fixed)
         if clients[client].outstanding == 0 { park(client) }
+    }
+
+    /// False if the next operation of a replay must wait for an earlier one on its key.
+    @inline(__always)
+    var isNextReady: Bool { replay?.isReady ?? true }
+
+    /// In a closed-loop replay, lets idle clients send the operations that no longer wait.
+    mutating func resumeIdle(at now: Int64) throws(LoadError) {
+        while allowance > 0, isNextReady, let client = idle.popLast() {
+            try sendBatch(client, at: now)
+        }
+    }
+
+    /// Appends the write of a key that a read on this connection has just missed.
+    mutating func fill(_ key: UInt64, on index: Int, at now: Int64) {
+        compose(source.write(of: key), 1, connections[index].client, index, now, now)
     }
 
     /// In an open-loop run, sends the operations whose scheduled time has come, until no client is
@@ -26,16 +44,19 @@ extension LoadWorker {
         guard var schedule else { return now }
         defer { self.schedule = schedule }
         var now = now
-        while schedule.next <= now, schedule.next < phaseEnd, allowance > 0, !freeSlots.isEmpty {
+        while schedule.next <= now, schedule.next < phaseEnd, allowance > 0, !freeSlots.isEmpty,
+            isNextReady
+        {
             touched.removeAll(keepingCapacity: true)
             for _ in 0..<Self.dueLimit {
-                guard schedule.next <= now, schedule.next < phaseEnd, allowance > 0,
+                guard schedule.next <= now, schedule.next < phaseEnd, allowance > 0, isNextReady,
                     let slot = freeSlots.popFirst()
                 else { break }
                 let intended = schedule.next
                 schedule.advance()
                 if allowance != .max { allowance -= 1 }
-                recording.lag.record(now - max(intended, slot.since), count: 1)
+                recording.lag.record(
+                    now - max(intended, slot.since, replay?.readyAt ?? 0), count: 1)
                 compose(
                     slot.client, fixedConnection(of: slot.client), intended: intended, sent: now)
                 touched.append(slot.client)
@@ -80,6 +101,7 @@ extension LoadWorker {
         _ intended: Int64, _ sent: Int64
     ) {
         guard let form = begin(draw, keysPerGet, on: index) else {
+            replay?.finish(draw.key, at: sent)
             return fail(operation(draw, keysPerGet), client: client, at: sent)
         }
         expect(
@@ -94,6 +116,7 @@ extension LoadWorker {
     @inline(__always)
     private mutating func nextDraw(at now: Int64) -> RequestSource.Draw {
         if missed.count > 0, let key = missed.popFirst(at: now) { return source.write(of: key) }
+        if let index = replay?.take() { return source.operation(at: index) }
         return source.next()
     }
 
@@ -122,7 +145,8 @@ extension LoadWorker {
                 }
                 continue
             }
-            let form = appendRead(of: part.keys, on: part.index)
+            let form = source.appendRead(
+                of: part.keys, by: wire, to: &connections[part.index].output)
             expect(
                 PendingCommand(
                     intended: intended, sent: sent, group: group, keys: Int32(part.keys.count),
@@ -131,7 +155,7 @@ extension LoadWorker {
     }
 
     private func operation(_ draw: RequestSource.Draw, _ keysPerGet: Int) -> OperationKind {
-        draw.isWrite ? .set : keysPerGet > 1 ? .multiGet : .get
+        draw.isDelete ? .delete : draw.isWrite ? .set : keysPerGet > 1 ? .multiGet : .get
     }
 
     /// Encodes an operation into a connection's output buffer, and returns the form of reply to
@@ -141,64 +165,24 @@ extension LoadWorker {
         _ draw: RequestSource.Draw, _ keysPerGet: Int, on index: Int
     ) -> ReplyForm? {
         guard connections[index].descriptor >= 0 else { return nil }
+        if draw.isDelete {
+            source.appendDelete(draw.key, by: wire, to: &connections[index].output)
+            return wire == .binary ? .binary : .deleted
+        }
         if draw.isWrite {
             source.appendWrite(
-                draw.key, values.bytes(draw.valueBytes), ttlSeconds: plan.settings.ttlSeconds,
+                draw.key, values.bytes(draw.valueBytes),
+                ttlSeconds: draw.ttlSeconds ?? plan.settings.ttlSeconds,
                 by: wire, to: &connections[index].output)
             return wire == .binary ? .binary : .stored
         }
-        if keysPerGet == 1 { return appendRead(draw.key, on: index) }
+        if keysPerGet == 1 {
+            return source.appendRead(draw.key, by: wire, to: &connections[index].output)
+        }
         var keys = [draw.key]
         keys.reserveCapacity(keysPerGet)
         for _ in 1..<keysPerGet { keys.append(source.nextKey()) }
-        return appendRead(of: keys, on: index)
-    }
-
-    @inline(__always)
-    private mutating func appendRead(_ key: UInt64, on index: Int) -> ReplyForm {
-        switch wire {
-        case .text:
-            connections[index].output.append("get ")
-            source.appendKey(key, to: &connections[index].output)
-            connections[index].output.append("\r\n")
-            return .text
-        case .meta:
-            connections[index].output.append("mg ")
-            source.appendKey(key, to: &connections[index].output)
-            connections[index].output.append(" v\r\n")
-            return .meta
-        case .binary:
-            source.appendBinary(.get, key, to: &connections[index].output)
-            return .binary
-        }
-    }
-
-    private mutating func appendRead(of keys: [UInt64], on index: Int) -> ReplyForm {
-        switch wire {
-        case .text:
-            connections[index].output.append("get")
-            for key in keys {
-                connections[index].output.append(" ")
-                source.appendKey(key, to: &connections[index].output)
-            }
-            connections[index].output.append("\r\n")
-            return .text
-        case .meta:
-            for key in keys {
-                connections[index].output.append("mg ")
-                source.appendKey(key, to: &connections[index].output)
-                connections[index].output.append(" v q\r\n")
-            }
-            connections[index].output.append("mn\r\n")
-            return .metaBatch
-        case .binary:
-            for key in keys {
-                source.appendBinary(.getQuietly, key, to: &connections[index].output)
-            }
-            BinaryHeader(magic: BinaryHeader.requestMagic, code: BinaryOpcode.noop.rawValue)
-                .append(to: &connections[index].output)
-            return .binaryBatch
-        }
+        return source.appendRead(of: keys, by: wire, to: &connections[index].output)
     }
 
     @inline(__always)
@@ -220,7 +204,7 @@ extension LoadWorker {
 
     /// Writes a connection's buffered output, and asks epoll to report writability if the socket
     /// buffer fills up.
-    private mutating func flush(_ index: Int) throws(LoadError) {
+    mutating func flush(_ index: Int) throws(LoadError) {
         guard connections[index].descriptor >= 0, !connections[index].awaitsRoom else { return }
         let bytes = connections[index].output.unsafeBytes
         while connections[index].flushed < bytes.count {

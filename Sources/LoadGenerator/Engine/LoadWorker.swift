@@ -43,6 +43,10 @@ struct LoadWorker: ~Copyable {
     var groups = SplitReads()
     /// The missed keys that are waiting for the simulated origin.
     var missed: MissedKeys
+    /// The position in a trace that is replayed in order; nil for any other load.
+    var replay: OrderedReplay?
+    /// In a closed-loop replay, the clients that have nothing in flight because a key is busy.
+    var idle: [Int] = []
     /// The random number generator that picks servers for ``Routing/any``, separate from the one
     /// that picks keys.
     var serverRandom: SeededGenerator
@@ -109,6 +113,9 @@ struct LoadWorker: ~Copyable {
         freeSlots = Deque(
             minimumCapacity: plan.isOpenLoop ? clientCount * settings.pipeline : 0)
         missed = MissedKeys(isUsed: settings.originSeconds != nil)
+        if settings.keepsTraceOrder, case .trace(let trace) = settings.keys {
+            replay = OrderedReplay(trace, thread: thread, of: settings.threads)
+        }
         serverRandom = SeededGenerator(seed: RequestSource.seed(~settings.seed, thread))
         epoll = epoll_create1(Int32(EPOLL_CLOEXEC))
         var opened = 0
@@ -156,8 +163,8 @@ struct LoadWorker: ~Copyable {
     }
 
     private static func largestValue(_ settings: LoadSettings) -> Int {
-        if case .trace(let trace) = settings.keys { return trace.largestValue }
-        return settings.valueSizes.largest
+        guard case .trace(let trace) = settings.keys else { return settings.valueSizes.largest }
+        return max(trace.largestValue, settings.valueSizes.largest)
     }
 
 }

@@ -56,7 +56,7 @@ struct Recording: Sendable {
         if now >= secondEnd { startSecond(at: now) }
         secondLatency.record(latency, count: count)
         let last = samples.count - 1
-        if command.operation != .set {
+        if command.operation.isRead {
             samples[last].keysRead += keys
             samples[last].hits += hits
         }

@@ -12,6 +12,8 @@ enum ReplyForm: UInt8 {
     case metaBatch
     /// The reply to a successful write: `STORED` or `HD`.
     case stored
+    /// The reply to a deletion: `DELETED`, `NOT_FOUND`, `HD` or `NF`.
+    case deleted
     /// One response of the binary protocol.
     case binary
     /// Any number of binary responses, ending with the response to a no-op.
@@ -191,6 +193,11 @@ struct ReplyReader {
             if word & 0xFFFF == Word.noOp { return finish() }
         case .stored:
             if word == Word.stored || word & 0xFFFF == Word.found { return finish() }
+        case .deleted:
+            if word == Word.deleted || word & 0xFFFF == Word.found { return finish() }
+            if word & 0xFFFF == Word.metaNotFound || line.starts(with: "NOT_FOUND".utf8) {
+                return finish()
+            }
         // Binary responses have no lines.
         case .binary, .binaryBatch: break
         }
@@ -270,5 +277,7 @@ struct ReplyReader {
         static let metaMiss: UInt32 = 0x0A0D_4E45  // "EN\r\n"
         static let noOp: UInt32 = 0x4E4D  // "MN"
         static let stored: UInt32 = 0x524F_5453  // "STOR"
+        static let deleted: UInt32 = 0x454C_4544  // "DELE"
+        static let metaNotFound: UInt32 = 0x464E  // "NF"
     }
 }

@@ -128,6 +128,10 @@ public struct LoadSettings: Sendable {
     /// After a single-key read misses, the client waits this long and then stores the value, as an
     /// application would.
     public var originSeconds: Double?
+    /// True to store each key that a read misses, at once and on the same connection.
+    public var fillsMisses = false
+    /// True to replay a trace in order, with at most one operation per key in flight.
+    public var keepsTraceOrder = false
     /// True if the servers are nodes of one cluster, so a key stored through one is readable
     /// through all.
     public var isOneCluster = false
@@ -158,6 +162,9 @@ public struct LoadSettings: Sendable {
         try validateNumbers()
         if case .trace = keys, preloads {
             throw .contradiction("--load cannot be used with a trace, which stores its own keys")
+        }
+        guard keysPerGet == 1 || !fillsMisses && !keepsTraceOrder else {
+            throw .contradiction("--mget cannot be used with --fill or --trace")
         }
         if case .hotspot(let hot, _) = keys, hot >= keyCount {
             throw .contradiction("--keys hotspot:K/P: K (\(hot)) must be less than --key-count")

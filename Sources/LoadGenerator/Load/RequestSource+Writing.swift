@@ -3,6 +3,58 @@ import MemcacheProtocol
 import Primitives
 
 extension RequestSource {
+    /// Appends a read of one key, and returns the form of its reply.
+    @inline(__always)
+    func appendRead(_ key: UInt64, by wire: WireProtocol, to writer: inout ByteWriter) -> ReplyForm
+    {
+        switch wire {
+        case .text:
+            writer.append("get ")
+            appendKey(key, to: &writer)
+            writer.append("\r\n")
+            return .text
+        case .meta:
+            writer.append("mg ")
+            appendKey(key, to: &writer)
+            writer.append(" v\r\n")
+            return .meta
+        case .binary:
+            appendBinary(.get, key, to: &writer)
+            return .binary
+        }
+    }
+
+    /// Appends a read of several keys, and returns the form of its reply.
+    func appendRead(of keys: [UInt64], by wire: WireProtocol, to writer: inout ByteWriter)
+        -> ReplyForm
+    {
+        switch wire {
+        case .text:
+            writer.append("get")
+            for key in keys {
+                writer.append(" ")
+                appendKey(key, to: &writer)
+            }
+            writer.append("\r\n")
+            return .text
+        case .meta:
+            for key in keys {
+                writer.append("mg ")
+                appendKey(key, to: &writer)
+                writer.append(" v q\r\n")
+            }
+            writer.append("mn\r\n")
+            return .metaBatch
+        case .binary:
+            for key in keys {
+                appendBinary(.getQuietly, key, to: &writer)
+            }
+            BinaryHeader(magic: BinaryHeader.requestMagic, code: BinaryOpcode.noop.rawValue)
+                .append(to: &writer)
+            return .binaryBatch
+        }
+    }
+
     /// Appends a write of `value`.
     func appendWrite(
         _ key: UInt64, _ value: UnsafeRawBufferPointer, ttlSeconds: Int, by wire: WireProtocol,
@@ -31,6 +83,17 @@ extension RequestSource {
         }
         writer.append("\r\n")
         writer.append(unsafe: value)
+        writer.append("\r\n")
+    }
+
+    /// Appends a deletion.
+    func appendDelete(_ key: UInt64, by wire: WireProtocol, to writer: inout ByteWriter) {
+        switch wire {
+        case .text: writer.append("delete ")
+        case .meta: writer.append("md ")
+        case .binary: return appendBinary(.delete, key, to: &writer)
+        }
+        appendKey(key, to: &writer)
         writer.append("\r\n")
     }
 

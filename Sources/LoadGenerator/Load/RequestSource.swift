@@ -9,13 +9,17 @@ import Primitives
 /// keys and sizes does not depend on the servers' speed. The exception is
 /// ``KeyDistribution/shift(seconds:)``, whose hot keys depend on the elapsed time.
 struct RequestSource {
-    /// A generated read or write of one key.
+    /// A generated read, write or deletion of one key.
     struct Draw: Equatable {
         var isWrite: Bool
         /// The key's index in the key space, which ``appendKey(_:to:)`` turns into text.
         var key: UInt64
-        /// The size of the value to write; 0 for reads.
+        /// The size of the value to write.
         var valueBytes: Int
+        /// The TTL of that value, or nil for the TTL in the settings.
+        var ttlSeconds: Int?
+        /// True for a write that deletes its key.
+        var isDelete = false
     }
 
     /// The kind of key distribution, without its parameters so that switching on it is fast.
@@ -105,8 +109,32 @@ struct RequestSource {
     }
 
     /// Returns a write that fills `key` after a miss.
-    mutating func write(of key: UInt64) -> Draw {
-        Draw(isWrite: true, key: key, valueBytes: sizes.next(using: &random))
+    ///
+    /// The size depends only on the key, so that misses do not change the later requests.
+    func write(of key: UInt64) -> Draw {
+        let operation = trace?.operations[Int(key)]
+        var draw =
+            operation.map { Self.draw($0, at: key) } ?? Draw(isWrite: true, key: key, valueBytes: 0)
+        draw.isWrite = true
+        if draw.valueBytes == 0 {
+            let number = operation.map { UInt64($0.keyNumber) } ?? key
+            var random = SeededGenerator(seed: Self.seed(number, 0))
+            draw.valueBytes = sizes.next(using: &random)
+        }
+        return draw
+    }
+
+    /// Returns the operation at `index` of the trace.
+    func operation(at index: UInt64) -> Draw {
+        guard let trace else { return Draw(isWrite: false, key: 0, valueBytes: 0) }
+        return Self.draw(trace.operations[Int(index)], at: index)
+    }
+
+    private static func draw(_ operation: TraceFile.Operation, at index: UInt64) -> Draw {
+        Draw(
+            isWrite: operation.kind != .get, key: index, valueBytes: Int(operation.valueBytes),
+            ttlSeconds: operation.ttlSeconds < 0 ? nil : Int(operation.ttlSeconds),
+            isDelete: operation.kind == .delete)
     }
 
     /// Draws the next key from the distribution; multi-key reads call this for each key.
@@ -141,12 +169,8 @@ struct RequestSource {
 
     @inline(never)
     private mutating func nextOfTrace() -> Draw {
-        guard let trace else { return Draw(isWrite: false, key: 0, valueBytes: 0) }
-        let index = (thread + position * threads) % UInt64(trace.operations.count)
-        position += 1
-        let operation = trace.operations[Int(index)]
-        return Draw(
-            isWrite: operation.isWrite, key: index, valueBytes: Int(operation.valueBytes))
+        defer { position += 1 }
+        return operation(at: (thread + position * threads) % UInt64(trace?.operationCount ?? 1))
     }
 
     /// Appends the text of key `number`.
@@ -162,9 +186,7 @@ struct RequestSource {
     @inline(never)
     private func appendTraceKey(_ number: UInt64, _ writer: inout ByteWriter) {
         guard let trace else { return }
-        let operation = trace.operations[Int(number)]
-        let end = operation.keyStart + Int(operation.keyCount)
-        for byte in trace.keyBytes[operation.keyStart..<end] { writer.append(byte) }
+        trace.key(of: trace.operations[Int(number)]).withUnsafeBytes { writer.append(unsafe: $0) }
     }
 
     private func pad(_ number: UInt64, _ writer: inout ByteWriter) {

@@ -2,35 +2,59 @@
 import Glibc
 import TextFiles
 
-/// The operations of a CSV file with the columns op, key and size, held in memory.
-///
-/// `op` is `get` or `set` (case is ignored), and `size` is the size of the value, which may be
-/// empty for a get. A first line may name the columns, which can then be in any order and among
-/// others. The separator is a comma, a semicolon or a tab; fields may be in quotation marks.
+/// The operations of a trace, held in memory; ``TraceTable`` describes the formats.
 public struct TraceFile: Equatable, Sendable {
     /// One operation.
     struct Operation: Equatable, Sendable {
-        var isWrite: Bool
-        /// The offset of its key in ``keyBytes``.
-        var keyStart: Int
+        var kind: OperationKind
         var keyCount: UInt8
+        /// The offset of its key in ``keyBytes``.
+        var keyStart: UInt32
+        /// The number of its key, below ``distinctKeys``.
+        var keyNumber: UInt32
+        /// The size of the value; for a read, of the value to store after a miss, or 0 if unknown.
         var valueBytes: Int32
+        /// The TTL of that value, or ``TraceFile/unknownTTL``.
+        var ttlSeconds: Int32
     }
+
+    /// The TTL of an operation for which the trace has none.
+    static let unknownTTL: Int32 = -1
 
     /// The operations in order; never empty.
     var operations: [Operation] = []
-    /// The keys of all operations, concatenated.
+    /// The distinct keys, concatenated.
     var keyBytes: [UInt8] = []
+    var distinctKeys = 0
+    /// A warning about the first key that is not valid UTF-8, or nil if there is none.
+    ///
+    /// Such keys are still sent unchanged.
+    public internal(set) var encodingWarning: String?
 
-    /// The maximum number of operations; they are kept in memory, with about 50 bytes each.
+    /// The maximum number of operations; each takes 20 bytes of memory.
     public static let operationLimit = 20_000_000
-    /// The maximum size of a trace file, in bytes.
+    /// The maximum size of a file that is read to its end, and of all distinct keys, in bytes.
     public static let fileLimitBytes = 2 << 30
+    /// The advice for a trace that exceeds a limit.
+    static let shorteningAdvice =
+        "replay its beginning with --trace FILE --requests N, with N up to \(operationLimit)"
 
-    /// Reads `file`.
-    public init(reading file: String) throws(LoadError) {
+    init() {}
+
+    /// Reads `file`, or only its first `count` operations.
+    public init(reading file: String, first count: UInt64? = nil) throws(LoadError) {
         do throws(TextProblem) {
-            try self.init(TextFile(path: file, limitBytes: Self.fileLimitBytes))
+            var status = stat()
+            if count.map({ $0 > Self.operationLimit }) ?? true, stat(file, &status) == 0,
+                status.st_size > Self.fileLimitBytes
+            {
+                throw TextProblem(
+                    reason: "it has more than \(Self.fileLimitBytes) bytes: "
+                        + Self.shorteningAdvice)
+            }
+            var reader = TraceReader(first: count.map { Int(clamping: $0) } ?? .max)
+            try TextFile.forEachLine(of: file) { line throws(TextProblem) in try reader.add(line) }
+            self = try reader.finish()
         } catch {
             throw .unreadableTrace(
                 file: file, line: error.line, reason: error.refusal ?? error.reason)
@@ -39,76 +63,21 @@ public struct TraceFile: Equatable, Sendable {
 
     /// Parses the text of a trace.
     init(_ file: TextFile) throws(TextProblem) {
-        var table: TraceTable?
-        for line in file.lines where !line.trimmed.isEmpty {
-            if table == nil {
-                // Skip Excel's `sep=` line; the separator is detected from the next line.
-                if String(decoding: line.bytes, as: UTF8.self).lowercased().hasPrefix("sep=") {
-                    continue
-                }
-                let first = try TraceTable(firstLine: line)
-                table = first
-                if first.hasHeader { continue }
-            }
-            guard let table else { break }
-            guard operations.count < Self.operationLimit else {
-                throw line.problem("more than \(Self.operationLimit) operations: shorten the file")
-            }
-            let row = try table.row(line)
-            // Spreadsheets export empty rows as lines that have only separators.
-            if row.operation.isEmpty && row.key.isEmpty && row.size.isEmpty { continue }
-            try append(row, line)
-        }
-        guard !operations.isEmpty else { throw TextProblem(reason: "it contains no operations") }
+        var reader = TraceReader()
+        for line in file.lines { _ = try reader.add(line) }
+        self = try reader.finish()
     }
-
-    private mutating func append(
-        _ row: TraceTable.Row, _ line: TextFile.Line
-    ) throws(TextProblem) {
-        let isWrite: Bool
-        switch String(decoding: row.operation, as: UTF8.self).lowercased() {
-        case "get": isWrite = false
-        case "set": isWrite = true
-        default: throw line.problem("the operation must be get or set")
-        }
-        let key = row.key
-        guard (1...250).contains(key.count), key.allSatisfy({ $0 > 0x20 && $0 != 0x7F }) else {
-            throw line.problem("a key must be 1 to 250 bytes, without spaces or control characters")
-        }
-        // Check the encoding of non-ASCII keys, because the file may have been saved in a different
-        // encoding than the application used.
-        if encodingWarning == nil, key.contains(where: { $0 >= 0x80 }) {
-            encodingWarning = line.encodingProblem?.description
-        }
-        let size = row.size.isEmpty && !isWrite ? 0 : Self.count(row.size)
-        guard let size, (0...LoadSettings.valueLimitBytes).contains(size) else {
-            throw line.problem("the size must be 0 through \(LoadSettings.valueLimitBytes)")
-        }
-        operations.append(
-            Operation(
-                isWrite: isWrite, keyStart: keyBytes.count, keyCount: UInt8(key.count),
-                valueBytes: Int32(size)))
-        keyBytes += key
-    }
-
-    /// Parses a whole number; some programs write it with `.0` at the end.
-    private static func count(_ text: ArraySlice<UInt8>) -> Int? {
-        let text = String(decoding: text, as: UTF8.self)
-        let parts = text.split(separator: ".", omittingEmptySubsequences: false)
-        guard parts.count == 1 || parts.count == 2 && parts[1] == "0" else { return nil }
-        return Int(parts[0])
-    }
-
-    /// A warning about the first key that is not valid UTF-8, or nil if there is none.
-    ///
-    /// Such keys are still sent unchanged.
-    public private(set) var encodingWarning: String?
 
     /// The number of operations.
     public var operationCount: Int { operations.count }
 
-    /// The size of the largest written value.
+    /// The size of the largest value.
     var largestValue: Int { operations.reduce(0) { max($0, Int($1.valueBytes)) } }
+
+    /// Returns the key of an operation.
+    func key(of operation: Operation) -> ArraySlice<UInt8> {
+        keyBytes[Int(operation.keyStart)..<Int(operation.keyStart) + Int(operation.keyCount)]
+    }
 }
 
 /// Returns the system's message for an error number.

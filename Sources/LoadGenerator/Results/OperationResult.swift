@@ -6,6 +6,11 @@ public enum OperationKind: Int, CaseIterable, Sendable {
     case multiGet
     /// A write of one key.
     case set
+    /// A deletion of one key.
+    case delete
+
+    /// True if the operation can hit or miss.
+    var isRead: Bool { self == .get || self == .multiGet }
 
     /// The name in tables and files.
     public var name: String {
@@ -13,6 +18,7 @@ public enum OperationKind: Int, CaseIterable, Sendable {
         case .get: "get"
         case .multiGet: "mget"
         case .set: "set"
+        case .delete: "delete"
         }
     }
 }
@@ -60,7 +66,7 @@ public struct OperationResult: Decodable, Sendable {
 
     /// The hit ratio, 0 through 1; nil if there were no reads.
     public var hitRatio: Double? {
-        kind == .set || keys == 0 ? nil : Double(hits) / Double(keys)
+        !kind.isRead || keys == 0 ? nil : Double(hits) / Double(keys)
     }
 
     /// Merges the counts and latencies of `other` into this result.

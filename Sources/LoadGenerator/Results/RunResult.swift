@@ -144,7 +144,7 @@ public struct RunResult: Decodable, Sendable {
     public var total: OperationResult {
         var total = OperationResult(kind: .get)
         for var operation in operations {
-            if operation.kind == .set { operation.keys = 0 }
+            if !operation.kind.isRead { operation.keys = 0 }
             total.add(operation)
         }
         return total

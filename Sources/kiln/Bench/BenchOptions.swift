@@ -121,16 +121,30 @@ struct LoadOptions: ParsableArguments {
     @Option(
         help: """
             Key distribution: uniform, zipf:S, hotspot:K/P (K keys receive P percent), \
-            shift:SECONDS (the hot set moves), sequential, latest, trace:FILE (CSV of \
-            op,key,size).
+            shift:SECONDS (the hot set moves), sequential, latest, trace:FILE (a trace's \
+            operations, sent concurrently).
             """)
     var keys: String?
+
+    @Option(
+        help: ArgumentHelp(
+            """
+            Replay a trace once, in order: a list of keys, a CSV file of op,key,size, or one of \
+            Twitter's or Meta's cache traces.
+            """, valueName: "file"), completion: .file())
+    var trace: String?
+
+    @Flag(help: "Store each key that a read misses, as an application would.")
+    var fill = false
 
     @Option(help: "A predefined workload; other options override parts of it.")
     var workload: WorkloadPreset?
 
-    @Option(help: ArgumentHelp("Warm-up time before measuring.", valueName: "seconds"))
-    var warmup = 1.0
+    @Option(
+        help: ArgumentHelp(
+            "Warm-up time before measuring. (default: 1; 0 for a trace with --trace or --fill)",
+            valueName: "seconds"))
+    var warmup: Double?
 
     @Flag(help: "Store every key once before the run.")
     var load = false
@@ -167,13 +181,10 @@ struct LoadOptions: ParsableArguments {
         if let keySize { settings.keyBytes = keySize }
         if let ratio { settings.writeShare = try Self.writeShare(ratio) }
         if let valueSize { settings.valueSizes = try SizeDistribution(valueSize) }
-        if let keys {
-            settings.keys = try KeyDistribution(keys)
-            if case .trace(let trace) = settings.keys, let doubt = trace.encodingWarning {
-                printError("\(keys): \(doubt); using it unchanged")
-            }
-        }
-        settings.warmupSeconds = warmup
+        settings.fillsMisses = fill
+        try chooseKeys(&settings)
+        // A warm-up would store a replay's keys before they are measured.
+        settings.warmupSeconds = warmup ?? (settings.keepsTraceOrder ? 0 : 1)
         settings.preloads = load
         settings.rate = rate
         settings.arrivals = arrivals
@@ -181,6 +192,22 @@ struct LoadOptions: ParsableArguments {
         settings.length = try length(settings)
         try settings.validate()
         return settings
+    }
+
+    private func chooseKeys(_ settings: inout LoadSettings) throws(LoadError) {
+        guard keys == nil || trace == nil else {
+            throw .contradiction("--keys and --trace contradict each other: give one")
+        }
+        if let keys { settings.keys = try KeyDistribution(keys) }
+        if let trace {
+            settings.keys = .trace(
+                try TraceFile(reading: trace, first: requests.map { max($0, 1) }))
+        }
+        guard case .trace(let file) = settings.keys else { return }
+        settings.keepsTraceOrder = trace != nil || fill
+        if let doubt = file.encodingWarning {
+            printError("\(trace ?? keys ?? ""): \(doubt); using it unchanged")
+        }
     }
 
     private func length(_ settings: LoadSettings) throws(LoadError) -> RunLength {
@@ -219,6 +246,8 @@ struct LoadOptions: ParsableArguments {
 
     /// Returns the names and values of the options that define a run, for the report.
     func described(_ settings: LoadSettings) -> [(name: String, value: String)] {
+        let keysByDefault =
+            trace.map { "trace:\($0)" } ?? workload.map { "as \($0.rawValue)" } ?? "uniform"
         var list: [(name: String, value: String)] = [
             ("server", target.server), ("routing", routing.rawValue),
             ("protocol", target.wire.rawValue), ("clients", "\(target.clients)"),
@@ -226,10 +255,13 @@ struct LoadOptions: ParsableArguments {
             ("write-share", "\(settings.writeShare)"),
             ("value-size", valueSize ?? workload.map { "as \($0.rawValue)" } ?? "100"),
             ("ttl", "\(ttl)"), ("key-count", "\(keyCount)"), ("key-prefix", target.keyPrefix),
-            ("keys", keys ?? workload.map { "as \($0.rawValue)" } ?? "uniform"),
-            ("warmup", "\(warmup)"), ("load", "\(load)"), ("seed", "\(target.seed)"),
+            ("keys", keys ?? keysByDefault),
+            ("warmup", "\(settings.warmupSeconds)"), ("load", "\(load)"),
+            ("seed", "\(target.seed)"),
         ]
         if let workload { list.append(("workload", workload.rawValue)) }
+        if fill { list.append(("fill", "true")) }
+        if let trace { list.append(("trace", trace)) }
         if let rate { list += [("rate", "\(rate)"), ("arrivals", arrivals.rawValue)] }
         switch settings.length {
         case .seconds(let seconds): list.append(("time", "\(seconds)"))
