@@ -27,7 +27,9 @@ extension DataLoop {
             isBinary ? .binary(received, batch.heads + slot) : .text(received), key: key, hash: hash
         )
         clients.assignReplyBuffer(for: connection, &router)
-        let start = router.beginUpload(write, notBefore: notBefore, reply: &clients.reply) {
+        let start = router.beginUpload(
+            write, of: connection.pointee.routing, notBefore: notBefore, reply: &clients.reply
+        ) {
             clients.tap.collectIfWatched(&$0, command.verb, key, of: connection, at: time)
         }
         switch consume start {

@@ -13,7 +13,7 @@ public struct ClientUpload: ~Copyable {
     public enum Start: ~Copyable {
         /// Storage is reserved for the value.
         case begun(ClientUpload)
-        /// Other nodes hold copies of the key, so the whole command must be buffered and executed.
+        /// The write may have to wait for copies, so the whole command must be buffered.
         case mustBuffer
         /// There is no storage; the error reply is in the buffer, and the value must be discarded.
         case failed

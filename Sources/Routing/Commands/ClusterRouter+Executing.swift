@@ -5,7 +5,8 @@
 //           └▶ elsewhere ─▶ route (ClusterRouter+Commands.swift)
 //
 // The functions on the path of a hit are inlinable, so that each caller gets code for its own form
-// of command. Everything that may wait is behind a call.
+// of command. Everything that may wait is behind a call. `execute` is `@_transparent`, because
+// Swift 6.3 ignores `@inline(__always)` for it, and the call costs 64 instructions per command.
 public import Coherence
 public import DataPlane
 public import MemcacheProtocol
@@ -89,7 +90,7 @@ extension ClusterRouter {
     ///   - shard: The key's shard, whose lock is held.
     ///   - reply: Receives the reply, without the `END` of a retrieval.
     /// - Returns: The command's state.
-    @inlinable @inline(__always)
+    @inlinable @_transparent
     public mutating func execute(
         _ command: KeyedCommand, of connection: inout RoutedConnection, notBefore: Version,
         in shard: inout ShardInstance, reply: inout ReplyBuffer

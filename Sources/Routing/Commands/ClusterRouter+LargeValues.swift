@@ -26,12 +26,14 @@ extension ClusterRouter {
     ///
     /// The connection's earlier commands must have been executed.
     public mutating func beginUpload(
-        _ write: KeyedCommand, notBefore: Version, reply: inout ReplyBuffer,
-        observe: (inout ShardInstance) -> Void = { _ in }
+        _ write: KeyedCommand, of connection: RoutedConnection, notBefore: Version,
+        reply: inout ReplyBuffer, observe: (inout ShardInstance) -> Void = { _ in }
     ) -> ClientUpload.Start {
         let (key, hash, start) = (Array(write.key), write.hash, reply.bytes.count)
         let (command, line, request) = textLine(of: write, key)
         let (moment, isClustered) = (Moment(now, notBefore: notBefore), isClustered)
+        // A deferred command whose invalidation has finished may still have to be retried.
+        guard !isBehindDeferred(hash, connection) else { return .mustBuffer }
         var upload: Upload?
         let isCopied = host.use(hash) { shard in
             if shard.rounds.isKept(hash) { return true }
@@ -158,11 +160,14 @@ extension ClusterRouter {
     ///
     /// The caller then appends the error reply. A client gets it only after the deletion, so that
     /// its next read on any node cannot return the stale value.
+    ///
+    /// - Returns: The state of the deletion, or nil if it was forwarded or is not awaited.
+    @discardableResult
     public mutating func refuseOversize(
         _ command: Command, key: UnsafeRawBufferPointer, _ hash: KeyHash,
         of connection: inout RoutedConnection, behind reply: inout ReplyBuffer,
         observe: (inout ShardInstance) -> Void = { _ in }
-    ) {
+    ) -> Execution? {
         // Only these commands replace a value unconditionally.
         let replaces = command.verb == .set || command.verb == .metaSet
         let deletion = PeerCommand(.metaDelete, hash, .silent)
@@ -172,11 +177,12 @@ extension ClusterRouter {
             guard replaces, !connection.isPeer, place.isElsewhere || forwarder.outages.isEnabled,
                 case .member(let owner, _) = route(
                     command, key.bytes, hash, place, isAlone: false, of: connection.queue)
-            else { return }
+            else { return nil }
             let queue = queue(of: &connection)
-            return Command.quietDeletion(of: key).withUnsafeBytes {
+            Command.quietDeletion(of: key).withUnsafeBytes {
                 forward(deletion, $0, to: owner, of: queue, behind: &reply)
             }
+            return nil
         }
         let (host, moment) = (host, Moment(now, notBefore: notBefore))
         let execution = host.use(hash) { shard -> Execution? in
@@ -188,10 +194,11 @@ extension ClusterRouter {
                 collectFills(from: &shard, for: queue(of: &connection))
             }
             observe(&shard)
-            return nil
+            return .done(CommandResult(.refused))
         }
-        guard let execution else { return }
+        guard let execution, !execution.hasRun else { return execution }
         _ = expect(execution, deletion, isPart: false, of: queue(of: &connection), behind: &reply)
+        return execution
     }
 
     /// Queues a key's deletion until its copies are invalidated.

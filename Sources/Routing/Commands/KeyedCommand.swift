@@ -24,7 +24,7 @@ public struct ReceivedCommand {
     }
 
     /// The data block without its line ending, which must have arrived.
-    @inlinable
+    @inlinable @inline(__always)
     var value: UnsafeRawBufferPointer {
         UnsafeRawBufferPointer(
             start: input.baseAddress.unsafelyUnwrapped + (start &+ command.pointee.lineCount),
@@ -69,7 +69,7 @@ public struct KeyedCommand {
     // MARK: Running
 
     /// Answers a plain read, which never waits for copies; returns nil for any other command.
-    @inlinable @inline(__always)
+    @inlinable @_transparent
     func read(
         in shard: inout ShardInstance, at now: Moment, reply: inout ReplyBuffer
     ) -> CommandResult? {
@@ -88,7 +88,7 @@ public struct KeyedCommand {
     }
 
     /// Runs the command on its shard and appends its reply, without checking for copies.
-    @inlinable @inline(__always)
+    @inlinable @_transparent
     func run(
         in shard: inout ShardInstance, at now: Moment, reply: inout ReplyBuffer
     ) -> CommandResult {

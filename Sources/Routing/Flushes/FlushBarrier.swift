@@ -84,7 +84,9 @@ public struct FlushBarrier: Sendable {
         if asked > done || !prefixes.isEmpty { prefixes = current() }
         isInFlight = asked > done && now < latest.since.advanced(by: Self.timeout)
         guard !waiters.isEmpty || !released.isEmpty else { return [] }
-        let isOver = { (waiter: Waiter) in done >= waiter.number || now >= waiter.end }
+        let isOver = { [isInFlight] (waiter: Waiter) in
+            !isInFlight || done >= waiter.number || now >= waiter.end
+        }
         let over = waiters.filter(isOver).map(\.connection)
         waiters.removeAll(where: isOver)
         released = isInFlight ? over : []

@@ -55,6 +55,8 @@ public struct ServedRequest: Sendable {
         self.deadline = deadline
         self.isUnordered = isUnordered
         self.isOverdue = isOverdue
+        // An empty reply would tell the sender that a quiet command had run.
+        if isOverdue { refusal = .expired }
         start = reply.bytes.count
         composed = reply.count
         PeerFrame(

@@ -1,3 +1,4 @@
+import Coherence
 import DataPlane
 import MemcacheProtocol
 import Primitives
@@ -29,5 +30,70 @@ extension Bench {
                 }
             }
         }
+    }
+
+    /// Calls `body` with a binary request in the form that the router executes.
+    func withRequest<Result>(
+        _ opcode: BinaryOpcode, _ key: String, extras: Int = 0, value: String = "",
+        _ body: (KeyedCommand) -> Result
+    ) -> Result {
+        var header = BinaryHeader(magic: BinaryHeader.requestMagic, code: opcode.rawValue)
+        (header.keyCount, header.extrasCount) = (UInt16(key.utf8.count), UInt8(extras))
+        header.bodyCount = UInt32(extras + key.utf8.count + value.utf8.count)
+        var writer = ByteWriter(capacity: 64)
+        header.append(to: &writer)
+        let bytes =
+            Array(writer.unsafeBytes) + [UInt8](repeating: 0, count: extras)
+            + Array((key + value).utf8)
+        var (command, head) = (Command(verb: .quit, lineCount: 0), BinaryHead(code: 0))
+        let status = BinaryRequestParser().parse(
+            bytes.span.bytes, from: 0, into: &command, head: &head)
+        #expect(status == .complete)
+        let (hash, range) = (hash(key), command.key)
+        return withUnsafePointer(to: command) { command in
+            withUnsafePointer(to: head) { head in
+                bytes.withUnsafeBytes { input in
+                    body(
+                        KeyedCommand(
+                            .binary(ReceivedCommand(command, in: input, at: 0), head),
+                            key: UnsafeRawBufferPointer(rebasing: input[range]), hash: hash))
+                }
+            }
+        }
+    }
+
+    /// Executes a command on a key of this node, as an event loop does.
+    func submit(_ command: KeyedCommand, of connection: ConnectionNumber) -> Execution {
+        var handle = handle(connection)
+        let execution = router.execute(
+            command, of: &handle, notBefore: .lowest, in: &host.shard, reply: &reply)
+        _ = router.finish(execution, command, of: &handle, behind: &reply)
+        return execution
+    }
+
+    /// Returns where a client's single-key command is served.
+    func place(_ text: String, of connection: ConnectionNumber) -> KeyPlace {
+        var handle = handle(connection)
+        return withUnsafePointer(to: command(text)) { command in
+            key(in: text).withUnsafeBytes {
+                router.place(command, $0, KeyHash(of: $0.bytes), of: &handle)
+            }
+        }
+    }
+
+    /// Returns the replies that a connection's client gets now, from the buffer and the queue.
+    func deliver(_ connection: ConnectionNumber) -> String {
+        let queued = take(connection)
+        guard router.release(&reply, of: handle(connection)) == .send else {
+            return queued + take(connection)
+        }
+        defer { reply.removeAll() }
+        return queued + String(decoding: reply.bytes.unsafeBytes, as: UTF8.self)
+    }
+
+    /// Makes member 1 acknowledge the invalidations that it is sent.
+    func acknowledgeInvalidations() throws {
+        turn()
+        for case .invalidation(let copy) in try messages(1) { answer(1, .acknowledged(copy)) }
     }
 }

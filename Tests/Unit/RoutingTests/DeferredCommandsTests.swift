@@ -195,7 +195,7 @@ import Testing
         _ = bench.run(set("a"), of: client)
         var handle = bench.handle(sender)
         bench.withCommand(set("b")) {
-            bench.router.refuseOversize(
+            _ = bench.router.refuseOversize(
                 $0.parsed, key: $0.key, $0.hash, of: &handle, behind: &bench.reply)
         }
         bench.reply.bytes.append("error\r\n")

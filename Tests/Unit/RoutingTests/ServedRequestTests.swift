@@ -11,12 +11,14 @@ import Testing
 
     /// Answers the request `text` with `reply`.
     private func serve(
-        _ text: String, _ reply: String, _ change: (inout ServedRequest) -> Void = { _ in }
+        _ text: String, _ reply: String, isOverdue: Bool = false,
+        _ change: (inout ServedRequest) -> Void = { _ in }
     ) -> (frame: PeerFrame, payload: String)? {
         var buffer = ReplyBuffer(capacity: 64)
         buffer.bytes.append(text: "before")
         var request = ServedRequest(
-            3, deadline: now, isUnordered: false, isOverdue: false, epoch: 4, at: now, into: &buffer
+            3, deadline: now, isUnordered: false, isOverdue: isOverdue, epoch: 4, at: now,
+            into: &buffer
         )
         buffer.bytes.append(text: reply)
         change(&request)
@@ -45,6 +47,12 @@ import Testing
         let answer = try #require(serve("get a\r\n", "half a rep") { $0.refusal = .moved })
         #expect(answer.frame.kind == .notExecuted)
         #expect(answer.payload == "\u{3}get a\r\n")
+    }
+
+    @Test func anOverdueRequestIsRefused() throws {
+        let answer = try #require(serve("md a q\r\n", "", isOverdue: true))
+        #expect(answer.frame.kind == .notExecuted)
+        #expect(answer.payload.utf8.first == ServeGate.Refusal.expired.rawValue)
     }
 
     @Test func aRequestThatWaitsIsNotAnsweredYet() {

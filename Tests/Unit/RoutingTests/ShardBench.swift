@@ -42,7 +42,7 @@ final class ShardBench: RouterHost {
     var (isAlone, copiesHotKeys) = (false, true)
     var news: [RouterEvent] = []
     private let memory: [UnsafeMutableRawPointer]
-    private let parser = RequestParser(limits: ProtocolLimits(valueBytes: 1 << 10))
+    private let parser = RequestParser(limits: ProtocolLimits(valueBytes: 1 << 10)).forNodes
 
     init() {
         let sizes = [
