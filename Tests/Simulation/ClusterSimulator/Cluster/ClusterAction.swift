@@ -95,6 +95,8 @@ enum ClusterAction {
     case handOff(machine: Int, bootID: UInt64, HandOffReport)
     case link(LinkEvent)
     case replies(ClusterReplies)
+    /// A client's flush reaches its node's control plane.
+    case clientFlush(ClientFlush)
     /// A client acts, unless its sequence number has changed since this was scheduled.
     case client(Int, sequence: Int)
     /// A control plane learns that a connection to a member is closed.
@@ -137,6 +139,7 @@ extension ClusterAction {
         case .link(let event): 10 &<< 32 ^ event.owner.summary ^ event.connection &<< 40
         case .replies(let replies):
             11 &<< 32 ^ UInt64(replies.connection.client) ^ UInt64(replies.bytes.count) &<< 16
+        case .clientFlush(let flush): 40 &<< 32 ^ UInt64(flush.operation.number)
         case .client(let client, let sequence): 12 &<< 32 | UInt64(client) ^ UInt64(sequence) &<< 8
         case .linkClosed(let machine, _, let member): 13 &<< 32 ^ UInt64(machine) ^ member.value
         case .disturb(let kind, _): 14 &<< 32 | UInt64(kind.rawValue.utf8.count)

@@ -1,5 +1,7 @@
 // A simulated client, which uses one connection and sends one batch of commands at a time.
 
+import MemcacheProtocol
+
 /// A client and its outstanding operations.
 struct ClusterClient {
     /// The number of regular clients in a run.
@@ -45,7 +47,14 @@ extension ClusterClient {
         _ keys: [[UInt8]]
     ) throws(Finding) -> [(ClusterOperation, [UInt8])]? {
         guard !input.isEmpty else { return nil }
-        let quiet = open.prefix { $0.isQuiet }
+        if open.first?.isBinary == true { return try takeResponse() }
+        var quiet = open.prefix { $0.isQuiet }
+        // `md` with `q` still reports a miss.
+        if input.starts(with: "NF".utf8),
+            let place = quiet.firstIndex(where: { $0.kind == .metaDelete })
+        {
+            quiet = quiet[..<place]
+        }
         guard open.count > quiet.count else {
             throw Finding("replies come in order", "nobody asked: \(text(input))")
         }
@@ -63,6 +72,22 @@ extension ClusterClient {
             input.removeSubrange(..<end)
         }
         open.removeFirst(quiet.count + count)
+        return answers
+    }
+
+    /// Parses the next binary response, which names its request; earlier ones must be quiet.
+    private mutating func takeResponse() throws(Finding) -> [(ClusterOperation, [UInt8])]? {
+        guard input.count >= BinaryHeader.byteCount else { return nil }
+        let header = BinaryHeader(beginning: input)
+        guard header.magic == BinaryHeader.responseMagic,
+            let place = open.firstIndex(where: { $0.number == header.opaque }),
+            open[..<place].allSatisfy(\.isQuiet)
+        else { throw Finding("replies come in order", "\(header) to \(open[0].brief)") }
+        let end = BinaryHeader.byteCount + Int(header.bodyCount)
+        guard input.count >= end else { return nil }
+        let answers = open[..<place].map { ($0, [UInt8]()) } + [(open[place], Array(input[..<end]))]
+        open.removeFirst(place + 1)
+        input.removeFirst(end)
         return answers
     }
 

@@ -91,7 +91,7 @@ final class ClusterFrame {
 
     /// The operations grouped by command line, since a frame may hold several multi-key reads.
     var lines: [ArraySlice<ClusterOperation>] {
-        guard operations.first?.isRetrieval == true else { return [operations[...]] }
+        guard payload.starts(with: "get".utf8) else { return [operations[...]] }
         var rest = operations[...]
         return payload.split(separator: 10).map { line in
             let count = line.count { $0 == 32 }
@@ -149,6 +149,12 @@ final class ClusterConnection {
     /// True while the connection is paused; `waiting` holds the commands received meanwhile.
     var isPaused = false
     var waiting: [ClusterOperation] = []
+    /// True if the client uses the binary protocol.
+    var isBinary = false
+    /// The value that is being received into storage.
+    var upload: ClientUpload?
+    /// The flush that the connection's next command waits for.
+    var flush: ClientFlush?
     /// The number of commands that run even while paused, because they were already read.
     var readAhead = 0
     /// True in the middle of a multi-key line; `gathered` holds the keys to forward at its end.
@@ -177,15 +183,21 @@ final class ClusterConnection {
         self.routing = routing
     }
 
+    var isUploading: Bool { upload != nil }
+
+    /// Returns the number of the connection's next reply slot.
+    func nextReply(_ loop: ClusterLoop) -> Int { loop.router.nextReply(of: number) }
+
     /// Records the gathered keys as forwarded, given that `others` reply slots follow theirs.
     func noteGathered(_ loop: ClusterLoop, before others: Int = 0) {
-        asked[loop.router.nextReply(of: number) - 1 - others] = gathered
+        guard !gathered.isEmpty else { return }
+        asked[nextReply(loop) - 1 - others] = gathered
         gathered = []
     }
 
     /// Records the operations for the reply slot that was just reserved.
     func note(_ operations: [ClusterOperation], _ loop: ClusterLoop) {
-        asked[loop.router.nextReply(of: number) - 1] = operations
+        asked[nextReply(loop) - 1] = operations
     }
 }
 
@@ -199,6 +211,11 @@ enum ClusterEnd {
         case .client(let connection): connection.number
         case .peer(let peer): peer.number
         }
+    }
+
+    /// Returns an operation's command in the form in which it arrives at this end.
+    func wire(of operation: ClusterOperation) -> WireCommand {
+        if case .client = self { operation.sent } else { operation.forwarded }
     }
 
     var routing: RoutedConnection {

@@ -43,7 +43,9 @@ final class ClusterLoop {
     var router: ClusterRouter
     /// The buffer in which replies are built, and the connection it currently belongs to.
     var reply = ReplyBuffer(capacity: 512)
-    private var composer: ConnectionNumber?
+    var composer: ConnectionNumber?
+    /// For the observer: the clients' flushes that this loop must know of in the current turn.
+    var knownFlushes: [ClientFlush] = []
 
     /// The node's serve lease when the turn began.
     var lease = ServeLease()
@@ -104,12 +106,6 @@ final class ClusterLoop {
         guard workHead < work.count else { return nil }
         defer { workHead += 1 }
         return work[workHead]
-    }
-
-    /// Switches the reply buffer to another connection, or to none.
-    func compose(for connection: ConnectionNumber?) {
-        if let composer, composer != connection { router.holdBack(&reply, of: composer) }
-        composer = connection
     }
 
     /// Returns true if the current command is the client's only pending input.

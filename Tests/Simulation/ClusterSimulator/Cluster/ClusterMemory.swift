@@ -18,6 +18,9 @@ final class ClusterMemory {
     var progress = HandOffProgress()
     /// The deletes that the process owes.
     var outages = OutageLedger()
+    /// The clients' flushes in flight, and the observer's records of them.
+    var flushes = PendingFlushes()
+    var clientFlushes: [ClientFlush] = []
     /// True if the planted bug that serves items below their arc's minimum version is active.
     var ignoresBounds = false
     /// The hashes of the run's keys, by key index.

@@ -2,7 +2,6 @@
 
 import MemcacheProtocol
 import Primitives
-import Routing
 
 /// One command of a client.
 final class ClusterOperation {
@@ -10,7 +9,11 @@ final class ClusterOperation {
         case get, gets, metaGet, vivify
         /// Like ``vivify``, but waits for another client's fill instead of missing.
         case patientRead
-        case set, add, cas, delete, increment, metaSet
+        case set, add, append, cas, delete, increment, metaSet, metaDelete, touch, gat
+        /// A `set` whose value is too large, which deletes the old one.
+        case oversize
+        /// A flush of everything or of a prefix.
+        case flush
         /// Stores a value under the client's fill lease.
         case fill
         /// Writes under a lock that the client holds or once held.
@@ -24,13 +27,25 @@ final class ClusterOperation {
     let kind: Kind
     /// The key, as an index into the run's keys.
     let key: Int
-    /// True if the command has `noreply`.
+    /// True if the command has `noreply` or `q`, or is a quiet binary request.
     let isQuiet: Bool
     /// The number of keys after this one in the same command line.
     let keysBehind: Int
-    /// The command as it is sent.
-    let text: [UInt8]
-    private(set) var command = Command(verb: .quit, lineCount: 0)
+    /// The command in the text protocol, for the journal.
+    private let text: String
+    /// The command as the client sends it, and as its node forwards it.
+    let sent, forwarded: WireCommand
+    /// For the first key of a multi-key `gat`, the whole command line.
+    var wholeLine: WireCommand?
+    /// The prefix of a flush; empty for `flush_all`.
+    var prefix: [UInt8] = []
+    /// True if the value is sent some time after the command line.
+    ///
+    /// A connection then reads the operation twice, and sets `isLineRead` the first time.
+    var isUpload = false
+    var isLineRead = false
+    /// The unfinished flushes of its key that the node had read before it; nil until it is read.
+    var earlierFlushes: [ClientFlush]?
     /// The value's time to live in seconds; 0 means no expiry.
     let seconds: Int
     /// The fill lease token; 0 if the operation is not a fill.
@@ -39,8 +54,8 @@ final class ClusterOperation {
     let fence: UInt64
     /// The time at which the client sent the operation.
     let began: Int64
-    /// The changes known to be complete when the operation was sent.
-    let floor: PromiseLedger.Floor
+    /// The changes that must have taken effect before the operation.
+    var floor: PromiseLedger.Floor
 
     /// The time of the last execution, if any.
     var executedAt: Int64?
@@ -54,7 +69,7 @@ final class ClusterOperation {
 
     init(
         number: Int, client: Int = -1, kind: Kind, key: Int, isQuiet: Bool, keysBehind: Int = 0,
-        text: String,
+        text: String, binary: [UInt8]? = nil,
         seconds: Int = 0, token: UInt64 = 0, fence: UInt64 = 0, began: Int64,
         floor: PromiseLedger.Floor
     ) {
@@ -67,37 +82,11 @@ final class ClusterOperation {
         self.key = key
         self.isQuiet = isQuiet
         self.keysBehind = keysBehind
-        self.text = Array(text.utf8)
+        self.text = text
         self.began = began
         self.floor = floor
-        let bytes = self.text
-        let status = RequestParser().parse(bytes.span.bytes, from: 0, into: &command)
-        precondition(status == .complete, "a client says \(text)")
-    }
-
-    /// Calls `body` with the command in the form that a router executes.
-    func withCommand<Result>(
-        _ key: [UInt8], isPart: Bool = false, _ body: (KeyedCommand) -> Result
-    ) -> Result {
-        withUnsafePointer(to: command) { command in
-            text.withUnsafeBytes { input in
-                key.withUnsafeBytes { key in
-                    let form: KeyedCommand.Form =
-                        isRetrieval
-                        ? .retrieval(command.pointee.verb, exptime: 0, isPart: isPart)
-                        : .text(ReceivedCommand(command, in: input, at: 0))
-                    return body(KeyedCommand(form, key: key, hash: KeyHash(of: key.bytes)))
-                }
-            }
-        }
-    }
-
-    /// Returns the command in the form that a router forwards.
-    func forPeer(_ hash: KeyHash, isPart: Bool) -> PeerCommand {
-        guard isRetrieval else {
-            return text.withUnsafeBytes { PeerCommand(command, hash, in: $0.bytes) }
-        }
-        return PeerCommand(command.verb, hash, ForwardFailure(command.verb, isPart: isPart))
+        sent = binary.map { WireCommand(binary: $0) } ?? WireCommand(text: Array(text.utf8))
+        forwarded = sent.forwarded(Array("key-\(key)".utf8))
     }
 
     /// True if the operation is read-only, so a copy could answer it.
@@ -108,13 +97,20 @@ final class ClusterOperation {
         }
     }
 
-    /// True if it is one key of a classic retrieval.
-    var isRetrieval: Bool { kind == .get || kind == .gets }
+    /// True if the operation replaces or deletes the key's value, whatever that is.
+    var isUnconditional: Bool { kind == .set || kind == .metaSet || deletes }
+
+    /// True if the key has no value after the operation.
+    var deletes: Bool { kind == .delete || kind == .metaDelete || kind == .oversize }
+
+    /// True if the client sends it as one key of a text retrieval.
+    var isRetrieval: Bool { sent.isRetrieval }
+    var isBinary: Bool { sent.head != nil }
 
     /// The command on one line, for the journal.
     var brief: String {
-        let line = String(decoding: text, as: UTF8.self).split(separator: "\r\n")
-        return "#\(number) \(line.joined(separator: " | "))"
+        let marks = (isBinary ? " (binary)" : "") + (isUpload ? " (upload)" : "")
+        return "#\(number) \(text.split(separator: "\r\n").joined(separator: " | "))\(marks)"
     }
 }
 
@@ -129,23 +125,54 @@ enum ClusterReply: Equatable {
     case unmet
     /// The command was not executed and never will be.
     case refused
+    /// The value was rejected for its size.
+    case tooLarge
     /// The command may or may not have been executed.
     case unknown
     /// An unrecognized reply.
     case nonsense(String)
 
     init(_ reply: [UInt8], to operation: ClusterOperation) {
+        guard !reply.isEmpty else {
+            let silence: ClusterReply =
+                operation.kind == .oversize ? .tooLarge : operation.isPlainRead ? .miss : .done
+            self = operation.isQuiet ? silence : .nonsense("")
+            return
+        }
+        self =
+            operation.isBinary
+            ? Self(binary: reply, to: operation) : Self(text: reply, to: operation)
+    }
+
+    private init(binary reply: [UInt8], to operation: ClusterOperation) {
+        let header = BinaryHeader(beginning: reply)
+        let start = BinaryHeader.byteCount + Int(header.extrasCount) + Int(header.keyCount)
+        let body = String(decoding: reply[start...], as: UTF8.self)
+        let returnsValue = operation.isPlainRead || operation.kind == .gat
+        self =
+            switch BinaryStatus(rawValue: header.status) {
+            case _ where header.code != operation.sent.head?.code: .nonsense("\(header)")
+            case .success: returnsValue ? .hit(body, header.cas) : .done
+            case .notFound: .miss
+            case .exists, .notStored: .unmet
+            case .tooLarge: .tooLarge
+            case .busy, .temporaryFailure: body.contains("outcome unknown") ? .unknown : .refused
+            default: .nonsense(body)
+            }
+    }
+
+    private init(text reply: [UInt8], to operation: ClusterOperation) {
         let text = String(decoding: reply, as: UTF8.self)
         if let hit = Self.hit(reply) {
             self = .hit(hit.value, hit.version == 0 ? nil : hit.version)
             return
         }
         switch text.prefix(while: { $0 != "\r\n" && $0 != " " }) {
-        case "STORED", "HD", "DELETED": self = .done
+        case "STORED", "HD", "DELETED", "TOUCHED", "OK": self = .done
         case "NOT_STORED", "EXISTS", "NS", "EX": self = .unmet
         case "END", "EN", "NOT_FOUND", "NF": self = .miss
         case "VA": self = .miss  // Only a stub is empty.
-        case "" where operation.isQuiet: self = .done
+        case "SERVER_ERROR" where text.contains("too large"): self = .tooLarge
         case "SERVER_ERROR":
             self = text.contains("outcome unknown") ? .unknown : .refused
         default:
@@ -177,5 +204,13 @@ enum ClusterReply: Equatable {
         return StoredValue(
             value: String(decoding: value, as: UTF8.self),
             version: version.flatMap { UInt64(String(decoding: $0, as: UTF8.self)) } ?? 0)
+    }
+}
+
+extension BinaryHeader {
+    /// Reads the header with which `bytes` begin.
+    init(beginning bytes: [UInt8]) {
+        precondition(bytes.count >= Self.byteCount, "a header is incomplete")
+        self = bytes.withUnsafeBytes { BinaryHeader(at: $0.baseAddress.unsafelyUnwrapped) }
     }
 }

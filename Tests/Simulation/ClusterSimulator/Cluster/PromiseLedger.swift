@@ -10,7 +10,8 @@
 //   higher version than that.
 // - A command takes effect at most once, and never if its client was told that it was refused.
 //
-// A command with an unknown outcome counts as applied only once it is seen being executed.
+// A quiet write counts as acknowledged once a later command of its connection is answered. A
+// command with an unknown outcome counts as applied only once it is seen being executed.
 
 import Primitives
 
@@ -79,6 +80,11 @@ struct PromiseLedger {
         guard operation.executions == 1 || mayRepeat else {
             throw Finding("a command is executed once", "\(operation.brief) is executed again")
         }
+        guard !operation.deletes || after == nil else {
+            throw Finding(
+                "a deletion or an oversize value leaves no old value",
+                "\(operation.brief) leaves \(String(describing: after))")
+        }
         guard after != before else { return }
         // A paused turn may change a key that its node has lost in the meantime.
         let latest = stored[operation.key]
@@ -107,10 +113,10 @@ struct PromiseLedger {
         operation.isAnswered = true
         switch reply {
         case .hit(let value, let version): try answered(operation, value, version)
-        case .miss:
-            misses += 1
+        case .miss, .tooLarge:
+            if reply == .miss { misses += 1 }
             // After a delete reports "not found", no older value may be read either.
-            if operation.kind == .delete, operation.executions > 0 {
+            if operation.deletes, operation.executions > 0 {
                 floors[operation.key].raise(began: operation.began, version: 0)
             }
         case .done: try done(operation)
@@ -143,6 +149,25 @@ struct PromiseLedger {
         try look(operation, stored)
     }
 
+    /// Requires the rest of a connection's pipeline to see the effect of an answered command.
+    ///
+    /// `covers` returns true for the keys that a flush removes.
+    static func order(
+        _ later: some Sequence<ClusterOperation>, behind operation: ClusterOperation,
+        _ reply: ClusterReply, covers: (Int) -> Bool
+    ) {
+        guard reply == .done || operation.deletes && reply != .unknown,
+            let executedAt = operation.executedAt
+        else { return }
+        for next in later {
+            if operation.kind == .flush, covers(next.key) {
+                next.floor.raise(began: executedAt, version: 0)
+            } else if operation.isUnconditional, next.key == operation.key {
+                next.floor.raise(began: operation.began, version: 0)
+            }
+        }
+    }
+
     /// Records a fill lease grant, which supersedes all earlier leases on the key.
     mutating func granted(_ token: UInt64, by operation: ClusterOperation) throws(Finding) {
         guard token > operation.floor.version else {
@@ -154,11 +179,14 @@ struct PromiseLedger {
     }
 
     private mutating func done(_ operation: ClusterOperation) throws(Finding) {
-        guard !operation.isQuiet else { return }
         changes += 1
         guard operation.executions > 0 else {
             throw Finding(
                 "what is acknowledged is executed", "\(operation.brief) never was")
+        }
+        // A flush is recorded when it completes, and a quiet command may have missed its condition.
+        guard operation.kind != .flush, !operation.isQuiet || operation.isUnconditional else {
+            return
         }
         // Any write or grant acknowledged after this fill's grant has a higher version.
         guard operation.token == 0 || operation.token >= operation.floor.version else {
@@ -166,9 +194,12 @@ struct PromiseLedger {
                 "a late fill is refused",
                 "\(operation.brief) is stored, known was \(operation.floor.version)")
         }
-        if operation.kind == .cas || operation.kind == .increment, let before = operation.before {
+        if [.cas, .increment, .append, .touch].contains(operation.kind),
+            let before = operation.before
+        {
             try look(operation, before)
         }
+        guard operation.kind != .touch else { return }
         guard operation.hasWritten, let after = operation.after else {
             // This was a deletion, or a write that was lost immediately.
             let deleted = operation.after == nil ? operation.before?.version : nil

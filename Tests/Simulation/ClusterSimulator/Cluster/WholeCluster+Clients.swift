@@ -39,6 +39,17 @@ extension WholeCluster {
 
     /// Sends a batch, sometimes split into two packets.
     private mutating func send(_ batch: [ClusterOperation], _ connection: ClusterConnection) {
+        if let place = batch.firstIndex(where: \.isUpload) {
+            // Tables, flushes and copies may change while the value is on its way.
+            let arrival = delays.within(ClusterClient.delay)
+            // A drill expects the clients' last commands to finish promptly.
+            let isSlow = !isAtPeace && delays.chance(permille: 300)
+            let pause = delays.within(0...(isSlow ? 400_000_000 : 20_000_000))
+            let (line, rest) = (Array(batch[...place]), Array(batch[place...]))
+            world.schedule(.requests(ClusterBatch(connection, line)), after: arrival)
+            return world.schedule(
+                .requests(ClusterBatch(connection, rest)), after: arrival + 1 + pause)
+        }
         let ends = batch.indices.dropFirst().filter { batch[$0 - 1].keysBehind == 0 }
         let isSplit = choices.chance(permille: isBehind(connection) ? 900 : 300)
         let end = isSplit ? choices.pick(Array(ends)) : nil
@@ -59,7 +70,7 @@ extension WholeCluster {
     }
 
     /// Returns true if a connection's loop still uses an older table than its process has.
-    private func isBehind(_ connection: ClusterConnection) -> Bool {
+    func isBehind(_ connection: ClusterConnection) -> Bool {
         guard let process = nodes[connection.machine].process, process.bootID == connection.bootID
         else { return false }
         return process.loops[connection.loop].router.forwarder.epoch != process.table?.epoch ?? 0
@@ -108,6 +119,7 @@ extension WholeCluster {
         let connection = ClusterConnection(
             client: number, machine: index, bootID: process.bootID, loop: loop.number,
             &loop.router)
+        connection.isBinary = number != ClusterClient.driller && choices.chance(permille: 200)
         loop.ends[connection.number] = .client(connection)
         loop.connections.append(connection)
         clients[number].input = []
@@ -137,7 +149,10 @@ extension WholeCluster {
         guard clients[number].connection === replies.connection else { return }
         clients[number].input += replies.bytes
         while let answers = try clients[number].takeReply(keys) {
-            for (operation, bytes) in answers { try answered(number, operation, bytes) }
+            for (place, (operation, bytes)) in answers.enumerated() {
+                let later = answers[(place + 1)...].map(\.0) + clients[number].open
+                try answered(number, operation, bytes, before: later)
+            }
         }
         if replies.closes { return try hangUp(number) }
         if clients[number].open.isEmpty, !isStopped {
@@ -146,11 +161,16 @@ extension WholeCluster {
     }
 
     private mutating func answered(
-        _ number: Int, _ operation: ClusterOperation, _ bytes: [UInt8]
+        _ number: Int, _ operation: ClusterOperation, _ bytes: [UInt8],
+        before later: [ClusterOperation]
     ) throws(Finding) {
         let reply = ClusterReply(bytes, to: operation)
         world.note("client \(number) is told \(reply) to #\(operation.number)")
         try ledger.answered(operation, reply)
+        PromiseLedger.order(later, behind: operation, reply) {
+            keys[$0].starts(with: operation.prefix)
+        }
+        if operation.isBinary { world.coverage.add(.binaryResponses) }
         clients[number].lastReply = reply
         if let token = ClusterReply.fillToken(bytes) {
             world.coverage.add(.fillsGranted)
@@ -162,125 +182,6 @@ extension WholeCluster {
         }
         if case .hit(_, let version?) = reply {
             clients[number].versions[operation.key] = version
-        }
-    }
-
-    // MARK: Commands
-
-    /// Generates a client's next batch at random.
-    private mutating func makeBatch(_ number: Int) -> [ClusterOperation] {
-        // Some clients fill a key late, and some never do.
-        if let key = clients[number].tokens.firstIndex(where: { $0 > 0 }),
-            choices.chance(permille: 200)
-        {
-            defer { clients[number].tokens[key] = 0 }
-            if choices.chance(permille: 700) { return [make(.fill, key, number)] }
-        }
-        if choices.chance(permille: 70), let write = makeFencedWrite(number) { return [write] }
-        let key = choices.below(keys.count)
-        let isBehind = clients[number].connection.map(isBehind) ?? false
-        switch isBehind && choices.chance(permille: 500) ? 16 : choices.below(100) {
-        case 0..<8:
-            // A connection must read its own write, even one sent with `noreply`.
-            let read: ClusterOperation.Kind = choices.chance(permille: 500) ? .get : .gets
-            let set = make(.set, key, number, isQuiet: true)
-            // Consecutive reads are forwarded to their owner together.
-            let other = choices.chance(permille: 500) ? [choices.below(keys.count)] : []
-            return [set] + other.map { make(read, $0, number) }
-                + [make(read, key, number, behind: true)]
-        case 8..<13:
-            return [
-                make(.delete, key, number, isQuiet: true), make(.add, key, number, behind: true),
-            ]
-        case 13..<16:
-            return [
-                make(.set, key, number, isQuiet: true), make(.set, key, number, isQuiet: true),
-                make(.metaGet, key, number, behind: true),
-            ]
-        case 16..<20:
-            // A read must not see a write that follows it.
-            let read: ClusterOperation.Kind = choices.chance(permille: 500) ? .gets : .metaGet
-            return [make(read, key, number), make(.set, key, number)]
-        case 20..<28:
-            // A multi-key retrieval: each key is routed separately, and keys with the same owner
-            // are forwarded together.
-            let kind: ClusterOperation.Kind = choices.chance(permille: 500) ? .get : .gets
-            let count = Int(choices.within(2...6))
-            return (1...count).map {
-                make(kind, choices.below(keys.count), number, keysBehind: count - $0)
-            }
-        case 28..<31:
-            // A pipeline of single-key reads, which may be forwarded together.
-            return (0..<Int(choices.within(2...4))).map { _ in
-                make(.get, choices.below(keys.count), number)
-            }
-        default: return [make(kind(of: key, number), key, number)]
-        }
-    }
-
-    private mutating func kind(of key: Int, _ number: Int) -> ClusterOperation.Kind {
-        switch choices.below(100) {
-        case 0..<20: .get
-        case 20..<40: .gets
-        case 40..<47: .metaGet
-        case 47..<51: choices.chance(permille: 500) ? .vivify : .patientRead
-        case 51..<68: .set
-        case 68..<74: .add
-        case 74..<82: .delete
-        case 82..<88: isCounter(key) ? .increment : .metaSet
-        default: clients[number].versions[key] > 0 ? .cas : .gets
-        }
-    }
-
-    /// Returns true for the last quarter of the keys, which hold numbers.
-    private func isCounter(_ key: Int) -> Bool { key >= keys.count - keys.count / 4 }
-
-    /// Creates an operation; with `behind`, it must observe the preceding quiet write to its key.
-    mutating func make(
-        _ kind: ClusterOperation.Kind, _ key: Int, _ number: Int, isQuiet: Bool = false,
-        behind: Bool = false, keysBehind: Int = 0, fence: UInt64 = 0
-    ) -> ClusterOperation {
-        operations += 1
-        world.coverage.add(.operations)
-        var floor = ledger.floor(key)
-        if behind { floor.began = max(floor.began, world.now) }
-        let isSet = kind == .set || kind == .fenced
-        let mayEnd = isSet && !isStopped && choices.chance(permille: 150)
-        let seconds = mayEnd ? Int(choices.within(1...3)) : 0
-        return ClusterOperation(
-            number: operations, client: number, kind: kind, key: key, isQuiet: isQuiet,
-            keysBehind: keysBehind,
-            text: text(kind, key, number, isQuiet: isQuiet, seconds, fence), seconds: seconds,
-            token: kind == .fill ? clients[number].tokens[key] : 0, fence: fence,
-            began: world.now, floor: floor)
-    }
-
-    private func text(
-        _ kind: ClusterOperation.Kind, _ key: Int, _ number: Int, isQuiet: Bool,
-        _ seconds: Int, _ fence: UInt64
-    ) -> String {
-        let name = "key-\(key)"
-        let value = isCounter(key) ? "\(operations)00000" : "v\(operations)"
-        let size = value.utf8.count
-        let ending = isQuiet ? " noreply\r\n" : "\r\n"
-        switch kind {
-        case .get: return "get \(name)\r\n"
-        case .gets: return "gets \(name)\r\n"
-        case .metaGet: return "mg \(name) v c\r\n"
-        case .vivify: return "mg \(name) v c N30\r\n"
-        case .patientRead: return "mg \(name) v c N30 P\(1 + operations % 1_500)\r\n"
-        case .set: return "set \(name) 0 \(seconds) \(size)\(ending)\(value)\r\n"
-        case .add: return "add \(name) 0 0 \(size)\(ending)\(value)\r\n"
-        case .cas:
-            let version = clients[number].versions[key]
-            return "cas \(name) 0 0 \(size) \(version)\(ending)\(value)\r\n"
-        case .delete: return "delete \(name)\(ending)"
-        case .increment: return "incr \(name) 1\(ending)"
-        case .fill:
-            return "ms \(name) \(size) c C\(clients[number].tokens[key])\r\n\(value)\r\n"
-        case .fenced:
-            return "ms \(name) \(size) c T\(seconds) G\(fence)\r\n\(value)\r\n"
-        case .metaSet: return "ms \(name) \(size) c\r\n\(value)\r\n"
         }
     }
 }

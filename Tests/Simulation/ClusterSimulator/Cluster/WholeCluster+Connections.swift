@@ -15,12 +15,18 @@ extension WholeCluster {
             connection.readAhead -= 1
             return true
         }
-        guard !connection.isPaused || connection.isInLine else {
+        // The end of an upload may have been received in the turn in which the pause began.
+        let isReceived =
+            connection.isInLine
+            || connection.isUploading && connection.waiting.isEmpty && delays.chance(permille: 500)
+        guard connection.flush == nil, !connection.isPaused || isReceived else {
             connection.waiting.append(operation)
             return false
         }
         let count = loop.work[loop.workHead...].prefix { $0.connection === connection }.count
-        if count > 0, delays.chance(permille: 500) { connection.readAhead = count }
+        if count > 0, !connection.isPaused, delays.chance(permille: 500) {
+            connection.readAhead = count
+        }
         return true
     }
 
@@ -39,18 +45,25 @@ extension WholeCluster {
     }
 
     mutating func resume(_ number: ConnectionNumber, _ loop: ClusterLoop) {
-        var waiting: [ClusterLoop.Item] = []
         switch loop.ends[number] {
         case .client(let connection) where connection.isPaused:
             connection.isPaused = false
-            waiting = connection.waiting.map { .request(connection, $0) }
-            connection.waiting = []
+            readWaiting(of: connection, loop)
         case .peer(let peer) where peer.isPaused:
             peer.isPaused = false
-            waiting = peer.waiting.map { .frame($0) }
+            putBack(peer.waiting.map { .frame($0) }, loop)
             peer.waiting = []
         default: return
         }
+    }
+
+    /// Makes a loop read the commands that a connection has buffered.
+    mutating func readWaiting(of connection: ClusterConnection, _ loop: ClusterLoop) {
+        putBack(connection.waiting.map { .request(connection, $0) }, loop)
+        connection.waiting = []
+    }
+
+    private mutating func putBack(_ waiting: [ClusterLoop.Item], _ loop: ClusterLoop) {
         guard !waiting.isEmpty else { return }
         // The buffered items go before any that arrived later.
         if loop.workHead < loop.work.count {

@@ -33,6 +33,22 @@ extension WholeCluster {
                 }
             }
         }
+        try drillOversize()
+    }
+
+    /// Sends an oversize value through each node; no node may then return the old value.
+    private mutating func drillOversize() throws(Finding) {
+        for index in nodes.indices {
+            let key = index % keys.count
+            let refused = try carryOut(.oversize, key, at: index)
+            let read = try carryOut(.gets, key, at: (index + 1) % nodes.count)
+            guard refused.reply == .tooLarge, read.reply == .miss else {
+                throw Finding(
+                    "an oversize value deletes the old one",
+                    "\(refused.operation.brief) through m\(index) is told \(refused.reply),"
+                        + " and a read is told \(read.reply)")
+            }
+        }
     }
 
     /// Runs one command through one node with the drill client and waits for the reply.

@@ -8,14 +8,16 @@ import Placement
 import Primitives
 
 extension WholeCluster {
-    /// Asks a node to flush everything or one prefix.
-    mutating func flush(_ prefix: String?, at index: Int) throws(Finding) {
+    /// Asks a node to flush everything or one prefix, for the operator or for a client.
+    mutating func flush(_ prefix: String?, at index: Int, for client: ClientFlush? = nil)
+        throws(Finding)
+    {
         let bytes = prefix.map { Array($0.utf8) }
         steward.flushes.append(
             ClusterSteward.Flush(
                 ticket: steward.nextTicket, began: world.now,
                 keys: keys.indices.filter { keys[$0].starts(with: bytes ?? []) },
-                isOfPrefix: prefix != nil))
+                isOfPrefix: prefix != nil, client: client))
         world.note("flush \(prefix ?? "all") at \(nodes[index].name)")
         try ask(bytes.map { .flushPrefix($0) } ?? .flush, at: index)
     }

@@ -17,6 +17,8 @@ struct ClusterSteward {
         /// The flushed keys, as indices into the run's keys.
         var keys: [Int]
         var isOfPrefix: Bool
+        /// The client's command, unless the operator asked for the flush.
+        var client: ClientFlush?
     }
 
     /// The names of nodes whose disks were lost, which never return.
@@ -336,7 +338,11 @@ extension WholeCluster {
             return
         }
         let flush = steward.flushes.remove(at: position)
-        guard case .done(let epoch) = answer else { return }
+        guard case .done(let epoch) = answer else {
+            if let client = flush.client { end(client, hasSucceeded: false) }
+            return
+        }
+        if let client = flush.client { end(client, hasSucceeded: true) }
         world.coverage.add(flush.isOfPrefix ? .prefixFlushesDone : .flushesDone)
         // A prefix flush does not create a new table.
         ledger.flushed(flush.keys, began: flush.began, epoch: flush.isOfPrefix ? 0 : epoch)

@@ -185,6 +185,8 @@ extension WholeCluster {
         process.arrival?.received = [:]
         for key in keys.indices {
             guard let item = arrival.received[key], ledger.latest(key) == item,
+                // A `touch` may have given it a time to live since.
+                ends[item.value] == nil,
                 case .serve(let notBefore) = verdict(loop, key), notBefore.value <= item.version
             else { continue }
             world.coverage.add(.itemsSettled)

@@ -26,12 +26,16 @@ extension WholeCluster {
                 "\(operation.brief) finds \(before),"
                     + " \((loop.turnBegan - end.at) / 1_000_000) ms after its end")
         }
-        guard let after, after != before else { return }
+        let touches = operation.kind == .touch || operation.kind == .gat
+        guard let after, after != before || touches else { return }
+        if touches { world.coverage.add(.touches) }
         if operation.seconds > 0 {
             world.coverage.add(.timesToLive)
             ends[after.value] = ItemEnd(
                 at: loop.turnBegan + Int64(operation.seconds) * 1_000_000_000, leaps: leaps)
-        } else if operation.kind == .increment, let before {
+        } else if touches {
+            ends[after.value] = nil
+        } else if operation.kind == .increment || operation.kind == .append, let before {
             ends[after.value] = ends[before.value]
         }
     }

@@ -1,6 +1,7 @@
 // A loop's links to other nodes: handshakes, failures, and the frames sent at the end of a turn.
 
 import ControlPlane
+import MemcacheProtocol
 import Placement
 import Primitives
 import Routing
@@ -226,11 +227,17 @@ extension WholeCluster {
         var slot = first
         var known = connection.asked[slot] ?? []
         guard payload.starts(with: "get".utf8) else {
-            guard known.count == 1, known[0].text == payload else {
+            // A node of an older release gets a binary request without the flag that it lacks.
+            let said = known.first {
+                $0.forwarded.bytes == payload
+                    || $0.forwarded.bytes.withUnsafeBytes(MemcacheProtocol.Command.withoutStubFlag)
+                        == payload
+            }
+            guard let said else {
                 throw Finding(
                     "frames say what their clients said", String(decoding: payload, as: UTF8.self))
             }
-            return known
+            return [said]
         }
         var operations: [ClusterOperation] = []
         for line in lines {

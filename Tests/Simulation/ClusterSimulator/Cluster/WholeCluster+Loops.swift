@@ -70,6 +70,7 @@ extension WholeCluster {
         (loop.work, loop.inbox) = (loop.inbox, [])
         loop.router.beginTurn(at: loop.clocks)
         try judgeOwnership(loop, on: address.machine)
+        try reviewFlushes(loop)
         try carryOut(loop)
         if let pause = ambush(loop, process) { return stand(loop, for: pause) }
         try work(loop, process)
@@ -106,7 +107,7 @@ extension WholeCluster {
                 return stand(loop, for: pause)
             }
         }
-        loop.compose(for: nil)
+        compose(for: nil, loop)
         try closeUnwanted(loop)
         // Advance the clock, so that a hand-off's time slice may end before it sends anything and
         // changes in between arrive late.
@@ -167,7 +168,9 @@ extension WholeCluster {
 
     private mutating func execute(_ item: ClusterLoop.Item, _ loop: ClusterLoop) throws(Finding) {
         switch item {
-        case .request(let connection, let operation): try serve(operation, connection, loop)
+        case .request(let connection, let operation):
+            try serve(operation, connection, loop)
+            try closeCutConnections(loop)
         case .frame(let frame): try serve(frame, loop)
         case .answer(let answer): try take(answer, loop)
         case .mail(let mail): loop.router.handleMail(mail)

@@ -7,6 +7,7 @@ import MemcacheProtocol
 import Placement
 import Primitives
 import Routing
+import Storage
 
 /// A command as it was executed, with the values under its key before and after.
 struct ClusterExecution {
@@ -18,11 +19,19 @@ struct ClusterExecution {
         let before: StoredValue?
         /// The stored value, even if its version is below the key's bound.
         private let beneath: StoredValue?
+        private let expiry: Expiry?
 
         init(_ key: [UInt8], in shard: inout ShardInstance, at now: Moment) {
             (self.key, clocks) = (key, now.clocks)
             before = shard.peek(key, at: now)
             beneath = shard.peek(key, at: Moment(now.clocks, notBefore: .lowest))
+            expiry = shard.expiry(of: key, at: now.instant)
+        }
+
+        /// Returns true if the item now expires earlier than it did.
+        func isShortened(in shard: inout ShardInstance) -> Bool {
+            guard before != nil, let expiry else { return false }
+            return shard.expiry(of: key, at: clocks.instant).map { $0 < expiry } ?? false
         }
 
         /// Returns the value that the command has left.
@@ -38,10 +47,22 @@ struct ClusterExecution {
     let ticket: UInt64
     let reply: [UInt8]
     let before, after: StoredValue?
+    /// True if the command made the key's item expire earlier.
+    let isShortened: Bool
 
     init(ticket: UInt64 = 0, since start: Snapshot, in shard: inout ShardInstance, reply: [UInt8]) {
         (self.ticket, self.reply) = (ticket, reply)
         (before, after) = (start.before, start.after(in: &shard))
+        isShortened = start.isShortened(in: &shard)
+    }
+}
+
+extension ShardInstance {
+    /// Returns the expiry of the item stored under a key.
+    fileprivate mutating func expiry(of key: [UInt8], at now: Instant) -> Expiry? {
+        let word = key.span.bytes
+        return store.find(word, hash: KeyHash(of: word), at: now, notBefore: .lowest)
+            .map { store.attributes(of: $0).expiry }
     }
 }
 
@@ -86,7 +107,7 @@ extension WholeCluster {
         try judgeFence(operation, before, after, execution.reply, on: node, process)
         try ledger.executed(operation, before, after, at: world.now)
         // Changes made by a turn that paused past its lease are neither acknowledged nor served.
-        if after != before, process.lease.end > clock(of: node.index) {
+        if after != before || execution.isShortened, process.lease.end > clock(of: node.index) {
             try judgeChange(of: operation.key, on: node.index)
         }
     }
@@ -111,7 +132,7 @@ extension WholeCluster {
         guard case .deferred(let ticket) = deferral else { return }
         if case .client(let connection) = end {
             // The router has already forwarded the earlier keys of this line.
-            if !connection.gathered.isEmpty { connection.noteGathered(loop, before: 1) }
+            connection.noteGathered(loop, before: 1)
             connection.note([operation], loop)
         }
         process(loop.address)?.deferred[ticket] = ClusterDeferred(

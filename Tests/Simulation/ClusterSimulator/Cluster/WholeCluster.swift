@@ -217,6 +217,7 @@ struct WholeCluster {
             try step(.handOff(report), on: index)
         case .link(let event): try handle(event, action)
         case .replies(let replies): try deliver(replies)
+        case .clientFlush(let flush): try ask(flush, action)
         case .client(let client, let sequence): try clientActs(client, sequence)
         case .lockClient(let client, let sequence): lockClientActs(client, sequence)
         case .lockOrder(let order): try receive(order, action)

@@ -32,7 +32,8 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case refusedBehind, refusedExpired, refusedWithheld, refusedMoved, timeQuestions
     case cutOffs, framesOfSeveralKeys, controlsStarved
     case readsJoined, forwardsSentAgain, peersHeld, commandsRunPaused
-    case connectionsReset
+    case connectionsReset, connectionsCut, binaryResponses, touches, oversizeValues
+    case uploads, uploadsBuffered, uploadsRedirected, clientFlushes, flushesAwaited
     // Whole nodes: hot copies.
     case copyMessages, readLeases, fetches, fetchesRefused, copiesKept, copiesLent, copyReads
     case holderReads
@@ -111,7 +112,8 @@ extension CoverageEvent {
         .commandsRunPaused, .connectionsReset, .copyMessages, .readLeases, .fetches,
         .fetchesRefused, .copiesKept, .copiesLent, .copyReads, .holderReads, .orders,
         .commandsQueued, .queuedRefused, .roundsSuspended, .recalls, .recallsSpared,
-        .clocksReadEarly,
+        .clocksReadEarly, .connectionsCut, .binaryResponses, .touches, .oversizeValues, .uploads,
+        .uploadsBuffered, .uploadsRedirected, .clientFlushes, .flushesAwaited,
         .fillsGranted, .fillsStored, .fillsRefused, .fillsReleased, .fillsHeldBack,
         .fillsAwaited, .fillsEnded,
         .handOffsBegun, .handOffsSwitched, .handOffsEnded, .handOffsAborted, .coldBeginnings,

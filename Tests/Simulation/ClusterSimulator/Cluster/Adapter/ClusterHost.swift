@@ -72,7 +72,7 @@ final class ClusterHost: RouterHost {
         let now = Moment(now.clocks, notBefore: memory.bound(now.notBefore))
         let snapshot = ClusterExecution.Snapshot(command.key, in: &shard, at: now)
         let start = reply.bytes.count
-        let outcome = shard.run(command, parser: RequestParser(), at: now, reply: &reply)
+        let outcome = shard.run(command, parser: RequestParser().forNodes, at: now, reply: &reply)
         executions.append(
             ClusterExecution(
                 ticket: command.ticket, since: snapshot, in: &shard,

@@ -1,5 +1,5 @@
-// The simulator's version of `DataLoop`: executes commands for the node's own keys and passes all
-// others to the router.
+// The simulator's version of `DataLoop`: passes each command to the router, which decides whether
+// it runs here, waits or is forwarded.
 
 import Coherence
 import DataPlane
@@ -13,21 +13,62 @@ extension WholeCluster {
     mutating func serve(
         _ operation: ClusterOperation, _ connection: ClusterConnection, _ loop: ClusterLoop
     ) throws(Finding) {
+        try closeCutConnections(loop)
         guard connection.isOpen, isRead(operation, of: connection, loop) else { return }
-        loop.compose(for: connection.number)
+        compose(for: connection.number, loop)
+        if operation.isUpload && !operation.isLineRead {
+            operation.isLineRead = true
+            return try beginUpload(operation, connection, loop)
+        }
+        if operation.kind == .flush { return beginFlush(operation, connection, loop) }
+        if operation.kind == .oversize { return try refuseOversize(operation, connection, loop) }
+        // A line that changes its keys waits for flushes as a whole, before its first key.
+        if !connection.isInLine || operation.isPlainRead { noteEarlierFlushes(of: operation, loop) }
+        if connection.isUploading { return try finishUpload(operation, connection, loop) }
         let isPart = connection.isInLine || operation.keysBehind > 0
+        let end = ClusterEnd.client(connection)
+        let place = place(operation.sent, operation, isFirst: !connection.isInLine, end, loop)
+        if place == .flushing { return waitForFlush(operation, connection, loop) }
+        try judgeFlushOrder(of: operation, loop)
         connection.isInLine = operation.keysBehind > 0
-        let isAnswered = try execute(operation, isPart: isPart, .client(connection), nil, loop)
-        guard operation.isRetrieval, isPart ? !connection.isInLine : isAnswered else { return }
-        sendGathered(connection, loop)
+        let isAnswered = try execute(operation, place, isPart: isPart, end, nil, loop)
+        guard connection.isOpen, operation.isRetrieval, isPart ? !connection.isInLine : isAnswered
+        else { return }
+        if loop.router.isGathering { loop.router.sendGathered(behind: &loop.reply) }
+        connection.noteGathered(loop)
         loop.reply.bytes.append(ReplyText.end)
+    }
+
+    /// Asks the router where a command is served; `isFirst` is false for the later keys of a line.
+    private func place(
+        _ wire: WireCommand, _ operation: ClusterOperation, isFirst: Bool, _ end: ClusterEnd,
+        _ loop: ClusterLoop
+    ) -> KeyPlace {
+        let hash = hashes[operation.key]
+        let place = keys[operation.key].withUnsafeBytes { key in
+            guard wire.isRetrieval else {
+                return wire.withParsed { command, _ in
+                    loop.router.place(command, key, hash, of: &end.routing)
+                }
+            }
+            let mustWait =
+                isFirst
+                && (operation.wholeLine ?? wire).withParsed {
+                    loop.router.mustWaitForFlush($0, in: $1, of: &end.routing)
+                }
+            return mustWait
+                ? .flushing
+                : loop.router.place(
+                    key, hash, isRead: wire.command.isCopyRead, isPeer: end.routing.isPeer)
+        }
+        return has(.epochIgnored) && place == .moved ? .here(notBefore: .lowest) : place
     }
 
     /// Serves a request or message frame from another node.
     mutating func serve(_ frame: ClusterFrame, _ loop: ClusterLoop) throws(Finding) {
         let peer = loop.peer(of: frame)
         guard !peer.isPaused else { return peer.waiting.append(frame) }
-        loop.compose(for: peer.number)
+        compose(for: peer.number, loop)
         var header = frame.header
         guard header.kind == .request || header.kind == .unorderedRead else {
             return try take(frame, from: peer, loop)
@@ -47,9 +88,10 @@ extension WholeCluster {
             into: &loop.reply)
         for line in loop.router.served?.isOverdue == true ? [] : frame.lines {
             for operation in line {
-                _ = try execute(operation, isPart: line.count > 1, .peer(peer), frame, loop)
+                let place = place(operation.forwarded, operation, isFirst: true, .peer(peer), loop)
+                _ = try execute(operation, place, isPart: line.count > 1, .peer(peer), frame, loop)
             }
-            if line.first?.isRetrieval == true { loop.reply.bytes.append(ReplyText.end) }
+            if line.first?.forwarded.isRetrieval == true { loop.reply.bytes.append(ReplyText.end) }
         }
         frame.payload.withUnsafeBytes {
             loop.router.endRequest($0, of: peer.number, into: &loop.reply)
@@ -69,62 +111,99 @@ extension WholeCluster {
         try judge(frame, answer: Array(loop.reply.bytes.unsafeBytes[start...]), loop)
     }
 
-    /// Executes or routes a command; returns true if it was executed locally.
+    /// Executes or routes a command; returns true if it was answered locally.
     private mutating func execute(
-        _ operation: ClusterOperation, isPart: Bool, _ end: ClusterEnd,
+        _ operation: ClusterOperation, _ place: KeyPlace, isPart: Bool, _ end: ClusterEnd,
         _ frame: ClusterFrame?, _ loop: ClusterLoop
     ) throws(Finding) -> Bool {
-        let (key, hash, number) = (keys[operation.key], hashes[operation.key], end.number)
-        var place = verdict(loop, operation.key).map { KeyPlace($0, isPeer: frame != nil) }
-        place = place?.seen(byRead: operation.command.isCopyRead)
-        if has(.epochIgnored), place == .moved { place = .here(notBefore: .lowest) }
         if case .here(let notBefore) = place {
             if let frame { try judgeDeadline(frame, loop) }
-            return try execute(operation, notBefore, isPart: isPart, end, frame, loop)
+            return try execute(operation, notBefore: notBefore, isPart: isPart, end, frame, loop)
         }
+        let (key, hash) = (keys[operation.key], hashes[operation.key])
         var route: KeyRoute? = loop.router.route(
-            operation.command, key.span.bytes, hash, place ?? .withheld,
-            isAlone: !isPart && loop.isAlone(end), of: number)
+            end.wire(of: operation).command, key.span.bytes, hash, place,
+            isAlone: !isPart && loop.isAlone(end), of: end.number)
         if case .copy(let held) = route { route = try readCopy(operation, held, end, loop) }
-        var command = operation.forPeer(hash, isPart: isPart)
         switch (route, end) {
-        case (.member(let member, _), .client(let connection)) where isPart:
-            connection.gathered.append(operation)
-            key.withUnsafeBytes {
-                loop.router.gather(
-                    $0, hash, command.verb, exptime: 0, for: member, of: number, behind: &loop.reply
-                )
-            }
         case (.member(let member, let isToHolder), .client(let connection)):
-            command.isToHolder = isToHolder
-            if !awaitFill(operation, lostFrom: nil, end, loop) {
-                operation.text.withUnsafeBytes {
-                    loop.router.forward(command, $0, to: member, of: number, behind: &loop.reply)
-                }
-                connection.note([operation], loop)
-            }
+            forward(operation, to: member, isToHolder: isToHolder, isPart: isPart, connection, loop)
         case (.refused(let reason), .peer):
             world.coverage.add(reason == .moved ? .refusedMoved : .refusedWithheld)
             loop.router.refuseCommand(reason, isPart: isPart)
         case (.refused, .client(let connection)):
-            world.coverage.add(.withheld)
-            if !command.failure.refuse(into: &loop.reply.bytes) { try cutOff(connection, loop) }
+            try refuse(operation, isPart: isPart, connection, loop)
         case (nil, _): return true
         default: throw Finding("a request is forwarded once", operation.brief)
         }
         return false
     }
 
+    private mutating func forward(
+        _ operation: ClusterOperation, to member: Int, isToHolder: Bool, isPart: Bool,
+        _ connection: ClusterConnection, _ loop: ClusterLoop
+    ) {
+        let (key, hash, sent) = (keys[operation.key], hashes[operation.key], operation.sent)
+        let (number, slot) = (connection.number, connection.nextReply(loop))
+        guard !isPart else {
+            key.withUnsafeBytes {
+                loop.router.gather(
+                    $0, hash, sent.command.verb, exptime: Int32(sent.command.exptime), for: member,
+                    of: number, behind: &loop.reply)
+            }
+            // The router sends the keys gathered so far if a `gat` has two for one owner.
+            if connection.nextReply(loop) > slot { connection.noteGathered(loop) }
+            return connection.gathered.append(operation)
+        }
+        defer { connection.note([operation], loop) }
+        if operation.isBinary {
+            return sent.withCommand(key) {
+                loop.router.forward(
+                    binary: $0, to: member, isToHolder: isToHolder, of: &connection.routing,
+                    behind: &loop.reply)
+            }
+        }
+        if sent.command.meta.waitMilliseconds > 0,
+            loop.router.awaitFill(
+                sent.command, sent.bytes, lostFrom: nil, of: number, behind: &loop.reply)
+        {
+            return world.coverage.add(.fillsAwaited)
+        }
+        var command = sent.forPeer(hash, isPart: false)
+        command.isToHolder = isToHolder
+        sent.bytes.withUnsafeBytes {
+            loop.router.forward(command, $0, to: member, of: number, behind: &loop.reply)
+        }
+    }
+
+    private mutating func refuse(
+        _ operation: ClusterOperation, isPart: Bool, _ connection: ClusterConnection,
+        _ loop: ClusterLoop
+    ) throws(Finding) {
+        world.coverage.add(.withheld)
+        if operation.isBinary {
+            return operation.sent.withCommand(keys[operation.key]) {
+                loop.router.forward(
+                    binary: $0, to: nil, isToHolder: false, of: &connection.routing,
+                    behind: &loop.reply)
+            }
+        }
+        let command = operation.sent.forPeer(hashes[operation.key], isPart: isPart)
+        if !loop.router.refuse(command, of: &connection.routing, behind: &loop.reply) {
+            try closeCutConnections(loop)
+        }
+    }
+
     /// Executes a command on a key that this node owns, unless the command must wait.
     private mutating func execute(
-        _ operation: ClusterOperation, _ notBefore: Version, isPart: Bool, _ end: ClusterEnd,
+        _ operation: ClusterOperation, notBefore: Version, isPart: Bool, _ end: ClusterEnd,
         _ frame: ClusterFrame?, _ loop: ClusterLoop
     ) throws(Finding) -> Bool {
         let (key, shard) = (keys[operation.key], loop.shard(of: hashes[operation.key]))
         let (notBefore, start) = (loop.host.memory.bound(notBefore), loop.reply.bytes.count)
         let snapshot = ClusterExecution.Snapshot(
             key, in: &shard.shard, at: Moment(loop.clocks, notBefore: notBefore))
-        let execution = operation.withCommand(key, isPart: isPart) {
+        let execution = end.wire(of: operation).withCommand(key, isPart: isPart) {
             loop.router.execute(
                 $0, of: &end.routing, notBefore: notBefore, in: &shard.shard, reply: &loop.reply)
         }
@@ -138,7 +217,7 @@ extension WholeCluster {
             }
         }
         if case .done = execution { return true }
-        let goesOn = operation.withCommand(key, isPart: isPart) {
+        let goesOn = end.wire(of: operation).withCommand(key, isPart: isPart) {
             loop.router.finish(execution, $0, of: &end.routing, behind: &loop.reply)
         }
         note(execution, of: operation, end, frame, loop)
@@ -147,7 +226,7 @@ extension WholeCluster {
                 world.coverage.add(.fillsAwaited)
                 connection.note([operation], loop)
             }
-            if !goesOn { try cutOff(connection, loop) }
+            if !goesOn { try closeCutConnections(loop) }
         }
         return false
     }
@@ -158,7 +237,7 @@ extension WholeCluster {
         let (key, hash) = (keys[operation.key], hashes[operation.key])
         let (shard, now) = (loop.shard(of: hash), loop.clocks)
         let seen = shard.peek(key, notBefore: .lowest, at: now)
-        let route = operation.withCommand(key) { read in
+        let route = end.wire(of: operation).withCommand(key) { read in
             loop.router.readCopy(read.key, hash, held, of: end.number) {
                 read.readCopy(
                     in: &shard.shard, under: loop.host.memory.leases.cells, at: now,
@@ -167,24 +246,5 @@ extension WholeCluster {
         }
         if route == nil { try judgeCopy(seen, readBy: operation, end, loop) }
         return route
-    }
-
-    private mutating func awaitFill(
-        _ operation: ClusterOperation, lostFrom start: Int?, _ end: ClusterEnd, _ loop: ClusterLoop
-    ) -> Bool {
-        guard operation.command.meta.waitMilliseconds > 0,
-            loop.router.awaitFill(
-                operation.command, operation.text, lostFrom: start, of: end.number,
-                behind: &loop.reply)
-        else { return false }
-        world.coverage.add(.fillsAwaited)
-        if case .client(let connection) = end { connection.note([operation], loop) }
-        return true
-    }
-
-    private func sendGathered(_ connection: ClusterConnection, _ loop: ClusterLoop) {
-        guard loop.router.isGathering else { return }
-        loop.router.sendGathered(behind: &loop.reply)
-        connection.noteGathered(loop)
     }
 }

@@ -1,6 +1,7 @@
 // The simulator's version of `PeerTraffic`: carries out a router's effects and feeds it the bytes
 // received on links.
 
+import DataPlane
 import Primitives
 import Routing
 
@@ -51,29 +52,59 @@ extension WholeCluster {
         while progress.hasReplies {
             progress = loop.router.replies.takeReplies(of: number, into: &output)
         }
-        let bytes = Array(output.unsafeBytes)
-        switch loop.ends[number] {
-        case .client(let connection) where connection.isOpen:
-            if connection.isWanted && (progress.mustClose || !bytes.isEmpty) {
-                send(ClusterReplies(connection, bytes, closes: progress.mustClose))
-            }
-            if progress.mustClose { return try close(connection, loop) }
-        case .peer(let peer): if !bytes.isEmpty { send(bytes, to: peer, loop.address) }
-        default: return
+        write(Array(output.unsafeBytes), to: number, loop)
+        if progress.mustClose, case .client(let connection)? = loop.ends[number] {
+            world.coverage.add(.connectionsCut)
+            try close(connection, loop, isCut: true)
+            return closed(connection)
         }
         if loop.router.mayResume(number) { resume(number, loop) }
     }
 
-    /// Closes a connection whose `noreply` command has failed.
-    mutating func cutOff(_ connection: ClusterConnection, _ loop: ClusterLoop) throws(Finding) {
-        loop.compose(for: nil)
-        try sendReplies(connection.number, loop)
-        try close(connection, loop)
-        closed(connection)
+    /// Writes replies to a connection's socket.
+    private mutating func write(_ bytes: [UInt8], to number: ConnectionNumber, _ loop: ClusterLoop)
+    {
+        guard !bytes.isEmpty else { return }
+        switch loop.ends[number] {
+        case .client(let connection) where connection.isOpen && connection.isWanted:
+            send(ClusterReplies(connection, bytes, closes: false))
+        case .peer(let peer): send(bytes, to: peer, loop.address)
+        default: break
+        }
     }
 
-    mutating func close(_ connection: ClusterConnection, _ loop: ClusterLoop) throws(Finding) {
+    /// Gives the reply buffer to another connection, or to none, after delivering its contents.
+    mutating func compose(for connection: ConnectionNumber?, _ loop: ClusterLoop) {
+        defer { loop.composer = connection }
+        guard let number = loop.composer, number != connection, loop.reply.count > 0,
+            let end = loop.ends[number]
+        else { return }
+        switch loop.router.release(&loop.reply, of: end.routing) {
+        case .send: write(Array(loop.reply.bytes.unsafeBytes), to: number, loop)
+        case .queued(let isFull): if isFull { pause(number, loop) }
+        }
+        loop.reply.removeAll()
+    }
+
+    /// Closes the connections that the router has cut; a loop does so before it executes anything.
+    mutating func closeCutConnections(_ loop: ClusterLoop) throws(Finding) {
+        for number in loop.router.cutConnections {
+            let isComposing = loop.composer == number
+            if isComposing { compose(for: nil, loop) }
+            try sendReplies(number, loop)
+            // Drop the keys that were gathered from an unfinished line.
+            if isComposing && loop.router.isGathering {
+                loop.router.sendGathered(behind: &loop.reply)
+            }
+        }
+    }
+
+    mutating func close(
+        _ connection: ClusterConnection, _ loop: ClusterLoop, isCut: Bool = false
+    ) throws(Finding) {
         connection.isOpen = false
+        if let upload = connection.upload.take() { loop.router.abandonUpload(upload) }
+        if let flush = connection.flush.take() { abandon(flush, isCut: isCut) }
         loop.forget(connection.number)
         try judgeFills(ofClosed: connection, loop)
     }
