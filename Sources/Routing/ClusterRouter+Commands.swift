@@ -45,9 +45,11 @@ extension ClusterRouter {
             return .member(reader, isToHolder: reader != owner)
         }
         // A write waits until this node may serve its key, whereas a read misses at once.
-        guard ForwardFailure(command).isOfChange, !replies.isPeer(connection),
-            let own = gate.pointee.table.ownIndex
-        else { return .refused(place.refusal) }
+        guard ForwardFailure(command).isOfChange, !replies.isPeer(connection) else {
+            return .refused(place.refusal)
+        }
+        // A node that is not a member, but owes a delete, stands for itself after the last member.
+        let own = gate.pointee.table.ownIndex ?? gate.pointee.table.topology.members.count
         if place == .withheld, forwarder.outages.admits(command, at: now.instant) {
             return .member(own, isToHolder: false)
         }

@@ -241,7 +241,7 @@ public struct ClusterRouter: ~Copyable {
         if areCopied { host.notify(.flushedCopies) }
         guard next.table.epoch != forwarder.epoch else { return }
         forwarder.install(next.table)
-        line.resize(to: next.table.topology.members.count)
+        line.resize(to: next.table.topology.members.count + 1)
         isGathering = false
         gate?.deinitialize(count: 1).deallocate()
         gate = .allocate(capacity: 1)

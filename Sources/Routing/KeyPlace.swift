@@ -17,7 +17,7 @@ public enum KeyPlace: Equatable, Sendable {
     case unsettled
     /// Another node owns the key, and the request has already been forwarded once.
     case moved
-    /// A write must wait, because an earlier `flush_all` has not finished.
+    /// A write must wait, because an earlier `flush_all` has not finished, or for the first table.
     case flushing
 
     /// Creates a place from the serve gate's decision about a key.

@@ -41,6 +41,7 @@ struct OutageState {
     private(set) var ownSightings = EpochSightings()
     /// True if a link has to be checked for silence soon.
     var isWatching = false
+    private var firstWrite: Instant?
     private var hasLease = true
     /// The time for which this node has had no serve lease.
     private var leaseless: Outage?
@@ -49,6 +50,13 @@ struct OutageState {
     mutating func install(_ table: RoutingTable, after previous: UInt64, at now: Instant) {
         isEnabled = table.topology.givesSoftAnswers
         ownSightings.note(previous, at: now)
+    }
+
+    /// Returns true for a second after the first write that found no routing table.
+    mutating func isStarting(at now: Instant) -> Bool {
+        let began = firstWrite ?? now
+        firstWrite = began
+        return now < began.advanced(by: .seconds(1))
     }
 
     /// Records whether this node has a serve lease.

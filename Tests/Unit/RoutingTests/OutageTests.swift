@@ -201,6 +201,31 @@ import Testing
         #expect(bench.take(client) == "SERVER_ERROR owner unreachable\r\n")
     }
 
+    @Test func aNodeThatWasRemovedStillHoldsWritesBehindItsDeletes() throws {
+        refuseSet()
+        try bench.install(members: [1, 2])
+        let (text, hash) = ("delete \(key)\r\n", bench.hash(key))
+        let route = bench.router.route(
+            bench.command(text), Array(key.utf8).span.bytes, hash, place(), isAlone: true,
+            of: client)
+        #expect(route == .member(2, isToHolder: false))
+    }
+
+    @Test func aWriteWaitsBrieflyForTheFirstTable() {
+        var router = ClusterRouter(bench.host, id: Bench.member(0).id, bootID: 1)
+        var connection = RoutedConnection(1)
+        let places = [0, 100, 250].map { (milliseconds: Int64) in
+            bench.host.now = bench.now.advanced(by: .milliseconds(milliseconds))
+            router.beginTurn(at: bench.clocks)
+            return withUnsafePointer(to: bench.command(set)) { command in
+                Array(key.utf8).withUnsafeBytes {
+                    router.place(command, $0, bench.hash(key), of: &connection)
+                }
+            }
+        }
+        #expect(places == [.flushing, .flushing, .withheld])
+    }
+
     // MARK: Writes that were sent
 
     @Test(arguments: [
