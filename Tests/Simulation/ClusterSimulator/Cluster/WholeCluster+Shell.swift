@@ -63,7 +63,7 @@ extension WholeCluster {
             throw Finding("a node starts from what it wrote", "\(node.name): \(error)")
         }
         let memory = ClusterMemory(
-            openShards(in: items, at: clock(of: index)), hashes: hashes, bootID: identity.bootID,
+            openShards(of: node, in: items), hashes: hashes, bootID: identity.bootID,
             at: clock(of: index))
         memory.ignoresBounds = has(.minVersionIgnored)
         let process = ClusterProcess(

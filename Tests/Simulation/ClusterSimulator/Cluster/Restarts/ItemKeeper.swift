@@ -9,6 +9,8 @@ struct ItemKeeper {
     var saves = false
     /// True if the next process runs without both settings, which leaves the files to go stale.
     var skipsFiles = false
+    /// True if the next process takes as long as possible to load its items.
+    var loadsSlowly = false
     /// The segment size of the next process; changing it stands for another `-m` or `-t`.
     var segmentBytes = ClusterPages.leastSegmentBytes
     var memoryFile: ClusterPages?

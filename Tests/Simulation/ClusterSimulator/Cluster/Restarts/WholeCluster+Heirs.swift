@@ -73,12 +73,19 @@ extension WholeCluster {
     }
 
     /// Kills a node, flushes one of its keys while it is down, and demands its other items back.
+    ///
+    /// Some keys are deleted before the new process has loaded them.
     private mutating func crashBriefly(_ node: ClusterNode, _ written: [String?]) throws(Finding) {
         guard let epoch = node.process?.table?.epoch else { return }
         let own = ownKeys(of: node)
         world.note("drill: \(node.name) crashes and restarts at once")
+        node.keeper.loadsSlowly = keeping.chance(permille: 700)
         stop(node.index, losingPower: false, forHowLong: keeping.within(0...Self.quickRestart))
         let prefix = try flushOne(of: own)
+        try settle(within: ClusterSimulation.recovery, "a node comes back with its items")
+        let isLoading = node.process?.shards.contains(where: \.isLoading) == true
+        let deleted = own.filter { _ in isLoading && keeping.chance(permille: 500) }
+        for key in deleted { try change(key, by: .delete, through: runningNodes) }
         try awaitHeirs()
         // Items may be lost if arcs moved meanwhile, or if a member does not support inheriting.
         let stayed = topologies.allSatisfy { number, topology in
@@ -88,7 +95,7 @@ extension WholeCluster {
             return
         }
         for key in own where prefix.map({ !keys[key].starts(with: $0) }) ?? true {
-            guard let value = written[key] else { continue }
+            guard let value = written[key], !deleted.contains(key) else { continue }
             let read = try carryOut(.gets, key, at: node.index)
             guard case .hit(value, _) = read.reply else {
                 throw Finding(
@@ -114,7 +121,7 @@ extension WholeCluster {
             try change(
                 key, by: keeping.chance(permille: 500) ? .set : .delete, through: runningNodes)
         }
-        if keeping.chance(permille: 200) { try floodWithFlushes(while: node) }
+        if keeping.chance(permille: 300) { try floodWithFlushes(while: node) }
         try start(node.index)
     }
 

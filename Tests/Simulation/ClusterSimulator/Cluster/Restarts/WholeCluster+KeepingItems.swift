@@ -117,8 +117,12 @@ extension WholeCluster {
     }
 
     /// Creates a process's shards; half of the processes load slowly enough to serve meanwhile.
-    mutating func openShards(in items: OpenedItems, at now: Instant) -> [ClusterShard] {
-        let time = keeping.chance(permille: 500) ? keeping.within(0...Self.slowestLoading) : 0
+    mutating func openShards(of node: ClusterNode, in items: OpenedItems) -> [ClusterShard] {
+        let usual = keeping.chance(permille: 500) ? keeping.within(0...Self.slowestLoading) : 0
+        let (time, now) = (
+            node.keeper.loadsSlowly ? Self.slowestLoading : usual, clock(of: node.index)
+        )
+        node.keeper.loadsSlowly = false
         return (0..<Self.shardsPerNode).map { index in
             let shard = ClusterShard(
                 index: index, in: items.pool,
