@@ -143,7 +143,8 @@ def test_nothing_old_comes_back_over_many_kills() -> None:
              "--clients", "8"],
             stdout=subprocess.PIPE, text=True,
         )  # fmt: skip
-        time.sleep(1)
+        # The check first deletes its keys, and gives up if it loses a connection during that.
+        wait_until(lambda: int(cluster.nodes[0].statistics()["cmd_get"]) > 0, "the check has begun to read", 60)
         for kill in range(KILLS):
             # Each third time all are killed.
             victims = range(3) if kill % 3 == 2 else [kill % 3]
