@@ -145,7 +145,7 @@ struct TraceReader {
 }
 
 extension TextFile.Line {
-    /// Parses a field as a whole number in `range`; some programs write it with `.0` at the end.
+    /// Parses a field as a whole number in `range`; some programs write `12.0` or `1.2E+03`.
     ///
     /// An empty field is `fallback`, or an error if that is nil.
     fileprivate func number(
@@ -154,8 +154,12 @@ extension TextFile.Line {
     ) throws(TextProblem) -> Int {
         if field.isEmpty, let fallback { return fallback }
         let digits = field.suffix(2).elementsEqual(".0".utf8) ? field.dropLast(2) : field
-        guard let number = Int(String(decoding: digits, as: UTF8.self)), range.contains(number)
-        else {
+        let text = String(decoding: digits, as: UTF8.self)
+        let number =
+            Int(text)
+            ?? (field.dropFirst().contains(UInt8(ascii: "+"))
+                ? Double(text).flatMap(Int.init(exactly:)) : nil)
+        guard let number, range.contains(number) else {
             throw problem(
                 "\(name) must be \(range.lowerBound) through \(range.upperBound), in digits only;"
                     + " found \(TraceTable.quoted(field))")

@@ -139,9 +139,7 @@ struct TraceTable {
             columns.size = 3 - key
         }
         // Without a column for the operation all rows are reads, so no column may be unexplained.
-        let known =
-            [key, columns.size, columns.ttl, columns.count, columns.keySize]
-            + [find("time", "timestamp", "optime")]
+        let known = [key, columns.size, columns.ttl, find("time", "timestamp")]
         return operation != nil || names.indices.allSatisfy(known.contains) ? columns : nil
     }
 

@@ -47,6 +47,11 @@ import TextFiles
             ])
     }
 
+    @Test(arguments: ["1200", "1200.0", "1.200E+03", "1.2e+3", "\" 1200\""])
+    func sizesMayBeWrittenBySpreadsheets(_ size: String) throws {
+        #expect(rows(try trace("set,a,\(size)\n")) == ["set a 1200 -1"])
+    }
+
     @Test func twittersKeysMayContainCommas() throws {
         #expect(rows(try trace("0,a,b,,c,6,5,1,set,0\n")) == ["set a,b,,c 5 0"])
     }
@@ -154,6 +159,8 @@ import TextFiles
         ("get,a\nfetch,a,\n", 2, "another of memcached's commands; found \"fetch\""),
         ("a,100\nb,200\n", 1, "add a header line"),
         ("key,action\na,set\n", 1, "add a header line"),
+        ("key,size,op_count,key_size\n1,5,1,1\n", 1, "add a header line"),
+        ("set,a,1.200\n", 1, "in digits only; found \"1.200\""),
         ("a\nb c\n", 2, "a key must be 1 to 250 bytes"),
         (String(repeating: "a,,\n", count: 10) + "b,5,\n", 11, "expected one key, found 2 fields"),
         ("0,a,1,5,1,get,0\n1,a,1,5\n", 2, "client id,operation,TTL, found 4 fields"),
