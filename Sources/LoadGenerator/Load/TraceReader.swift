@@ -152,6 +152,7 @@ extension TextFile.Line {
         _ field: ArraySlice<UInt8>, _ name: StaticString, _ range: ClosedRange<Int>,
         unless fallback: Int?
     ) throws(TextProblem) -> Int {
+        let field = TextFile.trimmed(field)
         if field.isEmpty, let fallback { return fallback }
         let digits = field.suffix(2).elementsEqual(".0".utf8) ? field.dropLast(2) : field
         let text = String(decoding: digits, as: UTF8.self)
