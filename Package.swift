@@ -100,6 +100,7 @@ let package = Package(
         module("Raft", ["Primitives"]),
         module("NearRegion", ["Primitives", "CNear"]),
         module("TextFiles"),
+        module("MigrationRules", ["Primitives"]),
         // Rank 3
         module(
             "DataPlane",
@@ -156,6 +157,9 @@ let package = Package(
                 "TextFiles", "NodeTransport", "NodeControl", "NodeMemory", "NodeViews", "CLinux",
                 "COpenSSL", "CIntrinsics", logging,
             ], settings: sanitized),
+        module(
+            "Migration",
+            ["MigrationRules", "Primitives", "MemcacheProtocol", "LoadGenerator", "Console"]),
         // Rank 8
         .target(
             name: "Admin",
@@ -177,7 +181,7 @@ let package = Package(
             dependencies: [
                 "Admin", "CacheNode", "NodeControl", "NodeTransport", "NodeViews", "LoadGenerator",
                 "Console", "HotKeys", "Placement", "Routing", "TLS", "TextFiles", "CLinux",
-                argumentParser,
+                "Migration", argumentParser,
                 logging,
             ], swiftSettings: unoptimised),
         // Benchmarks
@@ -256,6 +260,8 @@ let package = Package(
         tests("KilnNearTests", ["KilnNear", "ToyRegion"]),
         tests("LoadGeneratorTests", ["LoadGenerator", "Placement", "Primitives", "TextFiles"]),
         tests("ConsoleTests", ["Console", "LoadGenerator"]),
+        tests("MigrationRulesTests", ["MigrationRules", "Primitives"]),
+        tests("MigrationTests", ["Migration"]),
         // Compares what we write with the schemas in proto.
         .target(name: "SchemaChecks", path: "Tests/Support/SchemaChecks", swiftSettings: strict),
         // Runs scripted scenarios against a single state machine.

@@ -40,7 +40,9 @@ struct Kiln: ParsableCommand {
                     DrainCommand.self, WeightCommand.self, LeaveCommand.self, ForgetCommand.self,
                     OutageAnswersCommand.self,
                 ]),
-            CommandGroup(name: "Other", subcommands: [BenchCommand.self, CompletionsCommand.self]),
+            CommandGroup(
+                name: "Other",
+                subcommands: [MigrateCommand.self, BenchCommand.self, CompletionsCommand.self]),
         ]
     )
 

@@ -2,7 +2,7 @@
 import LoadGenerator
 
 /// `value` with `places` decimals; `-` when it is not a finite number.
-func decimal(_ value: Double, places: Int) -> String {
+public func decimal(_ value: Double, places: Int) -> String {
     var scale = 1.0
     for _ in 0..<places { scale *= 10 }
     let scaled = (value.magnitude * scale).rounded()
@@ -24,7 +24,7 @@ func threeDigits(_ value: Double) -> String {
 }
 
 /// Formats a duration with a suitable unit: `8.12 us`, `412 us`, `12.3 ms`, `1.50 s`.
-func duration(nanoseconds: Double) -> String {
+public func duration(nanoseconds: Double) -> String {
     switch nanoseconds {
     case ..<999.5: "\(decimal(nanoseconds, places: 0)) ns"
     case ..<999.5e3: "\(threeDigits(nanoseconds / 1e3)) us"
@@ -45,7 +45,7 @@ func durations(_ latency: LatencyHistogram, at percentiles: [Double]) -> [String
 }
 
 /// Formats a fraction as a percentage with one decimal; `-` for nil.
-func percentage(_ share: Double?) -> String {
+public func percentage(_ share: Double?) -> String {
     share.map { "\(decimal($0 * 100, places: 1)) %" } ?? "-"
 }
 
@@ -55,7 +55,7 @@ func rateText(_ rate: Double) -> String {
 }
 
 /// Formats a number of bytes with a suitable unit: `7.76 GiB`.
-func byteText(_ bytes: UInt64) -> String {
+public func byteText(_ bytes: UInt64) -> String {
     var value = Double(bytes)
     let units = ["B", "KiB", "MiB", "GiB", "TiB"]
     var unit = 0

@@ -50,7 +50,8 @@ public struct FetchedItem: Equatable, Sendable {
 ///
 /// Callers may pipeline requests, so bytes that were read ahead are kept for the next reply.
 public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
-    private let channel: ClientChannel
+    /// The socket, which stays open as long as a caller keeps it.
+    public let channel: ClientChannel
     private let server: String
     private var buffer: [UInt8] = []
     private var position = 0
@@ -70,8 +71,11 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
     /// - Parameters:
     ///   - target: The server.
     ///   - milliseconds: The timeout of each wait, including that for the connection.
+    ///   - speaksBinary: True to log in with the binary protocol.
     /// - Throws: `Failure` if no server answers there, or it refuses this client.
-    public init(to target: ServerTarget, within milliseconds: Int) throws(Failure) {
+    public init(to target: ServerTarget, within milliseconds: Int, speaksBinary: Bool = false)
+        throws(Failure)
+    {
         server = target.name
         let descriptor: Int32
         do throws(ResolvedAddress.Problem) {
@@ -82,7 +86,8 @@ public struct BlockingConnection<Failure: ConnectionError>: ~Copyable {
                 : .cannotConnect(server: target.name, reason: error.reason)
         }
         do throws(ClientChannel.Refusal) {
-            channel = try ClientChannel(descriptor, to: target.location.host, target.security)
+            channel = try ClientChannel(
+                descriptor, to: target.location.host, target.security, speaksBinary: speaksBinary)
         } catch {
             throw .refusal(error, of: target.security, at: target.name)
         }

@@ -3,12 +3,12 @@ import Glibc
 
 /// Intercepts SIGINT and SIGTERM during its lifetime, so that an interrupted run can still print
 /// its results.
-struct StopSignals: ~Copyable {
+public struct StopSignals: ~Copyable {
     private var signals = sigset_t()
     private var before = sigset_t()
 
     /// Blocks the signals in this thread and in threads that are started later.
-    init() {
+    public init() {
         sigemptyset(&signals)
         sigaddset(&signals, SIGINT)
         sigaddset(&signals, SIGTERM)
@@ -21,7 +21,7 @@ struct StopSignals: ~Copyable {
     }
 
     /// Waits for at most `nanoseconds`; returns true if one of the signals arrived.
-    func wait(nanoseconds: Int64) -> Bool {
+    public func wait(nanoseconds: Int64) -> Bool {
         var signals = signals
         var time = timespec(
             tv_sec: Int(nanoseconds / 1_000_000_000), tv_nsec: Int(nanoseconds % 1_000_000_000))

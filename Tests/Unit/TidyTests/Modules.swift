@@ -6,12 +6,12 @@ enum Modules {
         "CNearClient": 0, "COpenSSL": 0,
         "Primitives": 1,
         "MemcacheProtocol": 2, "Storage": 2, "HotKeys": 2, "Placement": 2, "SWIM": 2, "Raft": 2,
-        "Coherence": 2, "NearRegion": 2, "TextFiles": 2,
+        "Coherence": 2, "NearRegion": 2, "TextFiles": 2, "MigrationRules": 2,
         "DataPlane": 3, "ControlPlane": 3, "TLS": 3,
         "Routing": 4,
         "NodeTransport": 5, "LoadGenerator": 5,
         "NodeControl": 6, "NodeMemory": 6, "NodeViews": 6, "Console": 6, "KilnNear": 6,
-        "CacheNode": 7,
+        "CacheNode": 7, "Migration": 7,
         "Admin": 8, "KilnNode": 8,
         "kiln": 9,
     ]
@@ -41,6 +41,7 @@ enum Modules {
         "Console": [
             "Algorithms", "FoundationEssentials", "Glibc", "Histogram", "Synchronization",
         ],
+        "Migration": ["FoundationEssentials", "Glibc"],
         "Admin": ["Glibc", "Logging", "NIOCore", "NIOHTTP1", "NIOPosix", "Synchronization"],
         "KilnNode": ["Logging"],
         "kiln": ["ArgumentParser", "Glibc", "Logging", "Synchronization"],

@@ -1,0 +1,129 @@
+import Console
+import FoundationEssentials
+import MigrationRules
+
+/// The nodes that own Kiln's keys, and a count of the times that keys may have moved among them.
+struct KilnCluster {
+    /// The part of the answer to `kiln members` that a move needs.
+    private struct Answer: Decodable {
+        struct Member: Decodable {
+            let name, state, client, peer: String
+            let inRing: Bool
+            let weight: Int
+            let weightInForce: Int?
+
+            /// False for a near node, which owns no keys.
+            var holdsKeys: Bool { weight > 0 || weightInForce ?? 0 > 0 }
+            var isGone: Bool { state == "dead" || state == "left" }
+        }
+
+        let members: [Member]
+    }
+
+    /// The maximum size of the answer to `kiln members`.
+    private static let answerLimit = 16 << 20
+    /// The seconds between two requests for the member list, if the routing table has not changed.
+    private static let memberSeconds = 2.0
+
+    static let unsettled = "some of Kiln's keys have no owner"
+
+    private let seed: ServerAddress
+    /// The client addresses of the live members; empty for a standalone node.
+    private var members: [String] = []
+    /// The names of the members that are down.
+    private(set) var lost: [String] = []
+    /// A number that stays the same only as long as no key changes its owner.
+    private(set) var moves = 0
+    private var epoch: Int?
+    /// True if a member that is down still owns keys.
+    private var awaitsTakeover = false
+    private var membersAskedAt = 0.0
+
+    init(seed: ServerAddress) { self.seed = seed }
+
+    /// True if a node has named the members of its cluster.
+    var hasMembers: Bool { !members.isEmpty }
+
+    /// Connects to all nodes that own keys.
+    mutating func connect() throws(MigrationError) -> [Server] {
+        let first = try connectToAny()
+        guard try first.ask("stats cluster").sum("cluster_enabled") == 1 else {
+            (members, lost) = ([], [])
+            return [first]
+        }
+        let live = try askMembers(of: first)
+        members = live.map(\.client).sorted()
+        var nodes: [Server] = []
+        for member in live {
+            let node = try Server(try address(member.client), .kiln, within: 2_000)
+            node.peerPort = member.peer.split(separator: ":").last
+            nodes.append(node)
+        }
+        guard !nodes.isEmpty else { throw .serversChanged("no node of the cluster holds keys") }
+        guard !awaitsTakeover, try Self.settledEpoch(of: nodes) != nil else {
+            throw .serversChanged(Self.unsettled)
+        }
+        return nodes
+    }
+
+    /// Connects to `--server`, or to another known member if that fails.
+    private func connectToAny() throws(MigrationError) -> Server {
+        do throws(MigrationError) { return try Server(seed, .kiln, within: 5_000) } catch {
+            for member in members where error.isTransient {
+                if let node = try? Server(address(member), .kiln, within: 1_000) { return node }
+            }
+            throw error
+        }
+    }
+
+    private func address(_ text: String) throws(MigrationError) -> ServerAddress {
+        guard let address = try? ServerAddress(text) else {
+            throw .unexpectedReply(server: seed.description, reply: "a member at \(text)")
+        }
+        return address.under(seed.security)
+    }
+
+    /// Updates ``moves``, and throws if a node has joined or is gone.
+    mutating func check(_ nodes: [Server]) throws(MigrationError) {
+        guard !members.isEmpty else { return }
+        let current = try Self.settledEpoch(of: nodes)
+        let hasChanged = current == nil || current != epoch
+        if hasChanged { moves += 1 }
+        epoch = current
+        guard hasChanged || now() - membersAskedAt >= Self.memberSeconds else { return }
+        let live = try askMembers(of: nodes[0]).map(\.client).sorted()
+        guard live == members else {
+            throw .serversChanged("Kiln's nodes are now \(printable(live.joined(separator: ", ")))")
+        }
+    }
+
+    /// Returns the epoch of the routing table; nil unless all nodes serve by one settled table.
+    private static func settledEpoch(of nodes: [Server]) throws(MigrationError) -> Int? {
+        var epochs: Set<Int> = []
+        for node in nodes {
+            let numbers = try node.ask("stats cluster")
+            guard numbers.sum("cluster_serve_lease_ms") > 0 else { return nil }
+            epochs.formUnion([numbers.sum("cluster_epoch"), numbers.sum("cluster_settled_epoch")])
+        }
+        return epochs.count == 1 ? epochs.first : nil
+    }
+
+    private mutating func askMembers(of node: Server) throws(MigrationError) -> [Answer.Member] {
+        try node.link.send("kiln members")
+        let head = try node.link.line()
+        guard let length = head.after("VALUE kiln 0 ")?.smallNumber,
+            (0...Self.answerLimit).contains(length)
+        else { throw node.link.failure(head) }
+        let json = Data(try node.link.block(length + 2))
+        let decoder = JSONDecoder()
+        decoder.keyDecodingStrategy = .convertFromSnakeCase
+        guard try node.link.line().equals("END"),
+            let answer = try? decoder.decode(Answer.self, from: json)
+        else { throw .unexpectedReply(server: node.name, reply: "a malformed member list") }
+        membersAskedAt = now()
+        let holders = answer.members.filter(\.holdsKeys)
+        awaitsTakeover = holders.contains { $0.isGone && $0.inRing }
+        lost = holders.filter(\.isGone).map(\.name)
+        return holders.filter { !$0.isGone }
+    }
+}

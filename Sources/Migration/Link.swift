@@ -1,0 +1,223 @@
+import Console
+import Glibc
+import LoadGenerator
+import MemcacheProtocol
+import Primitives
+
+/// Returns the seconds on the monotonic clock.
+func now() -> Double { Double(monotonicNanoseconds()) / 1e9 }
+
+/// A non-blocking connection for pipelined commands and endless replies.
+///
+/// It keeps sending while it waits for a reply, because a server stops reading from a client that
+/// does not read.
+final class Link {
+    /// The seconds that a server may be silent while a reply is due.
+    ///
+    /// A Kiln node can hold a delete for 5 s while its key has no owner.
+    static let timeoutSeconds = 10
+    /// The maximum length of a line, far more than any server sends.
+    private static let lineLimit = 16 << 10
+    /// The buffer's size, except while it holds a larger value.
+    private static let bufferBytes = 128 << 10
+
+    /// The size of a TLS record.
+    ///
+    /// memcached can stall if the end of the last record does not fit in its 16 KiB buffer.
+    private static let recordBytes = 8 << 10
+
+    let name: String
+    /// The commands that have not been sent completely.
+    var output = ByteWriter(capacity: 1_024)
+    private let channel: ClientChannel
+    /// The maximum bytes per send.
+    private let sendLimit: Int
+    private var sent = 0
+    private var input: UnsafeMutableRawBufferPointer
+    private var unread = 0..<0
+
+    init(
+        to address: ServerAddress, within milliseconds: Int = 5_000, speaksBinary: Bool = false
+    ) throws(MigrationError) {
+        let connection = try BlockingConnection<MigrationError>(
+            to: address.target, within: milliseconds, speaksBinary: speaksBinary)
+        name = address.description
+        channel = connection.channel
+        sendLimit = address.security.tls == nil ? .max : Self.recordBytes
+        input = .allocate(byteCount: Self.bufferBytes, alignment: 1)
+        _ = fcntl(descriptor, F_SETFL, fcntl(descriptor, F_GETFL) | O_NONBLOCK)
+    }
+
+    deinit { input.deallocate() }
+
+    var descriptor: Int32 { channel.descriptor }
+
+    var isOpen: Bool { channel.isOpen }
+
+    /// The port of this end of the connection; nil for a unix socket.
+    var localPort: Int? {
+        var address = sockaddr_in6()
+        var size = socklen_t(MemoryLayout<sockaddr_in6>.size)
+        let failure = withUnsafeMutablePointer(to: &address) { pointer in
+            pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+                getsockname(descriptor, $0, &size)
+            }
+        }
+        // The port has the same offset in IPv4 and IPv6 addresses.
+        let hasPort = failure == 0 && [AF_INET, AF_INET6].contains(Int32(address.sin6_family))
+        return hasPort ? Int(UInt16(bigEndian: address.sin6_port)) : nil
+    }
+
+    /// Sends one command line, as far as the socket accepts it.
+    func send(_ line: String) throws(MigrationError) {
+        output.append(text: line + "\r\n")
+        try flush()
+    }
+
+    /// Sends as much of ``output`` as the socket accepts.
+    func flush() throws(MigrationError) {
+        while sent < output.count {
+            let count = channel.send(Bytes(rebasing: output.unsafeBytes[sent...].prefix(sendLimit)))
+            if count < 0 && errno == EAGAIN { return }
+            guard count > 0 || errno == EINTR else { throw lost(count) }
+            sent += max(0, count)
+        }
+        output.removeAll()
+        sent = 0
+    }
+
+    /// Returns the next line without its line end; nil if it has not arrived yet.
+    func availableLine() throws(MigrationError) -> Bytes? {
+        repeat {
+            let bytes = unreadBytes
+            if let end = bytes.position(of: 10) {
+                unread = unread.lowerBound + end + 1..<unread.upperBound
+                return Bytes(rebasing: bytes[..<(end > 0 && bytes[end - 1] == 13 ? end - 1 : end)])
+            }
+            guard bytes.count <= Self.lineLimit else {
+                throw .unexpectedReply(server: name, reply: "an overlong line")
+            }
+        } while try receive(upTo: Self.bufferBytes)
+        return nil
+    }
+
+    /// Waits for the next line.
+    func line() throws(MigrationError) -> Bytes {
+        while true {
+            if let line = try availableLine() { return line }
+            try wait()
+        }
+    }
+
+    /// Waits for the next `count` bytes.
+    func block(_ count: Int) throws(MigrationError) -> Bytes {
+        while unread.count < count {
+            if try !receive(upTo: max(count, Self.bufferBytes)) { try wait() }
+        }
+        defer { unread = unread.lowerBound + count..<unread.upperBound }
+        return Bytes(rebasing: unreadBytes[..<count])
+    }
+
+    /// Returns the error for a reply that the caller did not expect.
+    func failure(_ line: Bytes) -> MigrationError {
+        let words: [StaticString] = ["ERROR", "CLIENT_ERROR", "SERVER_ERROR"]
+        return words.contains { line.after($0) != nil }
+            ? .refused(server: name, reply: line.text)
+            : .unexpectedReply(server: name, reply: line.text)
+    }
+
+    /// Waits until one of `links` is readable, for at most `seconds`.
+    static func awaitInput(on links: [Link], seconds: Double) {
+        var requests = links.map { pollfd(fd: $0.descriptor, events: Int16(POLLIN), revents: 0) }
+        _ = poll(&requests, nfds_t(requests.count), Int32(max(0, seconds * 1_000).rounded(.up)))
+    }
+
+    private var unreadBytes: Bytes { Bytes(rebasing: input[unread]) }
+
+    /// Receives into a buffer of `capacity` bytes; returns false if nothing has arrived.
+    private func receive(upTo capacity: Int) throws(MigrationError) -> Bool {
+        let kept = unreadBytes
+        if input.count != capacity {
+            let resized = UnsafeMutableRawBufferPointer.allocate(byteCount: capacity, alignment: 1)
+            resized.copyMemory(from: kept)
+            input.deallocate()
+            input = resized
+        } else if unread.lowerBound > 0 {
+            input.copyMemory(from: kept)
+        }
+        unread = 0..<kept.count
+        while true {
+            let count = channel.receive(into: .init(rebasing: input[unread.upperBound...]))
+            if count < 0 && errno == EAGAIN { return false }
+            if count < 0 && errno == EINTR { continue }
+            guard count > 0 else { throw lost(count) }
+            unread = 0..<unread.upperBound + count
+            return true
+        }
+    }
+
+    private func wait() throws(MigrationError) {
+        try flush()
+        let events = output.count > 0 ? POLLIN | POLLOUT : POLLIN
+        var request = pollfd(fd: descriptor, events: Int16(events), revents: 0)
+        guard poll(&request, 1, Int32(Self.timeoutSeconds * 1_000)) != 0 else {
+            throw .timedOut(server: name, seconds: Self.timeoutSeconds)
+        }
+    }
+
+    private func lost(_ count: Int) -> MigrationError {
+        .connectionLost(server: name, reason: count == 0 ? "closed by the server" : channel.reason)
+    }
+}
+
+/// The way in which a command can name a key.
+enum KeyForm {
+    case text, base64
+    /// Only the binary protocol can name the key.
+    case binary
+
+    init(_ key: ArraySlice<UInt8>) {
+        if key.withUnsafeBytes({ Command.isText($0.bytes) }) {
+            self = .text
+        } else {
+            self = key.count <= ProtocolLimits.decodedKeyBytes ? .base64 : .binary
+        }
+    }
+
+    /// Returns the form for a delete, in which a node with `--wildcard-delete` would take a `*` of
+    /// a text key for a wildcard.
+    init(deleting key: ArraySlice<UInt8>) {
+        let hasStar = key.contains(UInt8(ascii: "*"))
+        self = hasStar && key.count <= ProtocolLimits.decodedKeyBytes ? .base64 : KeyForm(key)
+    }
+}
+
+extension Link {
+    /// Appends the start of a command: its verb, its key, the `length` of its value if it has one,
+    /// and the flag for base64.
+    func begin(_ verb: StaticString, _ key: ArraySlice<UInt8>, _ form: KeyForm, length: Int? = nil)
+    {
+        output.append(verb)
+        key.withUnsafeBytes { bytes in
+            if form == .text {
+                output.append(unsafe: bytes)
+            } else {
+                Base64.encode(bytes.bytes, to: &output)
+            }
+        }
+        if let length { append(" ", UInt64(length)) }
+        if form != .text { output.append(" b") }
+    }
+
+    func append(_ flag: StaticString, _ number: UInt64) {
+        output.append(flag)
+        output.append(decimal: number)
+    }
+
+    /// Ends a storage command's line and appends its value.
+    func end(value: [UInt8]) {
+        output.append("\r\n")
+        value.withUnsafeBytes { output.append(unsafe: $0) }
+        output.append("\r\n")
+    }
+}

@@ -1,0 +1,154 @@
+// `kiln migrate`. docs/migrating.md describes it for users; the rules are in MigrationRules.
+import Console
+import Glibc
+import LoadGenerator
+import MigrationRules
+
+/// A run of `kiln migrate`, which is a client of both memcached and Kiln.
+///
+/// Its work is done by a ``Session``, which lasts as long as all connections do. After any failure
+/// a new session starts with no knowledge of the keys, just like a new run.
+public final class Migration {
+    /// The seconds for which a lost memcached server is retried before the run goes on without it.
+    private static let graceSeconds = 2.0
+    /// The seconds for which Kiln is retried at the start, or with `--once`.
+    private static let patienceSeconds = 15.0
+    /// The seconds between two attempts to connect.
+    private static let retrySeconds = 0.25
+    /// The maximum number of sessions with `--once`, which must end.
+    private static let sessionLimit = 10
+
+    let settings: MigrationSettings
+    let display: Display
+    let memcached = Pool(.memcached)
+    let kiln = Pool(.kiln)
+    var cluster: KilnCluster
+    /// The memcached servers that cannot be reached.
+    private(set) var missing: [ServerAddress] = []
+    /// The smallest item size limit of Kiln's nodes.
+    private(set) var itemLimit = 0
+    var status: MigrationStatus
+    /// True if all items in Kiln are copies, unless its meter has counted writes of clients.
+    var knowsKilnItems = false
+    private let signals = StopSignals()
+    private var isInterrupted = false
+
+    /// Prepares a run; from now on, SIGINT and SIGTERM only ask it to stop.
+    public init(_ settings: MigrationSettings) {
+        self.settings = settings
+        display = Display(settings)
+        cluster = KilnCluster(seed: settings.kiln)
+        status = MigrationStatus(source: settings.source)
+    }
+
+    /// Runs until the move ends or the process is told to stop, and prints the result.
+    public func run() throws(MigrationError) {
+        defer { display.clearProgress() }
+        try connect(isFirst: true)
+        guard settings.mode != .dryRun else { return try display.finish(try plan()) }
+        var failure: MigrationError?
+        do throws(MigrationError) { try runSessions() } catch {
+            guard kiln.keepsJournal else { throw error }
+            failure = error
+        }
+        let isDone = status.phase == .safe || status.phase == .done
+        if !isDone { status.phase = .stopped }
+        try display.finish(status)
+        if let failure { throw failure }
+        guard isDone else {
+            throw .unfinished(
+                "stopped before the move was done, so \(settings.source.other.name) may hold stale"
+                    + " values: run the command again")
+        }
+    }
+
+    private func runSessions() throws(MigrationError) {
+        var failures = 0
+        while !shouldStop() {
+            do throws(MigrationError) {
+                return try Session(self).run()
+            } catch {
+                // Stopping the source is the next step after a move, and must delete nothing.
+                if status.phase == .safe && error.isTransient {
+                    return display.note("\(error); the move was already done")
+                }
+                status.phase = .reconnecting
+                failures += 1
+                guard error.isTransient, settings.mode == .follow || failures < Self.sessionLimit
+                else { throw error }
+                display.note("\(error); reconnecting, then checking every key again")
+                try display.update(status)
+            }
+            if !shouldStop(within: Self.retrySeconds) { try connect(isFirst: false) }
+        }
+    }
+
+    /// Waits for at most `seconds`, and returns true if the process was told to stop.
+    func shouldStop(within seconds: Double = 0) -> Bool {
+        isInterrupted = isInterrupted || signals.wait(nanoseconds: Int64(seconds * 1e9))
+        return isInterrupted
+    }
+
+    // MARK: Connecting
+
+    private func connect(isFirst: Bool) throws(MigrationError) {
+        (memcached.servers, kiln.servers, missing) = ([], [], [])
+        let start = now()
+        while kiln.servers.isEmpty {
+            do throws(MigrationError) { kiln.servers = try cluster.connect() } catch {
+                // At the start, wait only for a member that the cluster may soon declare dead.
+                let isEndless = !isFirst && settings.mode == .follow
+                guard error.isTransient, !isFirst || cluster.hasMembers,
+                    isEndless || now() - start < Self.patienceSeconds
+                else { throw error }
+                display.noteOnce("\(error); waiting for Kiln")
+                if shouldStop(within: Self.retrySeconds) { throw error }
+            }
+        }
+        itemLimit = kiln.servers.map { $0.settings.sum("item_size_max") }.min() ?? 0
+        let grace = now() + Self.graceSeconds
+        for address in settings.pool {
+            if isFirst {
+                memcached.servers.append(try Server(address, .memcached, within: 5_000))
+            } else {
+                try reconnect(address, until: grace)
+            }
+        }
+        memcached.meter = TrafficMeter()
+        display.forgetNotes()
+    }
+
+    private func reconnect(_ address: ServerAddress, until deadline: Double) throws(MigrationError)
+    {
+        while true {
+            do throws(MigrationError) {
+                return memcached.servers.append(try Server(address, .memcached, within: 1_000))
+            } catch {
+                guard error.isTransient else { throw error }
+                guard now() >= deadline || shouldStop(within: Self.retrySeconds) else { continue }
+                missing.append(address)
+                return display.note(
+                    "\(error); going on without it, so Kiln loses the copies of its items")
+            }
+        }
+    }
+
+    /// The reason why the move cannot be declared done; nil if there is none.
+    var obstacle: String? {
+        if let address = missing.first {
+            return "\(printable(address.description)) is unreachable and may still have clients:"
+                + " start it, or run the command again without it in --from"
+        }
+        let keepsItems = kiln.servers.contains { node in
+            let (file, saved) = (
+                node.settings.values["memory_file"], node.settings.values["kiln_save_to"]
+            )
+            return file ?? "(null)" != "(null)" || saved ?? "NULL" != "NULL"
+        }
+        guard let node = cluster.lost.first, keepsItems, settings.source == .memcached else {
+            return nil
+        }
+        return "the Kiln node \(printable(node)) is down and may return with stale items: start"
+            + " it, or remove it with `kiln forget`"
+    }
+}

@@ -1,0 +1,192 @@
+import Console
+import MemcacheProtocol
+import MigrationRules
+import Primitives
+
+/// The reply to a `stats` command.
+struct Statistics {
+    var values: [String: String] = [:]
+
+    /// Returns the sum of some counters; a missing one counts as 0.
+    func sum(_ names: String...) -> Int {
+        names.reduce(0) { $0 + min(max(0, values[$1].flatMap { Int($0) } ?? 0), 1 << 52) }
+    }
+
+    var traffic: Traffic {
+        var traffic = Traffic()
+        traffic.reads = sum("cmd_get")
+        traffic.stores = sum("cmd_set", "store_too_large", "store_no_memory")
+        traffic.deletes = sum("delete_hits")
+        traffic.updates = sum("incr_hits", "decr_hits", "touch_hits")
+        traffic.misses = sum("delete_misses", "incr_misses", "decr_misses", "touch_misses")
+        traffic.flushes = sum("cmd_flush")
+        return traffic
+    }
+
+    var lostLogLines: Int { sum("log_worker_dropped", "log_watcher_skipped") }
+}
+
+/// One memcached server or Kiln node, with the connections to it.
+final class Server {
+    /// The share of a node's memory that copies may fill before Kiln would begin to evict them.
+    private static let usableShare = 0.9
+
+    let address: ServerAddress
+    let side: Side
+    let link: Link
+    private(set) var settings = Statistics()
+    /// The latest reply to `stats`.
+    private(set) var statistics = Statistics()
+    private(set) var clock = ServerClock()
+    /// The log of writes; nil if the server refuses `watch`.
+    private(set) var changes: Link?
+    /// The log of lookups, while copies are made.
+    var lookups: Link?
+    private(set) var logsDeletions = false
+    /// The port of a cluster node's links to other nodes.
+    var peerPort: Substring?
+    /// The connection for keys that only the binary protocol can name.
+    private var binary: Link?
+
+    /// Connects, and checks that the server can take part in a move.
+    init(_ address: ServerAddress, _ side: Side, within milliseconds: Int) throws(MigrationError) {
+        self.address = address
+        self.side = side
+        link = try Link(to: address, within: milliseconds)
+        try refresh(sent: requestStatistics())
+        settings = try ask("stats settings")
+        if let reason = objection { throw .unsuitable(server: link.name, reason: reason) }
+    }
+
+    private var objection: String? {
+        let isKiln = statistics.values["kiln_version"] != nil
+        if isKiln && side == .memcached {
+            return "is a Kiln node, but --from takes memcached servers; to move from Kiln to"
+                + " memcached, keep the addresses and add --back"
+        }
+        if !isKiln && side == .kiln {
+            return "is not a Kiln node: give one to --server, and memcached to --from"
+        }
+        if settings.values["dump_enabled"] == "no" || settings.values["lru_crawler"] == "no" {
+            return "has dumps disabled (-X, or no LRU crawler), so its keys cannot be listed:"
+                + " enable them, or see docs/migrating.md for a move without them"
+        }
+        guard settings.values["cas_enabled"] != "no" else {
+            return "runs without CAS (-C), so changes to its items cannot be detected: see"
+                + " docs/migrating.md for another way to move"
+        }
+        return nil
+    }
+
+    var name: String { link.name }
+
+    var sample: TrafficMeter.Sample {
+        let process = "\(name.filter { !$0.isWhitespace })/\(statistics.sum("pid"))"
+        return TrafficMeter.Sample(process: process, counts: statistics.traffic)
+    }
+
+    /// The bytes that a Kiln node has left for copies.
+    var freeBytes: Int {
+        let segments = Double(statistics.sum("kiln_segments"))
+        let inSegments =
+            segments * Double(statistics.sum("kiln_segment_bytes"))
+            - Double(statistics.sum("kiln_dead_bytes"))
+        let used =
+            max(inSegments, Double(statistics.sum("bytes"))) + Double(statistics.sum("hash_bytes"))
+        return Int(max(0, Double(statistics.sum("limit_maxbytes")) * Self.usableShare - used))
+    }
+
+    // MARK: Statistics
+
+    /// Sends `stats` after the pending commands, and returns the time.
+    func requestStatistics() throws(MigrationError) -> Double {
+        let sent = now()
+        try link.send("stats")
+        return sent
+    }
+
+    /// Reads the reply to ``requestStatistics()``.
+    func refresh(sent: Double) throws(MigrationError) {
+        statistics = try readStatistics()
+        clock.record(Int64(statistics.sum("time")), sent: sent, received: now())
+    }
+
+    /// Reads only the time from the reply to ``requestStatistics()``.
+    func refreshClock(sent: Double) throws(MigrationError) {
+        while case let line = try link.line(), !line.equals("END") {
+            guard line.after("STAT ") != nil else { throw link.failure(line) }
+            guard let second = line.after("STAT time ")?.smallNumber else { continue }
+            clock.record(Int64(second), sent: sent, received: now())
+        }
+    }
+
+    func ask(_ command: String) throws(MigrationError) -> Statistics {
+        try link.send(command)
+        return try readStatistics()
+    }
+
+    private func readStatistics() throws(MigrationError) -> Statistics {
+        var statistics = Statistics()
+        while case let line = try link.line(), !line.equals("END") {
+            guard let rest = line.after("STAT ") else { throw link.failure(line) }
+            let end = rest.position(of: 32) ?? rest.count
+            statistics.values[Bytes(rebasing: rest[..<end]).text] =
+                Bytes(rebasing: rest[min(end + 1, rest.count)...]).text
+        }
+        return statistics
+    }
+
+    // MARK: Logs
+
+    /// Opens the logs, and returns the server's refusal if it has none.
+    func openLogs(withLookups: Bool) throws(MigrationError) -> String? {
+        let log = try Link(to: address)
+        try log.send("watch mutations deletions")
+        var reply = try log.line().text
+        logsDeletions = reply == "OK"
+        // Older memcached releases, such as 1.6.18, do not log deletions.
+        if reply == "ERROR" {
+            try log.send("watch mutations")
+            reply = try log.line().text
+        }
+        guard reply == "OK" else { return reply }
+        changes = log
+        guard withLookups else { return nil }
+        let second = try Link(to: address)
+        try second.send("watch fetchers")
+        reply = try second.line().text
+        guard reply == "OK" else { return reply }
+        lookups = second
+        return nil
+    }
+
+    // MARK: Binary keys
+
+    /// Deletes a key with the binary protocol; returns true if it existed.
+    func deleteInBinary(_ key: [UInt8]) throws(MigrationError) -> Bool {
+        // A server that speaks only the text protocol cannot hold such a key.
+        guard settings.values["binding_protocol"] != "ascii" else { return false }
+        // An idle timeout may have closed the previous connection.
+        if binary?.isOpen != true { binary = try Link(to: address, speaksBinary: true) }
+        guard let binary else { return false }
+        var header = BinaryHeader(
+            magic: BinaryHeader.requestMagic, code: BinaryOpcode.delete.rawValue)
+        header.keyCount = UInt16(key.count)
+        header.bodyCount = UInt32(key.count)
+        header.append(to: &binary.output)
+        key.withUnsafeBytes { binary.output.append(unsafe: $0) }
+        try binary.flush()
+        let reply = try binary.block(BinaryHeader.byteCount).baseAddress.map {
+            BinaryHeader(at: $0)
+        }
+        guard let reply, reply.magic == BinaryHeader.responseMagic, reply.bodyCount <= 2_048 else {
+            throw .unexpectedReply(server: name, reply: "an invalid binary response")
+        }
+        let text = try binary.block(Int(reply.bodyCount)).text
+        switch BinaryStatus(rawValue: reply.status) {
+        case .success: return true
+        case .notFound: return false
+        default: throw .refused(server: name, reply: "SERVER_ERROR \(text)")
+        }
+    }
+}

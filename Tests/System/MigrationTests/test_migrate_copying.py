@@ -1,0 +1,157 @@
+"""`kiln migrate --once` and `--dry-run`: what is copied, what is left out, and what is refused."""
+
+import base64
+import json
+import time
+
+import pytest
+
+from blackbox import binary
+from blackbox.certificates import tls_options
+from blackbox.cluster import run_kiln
+from blackbox.migration import Item, Migration, read_items, write_items
+from blackbox.rollout import PoolClient
+from blackbox.servers import LOGIN, Server
+from blackbox.waiting import wait_until
+
+
+def migrate(pool, kiln, *options):
+    names = ",".join(server.name for server in pool)
+    return run_kiln("migrate", "--from", names, "--server", kiln.name, *options, timeout=90)
+
+
+def once(pool, kiln, *options):
+    done = migrate(pool, kiln, "--once", "-o", "json", *options)
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout), done.stderr
+
+
+def test_items_arrive_with_their_flags_and_never_a_longer_ttl(pool, kiln):
+    ttls = [-1, 600, 86_400, int(time.time()) + 40 * 86_400]
+    items = {b"k%d" % n: Item(b"v%d" % n * (n % 50), n * 4_000_000, ttls[n % 4]) for n in range(1_000)}
+    old = PoolClient(pool)
+    old.write(items)
+    for server, other in zip(pool, (b"1", b"2"), strict=True):
+        write_items(server.connect(), {b"equal": Item(b"x"), b"different": Item(other)})
+    report, _ = once(pool, kiln)
+    assert (report["phase"], report["left_out"]["conflicting"]) == ("done", 1)
+    new = PoolClient([kiln])
+    before, copies, after = old.read(list(items)), new.read(list(items)), old.read(list(items))
+    assert {key: item[:2] for key, item in copies.items()} == {key: item[:2] for key, item in items.items()}
+    for key, copy in copies.items():
+        # memcached's clock can skip or repeat a second between the copy and this comparison.
+        assert after[key].ttl - 3 <= copy.ttl <= before[key].ttl + 1, key
+        assert (copy.ttl == -1) == (items[key].ttl == -1)
+    assert (new.get(b"equal"), new.get(b"different")) == (b"x", None)
+    assert [server.statistics()["delete_hits"] for server in pool] == ["0", "0"]
+
+    again, _ = once(pool, kiln)
+    assert (again["copied"], again["matched"]) == (0, 1_001)
+
+
+def test_large_values_binary_keys_and_stale_items(stack):
+    old = stack.enter_context(Server("memcached", "-t", "1", "-I", "4m"))
+    kiln = stack.enter_context(Server("kiln", "-t", "1", "--wildcard-delete"))
+    source, target, long_key = old.connect(), kiln.connect(), b"\n" * 200
+    values = {b"a b\r\n\0": b"1", "é".encode() * 125: b"2", long_key: b"3", b"large": b"x" * 2_000_000}
+    values |= {b"fits": b"\r\n" * 500_000, b"star:1": b"4"}
+    for server, stored in ((old, values), (kiln, {long_key: b"stale", b"large": b"stale", b"star:*": b"stale"})):
+        with server.connect() as connection:
+            for key, value in stored.items():
+                assert binary.ask(connection, binary.store(binary.SET, key, value)).status == 0
+    assert source.set(b"invalid", b"5") == b"STORED"
+    assert source.ask_line(b"md invalid I\r\n") == b"HD"
+
+    plan = json.loads(migrate([old], kiln, "--dry-run", "-o", "json").stdout)
+    assert (plan["keys"], plan["too_large"], plan["long_binary_key"], plan["kiln_items"]) == (7, 1, 1, 3)
+    assert [client["connections"] for client in plan["clients"]] == [1]
+    assert target.get(b"large") == b"stale"
+
+    assert target.ask_line(b"delete large\r\n") == b"DELETED"
+    report, errors = once([old], kiln)
+    assert "larger than Kiln's -I" in errors and "binary keys over 186 bytes" in errors
+    assert report["left_out"]["too_large"] == 1
+    with kiln.connect() as connection:
+        keys = [*values, b"star:*", b"invalid"]
+        found = {key: binary.ask(connection, binary.request(binary.GET, key)) for key in keys}
+    copied = {key: reply.value for key, reply in found.items() if reply.status == 0}
+    assert copied == {key: value for key, value in values.items() if key not in (long_key, b"large")}
+    assert target.ask_line(b"mg %b b\r\n" % base64.b64encode(b"a b\r\n\0")) == b"HD"
+    # The right to refresh the stale item is still there for a client to win.
+    assert b" W" in source.ask_line(b"mg invalid c\r\n")
+
+
+def test_a_small_kiln_gets_the_most_recently_used_items(stack):
+    old = stack.enter_context(Server("memcached", "-t", "1"))
+    kiln = stack.enter_context(Server("kiln", "-t", "1", "-m", "16"))
+    source = old.connect()
+    write_items(source, {b"cold%d" % n: Item(b"x" * 10_000) for n in range(2_500)})
+    second = source.statistics()["time"]
+    wait_until(lambda: source.statistics()["time"] != second, "memcached's clock ticks")
+    hot = {b"hot%d" % n: Item(b"y" * 10_000) for n in range(200)}
+    write_items(source, hot)
+    plan = json.loads(migrate([old], kiln, "--dry-run", "-o", "json").stdout)
+    report, errors = once([old], kiln)
+    assert "Kiln is full" in errors
+    assert report["left_out"]["no_room"] == pytest.approx(plan["no_room"], rel=0.25)
+    assert read_items(kiln.connect(), list(hot)) == hot
+
+
+def test_keys_that_clients_write_or_delete_in_kiln_are_left_alone(pool, kiln, stack):
+    old, new = PoolClient(pool), PoolClient([kiln])
+    keys = [b"k%d" % n for n in range(300)]
+    old.write(dict.fromkeys(keys, Item(b"old")))
+    started = time.monotonic()
+    run = stack.enter_context(Migration(pool, kiln, "--once", "--rate", "100"))
+    wait_until(lambda: int(kiln.statistics()["curr_items"]) > 1, "the first copies")
+    written, deleted = keys[:20], keys[20:40]
+    for key in written:
+        new.set(key, b"new")
+    replies = [new.ask(b"delete", key) for key in deleted]
+    assert run.wait() == 0, run.errors
+    assert time.monotonic() - started > 2, "the rate is not limited"
+    assert new.read(keys) == dict.fromkeys(keys[40:], Item(b"old")) | dict.fromkeys(written, Item(b"new")), replies
+
+
+def test_tls_and_logins_on_both_sides(stack, authority, identity, users, tmp_path):
+    protected = {"context": authority.context(), "login": LOGIN}
+    flags = ("-t", "1", *tls_options(identity), "-Y", str(users))
+    old, kiln = (stack.enter_context(Server(kind, *flags, **protected)) for kind in ("memcached", "kiln"))
+    items = {b"k%d" % n: Item(b"x" * n * 10) for n in range(300)}
+    source = old.connect()
+    for key, item in items.items():
+        assert source.set(key, item.value) == b"STORED"
+    user, password = LOGIN.decode().split(" ")
+    (tmp_path / "password").write_text(password)
+    options = ["--ca-file", str(authority.certificate), "--user", user, "--password-file", str(tmp_path / "password")]
+    for_pool = [word.replace("--", "--from-") if word.startswith("--") else word for word in options]
+    done = migrate([old], kiln, "--once", *options, *for_pool[:2])
+    assert done.returncode == 1 and "--from-user" in done.stderr
+    run = stack.enter_context(Migration([old], kiln, "--quiet-time", "1", *options, *for_pool))
+    run.await_phase("safe")
+    assert read_items(kiln.connect(), list(items)) == items
+
+
+@pytest.mark.parametrize(
+    ("flags", "message"),
+    [(("-X",), "has dumps disabled"), (("-o", "no_lru_crawler"), "has dumps disabled"), (("-C",), "without CAS")],
+)
+def test_a_pool_that_cannot_be_verified_is_refused_before_anything_changes(stack, kiln, flags, message):
+    old = stack.enter_context(Server("memcached", "-t", "1", *flags))
+    assert old.connect().set(b"k", b"v") == b"STORED"
+    done = migrate([old], kiln)
+    assert done.returncode == 78 and f"{old.name} " in done.stderr and message in done.stderr
+    assert kiln.statistics()["cmd_set"] == "0"
+
+
+def test_mistaken_addresses_and_options_are_refused(pool, kiln):
+    for old, new, options, code, message in [
+        ([kiln], kiln, (), 78, "is a Kiln node"),
+        (pool[:1], pool[1], (), 78, "is not a Kiln node"),
+        (pool[:1] * 2, kiln, (), 64, "names a server twice"),
+        (pool, kiln, ("--rate", "0"), 64, "--rate must be"),
+        (pool, kiln, ("--quiet-time", "nan"), 64, "--quiet-time"),
+        (pool, kiln, ("--from-user", "bob"), 64, "--from-password-file"),
+    ]:
+        done = migrate(old, new, *options)
+        assert (done.returncode, message in done.stderr) == (code, True), done.stderr
