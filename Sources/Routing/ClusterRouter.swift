@@ -27,7 +27,7 @@ internal import Storage
 /// for the loop to carry out. It accesses state shared between loops through a ``RouterHost``.
 public struct ClusterRouter: ~Copyable {
     /// The requests to other nodes, and the links that carry them.
-    public var forwarder: Forwarder
+    @usableFromInline var forwarder: Forwarder
     var line = GatheredLine()
     var copies: CopyKeeper
     var deferred: DeferredCommands
@@ -43,7 +43,7 @@ public struct ClusterRouter: ~Copyable {
     /// The gate that decides where each key is served, or nil if the node is not in a cluster.
     ///
     /// It is held by pointer so that a key lookup does no reference counting on the routing table.
-    public private(set) var gate: UnsafeMutablePointer<ServeGate>?
+    @usableFromInline private(set) var gate: UnsafeMutablePointer<ServeGate>?
     /// The time of the current event loop iteration.
     @usableFromInline var now = ClockReading(instant: Instant(nanoseconds: 0), unixSeconds: 0)
     /// The request that is currently being executed on behalf of another node, if any.
@@ -98,7 +98,7 @@ public struct ClusterRouter: ~Copyable {
 
     /// The reply queues of all connections.
     @inlinable
-    public var replies: ReplyOrder {
+    var replies: ReplyOrder {
         _read { yield forwarder.replies }
         _modify { yield &forwarder.replies }
     }
@@ -222,6 +222,9 @@ public struct ClusterRouter: ~Copyable {
 
     /// The installed routing table, or nil until the node has joined a cluster.
     public var table: RoutingTable? { gate?.pointee.table }
+
+    /// A copy of the gate, for checking which keys this loop would serve; nil without a table.
+    public var gateSnapshot: ServeGate? { gate?.pointee }
 
     /// The epoch of the routing table, or 0 if there is none.
     public var epoch: UInt64 { forwarder.epoch }

@@ -96,7 +96,7 @@ final class ClusterLoop {
     }
 
     var number: Int { address.loop }
-    var gate: ServeGate? { router.gate?.pointee }
+    var gate: ServeGate? { router.gateSnapshot }
     var clocks: ClockReading { ClockReading(instant: clock, unixSeconds: 1_800_000_000) }
 
     func shard(of hash: KeyHash) -> ClusterShard { host.memory.shards[host.shard(of: hash)] }

@@ -73,7 +73,7 @@ extension WholeCluster {
     func isBehind(_ connection: ClusterConnection) -> Bool {
         guard let process = nodes[connection.machine].process, process.bootID == connection.bootID
         else { return false }
-        return process.loops[connection.loop].router.forwarder.epoch != process.table?.epoch ?? 0
+        return process.loops[connection.loop].router.epoch != process.table?.epoch ?? 0
     }
 
     /// Schedules a client's next action.

@@ -80,7 +80,7 @@ extension WholeCluster {
     /// reset the connection, which the node sees immediately.
     mutating func closeUnwanted(_ loop: ClusterLoop) throws(Finding) {
         for connection in loop.connections where !connection.isWanted && connection.isOpen {
-            if loop.router.replies.hasOutstanding(connection.number) {
+            if loop.router.hasOutstanding(connection.number) {
                 let isReset = connection.isReset ?? delays.chance(permille: 300)
                 connection.isReset = isReset
                 guard isReset else {

@@ -71,7 +71,7 @@ extension WholeCluster {
         }
         guard let table = loop.nextTable.take(), let news = process.news else { return }
         loop.newsTaken = process.newsCount
-        let isNew = table.epoch != loop.router.forwarder.epoch
+        let isNew = table.epoch != loop.router.epoch
         if isNew {
             try judgeAbandoned(by: table, process, loop)
             noteArrival(by: table, on: index, process)
@@ -120,7 +120,7 @@ extension WholeCluster {
         let address = LoopAddress(machine: index, bootID: process.bootID, loop: 0)
         for (holder, session) in process.memory.sessions.recallAll(at: clock(of: index)) {
             world.coverage.add(.recalls)
-            process.loops[0].router.forwarder.sendMessage(.recall(session: session), to: holder)
+            process.loops[0].router.sendMessage(.recall(session: session), to: holder)
         }
         wake(address, after: 1_000)
     }

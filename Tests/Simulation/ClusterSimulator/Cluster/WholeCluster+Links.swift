@@ -10,7 +10,7 @@ import SWIM
 extension WholeCluster {
     /// Creates and opens a link that a loop's router has requested.
     mutating func connect(_ number: Int, _ loop: ClusterLoop) {
-        guard let (member, output) = loop.router.forwarder.links.end(of: number),
+        guard let (member, output) = loop.router.end(ofLink: number),
             let receiver = machine(at: SWIMInstance.Address(member.peer.text))
         else { return }
         let link = ClusterLink(number: number, member: member.id, receiver: receiver, output)
@@ -86,7 +86,7 @@ extension WholeCluster {
             link.lastArrival = world.now
             link.lastReturn = world.now
             link.leaps = nodes[event.owner.machine].leaps
-            loop.router.forwarder.opened(
+            loop.router.linkOpened(
                 link.number, version: version, clock: clock,
                 heardAt: self.clock(of: event.owner.machine))
             try carryOut(loop)
@@ -124,7 +124,7 @@ extension WholeCluster {
         link.connection += 1
         link.output.bytes.removeAll()
         retry(link, owner)
-        loop.router.forwarder.closed(link.number)
+        loop.router.linkClosed(link.number)
         try carryOut(loop)
     }
 

@@ -141,13 +141,13 @@ extension WholeCluster {
     private mutating func finishTurn(_ loop: ClusterLoop) throws(Finding) {
         loop.isBusy = false
         for link in loop.links {
-            loop.router.forwarder.tick(link.number, isReceiving: false)
-            loop.router.forwarder.resumeBlocked(on: link.number)
+            loop.router.checkLink(link.number, isReceiving: false)
+            loop.router.resumeBlocked(on: link.number)
             if loop.router.hasEffects { try carryOut(loop) }
         }
         try sendFrames(of: loop)
         if loop.router.flush() { try carryOut(loop) }
-        world.coverage.add(.forwardsSentAgain, UInt64(loop.router.forwarder.takeSentCounts().again))
+        world.coverage.add(.forwardsSentAgain, UInt64(loop.router.takeSentCounts().again))
         try checkIfDue(loop)
         if !isAtPeace, delays.chance(permille: 2) {
             // Simulate a long-running task on the loop.
@@ -180,8 +180,7 @@ extension WholeCluster {
 
     /// Returns the verdict of a loop's gate on a key; nil before there is a table.
     func verdict(_ loop: ClusterLoop, _ key: Int) -> ServeGate.Verdict? {
-        guard let gate = loop.router.gate else { return nil }
         let bytes = keys[key]
-        return ServeGate.verdict(gate, bytes.span.bytes, hashes[key])
+        return loop.gate?.verdict(bytes.span.bytes, hashes[key])
     }
 }

@@ -151,7 +151,7 @@ extension WholeCluster {
             if isSuspect { process.suspects.append(member) }
             for loop in process.loops {
                 let heardAt = loop.links.last { $0.member == member }?.heardAt ?? .min
-                loop.router.forwarder.links.mark(
+                loop.router.mark(
                     member, isSuspect: isSuspect,
                     isHeard: heardAt > world.now - ClusterLink.probeTime)
             }

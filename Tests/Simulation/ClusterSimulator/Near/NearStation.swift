@@ -79,11 +79,11 @@ final class NearStation {
         router.adopt(epoch: table.epoch)
         while let effect = router.nextEffect() {
             guard case .connect(let number) = effect,
-                let (member, output) = router.forwarder.links.end(of: number),
+                let (member, output) = router.end(ofLink: number),
                 let station = (0...Self.near).first(where: { Self.id($0) == member.id })
             else { continue }
             links.append((station, number, output))
-            router.forwarder.opened(
+            router.linkOpened(
                 number, version: PeerVersions.latest, clock: now.instant, heardAt: now.instant)
         }
     }

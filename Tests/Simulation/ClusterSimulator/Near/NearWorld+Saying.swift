@@ -62,7 +62,7 @@ extension NearWorld {
             }
             try install(nextTable ?? table, on: owner)
             for (holder, session) in present.host.memory.sessions.recallAll(at: now) {
-                present.router.forwarder.sendMessage(.recall(session: session), to: holder)
+                present.router.sendMessage(.recall(session: session), to: holder)
             }
         } else if random.chance(permille: 10) {
             let key = Self.name(random.below(Self.keyCount))

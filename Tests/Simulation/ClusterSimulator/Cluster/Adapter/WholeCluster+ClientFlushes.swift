@@ -48,7 +48,7 @@ extension WholeCluster {
         memory.clientFlushes.append(flush)
         loop.knownFlushes.append(flush)
         (connection.flush, connection.readAhead) = (flush, 0)
-        if !loop.router.replies.hasOutstanding(connection.number) { post(flush) }
+        if !loop.router.hasOutstanding(connection.number) { post(flush) }
     }
 
     /// Tells the router of its node's flushes, and continues this loop's own; once per turn.
@@ -58,7 +58,7 @@ extension WholeCluster {
         loop.knownFlushes = memory.clientFlushes
         for connection in loop.connections where connection.isOpen {
             guard let flush = connection.flush,
-                !loop.router.replies.hasOutstanding(connection.number)
+                !loop.router.hasOutstanding(connection.number)
             else { continue }
             post(flush)
             guard let hasSucceeded = flush.hasSucceeded else { continue }

@@ -75,7 +75,7 @@ extension WholeCluster {
         }
         if has(.epochIgnored) { header.epoch = 0 }
         if has(.forwardAfterDeadline) { header.deadline = Instant(nanoseconds: .max) }
-        if loop.router.forwarder.mustWaitForTable(header.epoch, peer.number) {
+        if loop.router.mustWaitForTable(header.epoch, peer.number) {
             return peer.waiting.append(frame)
         }
         if let refusal = loop.router.refusal(of: header) {

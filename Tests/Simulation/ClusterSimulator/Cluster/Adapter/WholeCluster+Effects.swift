@@ -48,9 +48,9 @@ extension WholeCluster {
         _ number: ConnectionNumber, _ loop: ClusterLoop
     ) throws(Finding) {
         var output = ByteWriter(capacity: 256)
-        var progress = loop.router.replies.progress(of: number)
+        var progress = loop.router.progress(of: number)
         while progress.hasReplies {
-            progress = loop.router.replies.takeReplies(of: number, into: &output)
+            progress = loop.router.takeReplies(of: number, into: &output)
         }
         write(Array(output.unsafeBytes), to: number, loop)
         if progress.mustClose, case .client(let connection)? = loop.ends[number] {
