@@ -9,8 +9,9 @@ internal import Placement
 final class PeerLink: PeerConnection {
     /// The time for which a link still counts as active after it last received data.
     ///
-    /// This is shorter than the SWIM probe timeout.
-    private static let pause: Duration = .milliseconds(200)
+    /// This is shorter than the SWIM probe timeout. It is not a `Duration`, because converting one
+    /// takes over 500 instructions and every iteration checks every link.
+    private static let pauseNanoseconds: Int64 = 200_000_000
 
     let id: NodeID
     let name: String
@@ -31,11 +32,11 @@ final class PeerLink: PeerConnection {
     /// Returns true if the link has just received data, so the peer is alive even if a probe
     /// failed.
     func isHeard(at now: Instant) -> Bool {
-        state == .open && now < receivedAt.advanced(by: Self.pause)
+        state == .open && now.nanoseconds - receivedAt.nanoseconds < Self.pauseNanoseconds
     }
 
     /// Returns true if an answer is partly received and still arriving.
     func isReceiving(at now: Instant) -> Bool {
-        input.count > 0 && now < receivedAt.advanced(by: Self.pause)
+        input.count > 0 && now.nanoseconds - receivedAt.nanoseconds < Self.pauseNanoseconds
     }
 }
