@@ -6,18 +6,17 @@ import Storage
 /// One store's memory and pool.
 final class BenchMemory: @unchecked Sendable {
     var pool: SegmentPool
-    let segmentBytes: Int
     private let memory: StoreMemory
 
     init(limitBytes: Int, segmentBytes: Int) {
-        let slots = limitBytes / segmentBytes * 2 + 64
-        self.segmentBytes = segmentBytes
+        let geometry = SegmentGeometry(segmentBytes: segmentBytes)
+        let slots = (limitBytes / segmentBytes * 2 + 64) * geometry.segmentSlots
         pool = SegmentPool(
-            limitBytes: limitBytes, segmentBytes: segmentBytes, slotCount: slots, shardCount: 1)
+            limitBytes: limitBytes, geometry: geometry, slotCount: slots, shardCount: 1)
         let indexBytes = limitBytes
         memory = StoreMemory(
-            segments: Self.zeroed((slots + 1) * segmentBytes),
-            infos: Self.zeroed((slots + 1) * StoreMemory.infoBytes),
+            segments: Self.zeroed((slots + 1) * geometry.slotBytes),
+            infos: Self.zeroed(geometry.infoBytes(slotEnd: slots + 1)),
             index: Self.zeroed(indexBytes), indexBytes: indexBytes,
             overflow: Self.zeroed(indexBytes), overflowBytes: indexBytes,
             geometry: Self.zeroed(4096))
@@ -33,7 +32,7 @@ final class BenchMemory: @unchecked Sendable {
 
     func makeStore(itemSizeLimit: Int = 1 << 20) -> Store {
         let configuration = StoreConfiguration(
-            segmentBytes: segmentBytes, itemSizeLimit: itemSizeLimit, secret: 0x1234_5678,
+            geometry: pool.geometry, itemSizeLimit: itemSizeLimit, secret: 0x1234_5678,
             evicts: true)
         return Store(
             configuration: configuration, memory: memory,

@@ -115,7 +115,7 @@ struct StoreBenchmark {
 
     /// New items into a full store; also the longest single put.
     func evict() {
-        for segmentKiB in [64, 256, 1024] {
+        for segmentKiB in [64, 256] {
             let memory = BenchMemory(limitBytes: items * 142, segmentBytes: segmentKiB << 10)
             var store = memory.makeStore()
             fill(&store)
@@ -163,7 +163,7 @@ struct StoreBenchmark {
 
     private func report(_ name: String, _ store: borrowing Store) {
         let statistics = store.statistics
-        let bytes = statistics.slots * (256 << 10) + statistics.indexBytes
+        let bytes = statistics.heldBytes + statistics.indexBytes
         let each = Double(bytes) / Double(statistics.items)
         print(
             "\(name): \((each * 10).rounded() / 10) B per item, index"

@@ -85,30 +85,14 @@ extension NodeShared {
         // The time spent sorting the segments counts toward the timeout.
         let end = clock.now.advanced(by: .seconds(configuration.saveSeconds))
         memory.save(
-            segmentsToSave(memory), to: path, from: shards.pool, infos: shards.infos, until: end,
-            clock, logger)
+            segmentsToSave(memory), to: path, from: shards.pool, until: end, clock, logger)
     }
 
     /// Returns the segments that hold items, most read first.
     private func segmentsToSave(_ memory: MemoryFile) -> [(segment: SavedSegment, slot: Int)] {
-        var found: [(segment: SavedSegment, slot: Int, heat: UInt64)] = []
-        let end = memory.header.slotEnd
-        var slot = 1
-        while slot < end {
-            let info = shards.infos + UInt(slot * SavedSegment.infoBytes)
-            let segment = UnsafeMutableRawPointer(bitPattern: info).flatMap {
-                SavedSegment(
-                    at: $0, shardCount: shards.count, segmentBytes: shards.segmentBytes,
-                    slotLimit: end - slot)
-            }
-            guard let segment else {
-                slot += 1
-                continue
-            }
-            let first = UInt32(slot)
-            let heat = shards.withShard(segment.shard) { $0.store.heat(of: first) }
-            found.append((segment, slot, heat))
-            slot += segment.slotCount
+        let found = memory.savableSegments.map { segment, slot in
+            let heat = shards.withShard(segment.shard) { $0.store.heat(of: UInt32(slot)) }
+            return (segment: segment, slot: slot, heat: heat)
         }
         return found.sorted { $0.heat > $1.heat }.map { ($0.segment, $0.slot) }
     }

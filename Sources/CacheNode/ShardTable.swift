@@ -100,23 +100,25 @@ struct ShardTable: Sendable {
         let shape = MemoryShape(configuration.memory)
         let (limit, shards) = (shape.limitBytes, shape.shards)
         self.shape = shape
-        segmentBytes = shape.segmentBytes
+        let geometry = shape.geometry
+        segmentBytes = geometry.segmentBytes
         self.file = file
         var (segments, infos) = try Self.ranges(shape, file)
         kiln_prefer_huge_pages(
             UnsafeMutableRawPointer(bitPattern: segments.start), UInt(segments.byteCount))
         var slots = SegmentPool(
-            limitBytes: limit, segmentBytes: segmentBytes, slotCount: shape.slots(for: limit),
-            shardCount: shards, largestItemBytes: configuration.itemSizeLimitBytes)
+            limitBytes: limit, geometry: geometry, slotCount: shape.slots(for: limit),
+            shardCount: shards, largestItemBytes: configuration.itemSizeLimitBytes,
+            pageBytes: MemoryShape.pageBytes)
         var remains: [InheritedSegments] = []
         if let file, file.isWarm {
             let end = file.header.slotEnd
-            guard infos.makeUsable(end * StoreMemory.infoBytes),
-                segments.makeUsable(end * segmentBytes)
-            else { throw .cannotReserveMemory(bytes: end * segmentBytes) }
+            guard infos.makeUsable(geometry.infoBytes(slotEnd: end)),
+                segments.makeUsable(end * geometry.slotBytes)
+            else { throw .cannotReserveMemory(bytes: end * geometry.slotBytes) }
             remains = slots.reopen(infos: infos.start, slotEnd: end)
             for free in slots.takeDropped() {
-                file.giveBack(free.lowerBound * segmentBytes, free.count * segmentBytes)
+                file.giveBack(free.lowerBound * geometry.slotBytes, free.count * geometry.slotBytes)
             }
             file.saved?.announce(to: &remains)
             file.reportDiscarded(remains)
@@ -136,7 +138,7 @@ struct ShardTable: Sendable {
         let copies = RemoteCopies.Budget { copiedBytes.add($0) }
         for shard in 0..<shards {
             let settings = StoreConfiguration(
-                segmentBytes: segmentBytes, itemSizeLimit: configuration.itemSizeLimitBytes,
+                geometry: geometry, itemSizeLimit: configuration.itemSizeLimitBytes,
                 secret: secret, evicts: configuration.evicts, shareBytes: limit / shards,
                 shard: shard)
             var memory = memories[shard]
@@ -162,8 +164,8 @@ struct ShardTable: Sendable {
     ) throws(NodeError) -> (segments: AddressRange, infos: AddressRange) {
         if let file { return (file.segments, file.infos) }
         return (
-            try AddressRange((shape.mostSlots + 1) * shape.segmentBytes),
-            try AddressRange((shape.mostSlots + 1) * StoreMemory.infoBytes)
+            try AddressRange((shape.mostSlots + 1) * shape.geometry.slotBytes),
+            try AddressRange(shape.geometry.infoBytes(slotEnd: shape.mostSlots + 1))
         )
     }
 
@@ -224,6 +226,7 @@ struct ShardTable: Sendable {
         indexes.makeRoom()
         for shard in 0..<count {
             let full = memories[shard].indexBytesInUse / AddressRange.hugePageBytes
+            done[shard] = min(done[shard], full)
             while done[shard] < full {
                 let start = memories[shard].index + UInt(done[shard] * AddressRange.hugePageBytes)
                 // If no huge page is available, the small pages stay in use.
@@ -235,6 +238,11 @@ struct ShardTable: Sendable {
     }
 
     var count: Int { access.count }
+
+    /// Returns the number of segments that are as large as a store's segments and runs together.
+    func segmentCount(_ store: StoreStatistics) -> Int {
+        (store.heldBytes + segmentBytes - 1) / segmentBytes
+    }
 
     /// The address of the segment metadata table.
     var infos: UInt { ranges[1].start }

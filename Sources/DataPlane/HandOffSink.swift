@@ -60,6 +60,7 @@ struct Purge {
     /// The items that survive the purge, with their new versions.
     private let kept: KeptItems?
     private var bucket = 0
+    private var hold: ScanHold?
     private(set) var isDone = false
     /// The number of items removed and the number kept.
     private(set) var (count, keptCount) = (0, 0)
@@ -103,6 +104,7 @@ struct Purge {
         }
         for (key, version) in staying { keep(key, version, &store, at: now) }
         isDone = bucket >= store.scanEnd
+        hold = isDone ? nil : store.scanHold
     }
 
     /// Gives a kept item a new version, which makes it valid again.

@@ -67,6 +67,8 @@ public struct HandOffSource: Sendable {
     private var phase = Phase.opening
     /// The next bucket to scan, or nil if the scan has finished.
     private var bucket: Int? = 0
+    /// Kept after the scan too, because a broken link takes the scan back to an earlier bucket.
+    private var hold: ScanHold?
     /// True during the scan for hot items; `hot` holds the hashes of the hot items sent so far.
     private var isHotScan = true
     private var hot: Set<UInt64> = []
@@ -352,6 +354,7 @@ public struct HandOffSource: Sendable {
         _ store: inout Store, _ fills: inout FillLeases, at now: Instant, until end: Int,
         _ writer: inout ByteWriter
     ) {
+        hold = store.scanHold
         var next = bucket ?? 0
         let last = min(store.scanEnd, next + Self.hotBucketsPerStep)
         while next < last && hasRoom(after: writer.count, until: end) && hot.count < Self.hotLimit {
@@ -375,6 +378,7 @@ public struct HandOffSource: Sendable {
         _ writer: inout ByteWriter
     ) {
         guard var next = bucket else { return }
+        hold = store.scanHold
         let last = min(store.scanEnd, next + Self.bucketsPerStep)
         while next < last && hasRoom(after: writer.count, until: end) {
             store.prefetch(bucket: next + 2)

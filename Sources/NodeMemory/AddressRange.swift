@@ -96,5 +96,13 @@ package struct AddressRange: Sendable {
         return false
     }
 
+    /// Returns the pages after the first `bytes` to the system; they stay usable and read as zero.
+    func releasePages(after bytes: Int) {
+        let first = Self.rounded(bytes)
+        guard first < usableBytes else { return }
+        let address = UnsafeMutableRawPointer(bitPattern: start + UInt(first))
+        madvise(address, usableBytes - first, MADV_DONTNEED)
+    }
+
     private static func rounded(_ bytes: Int) -> Int { (bytes + pageBytes - 1) & ~(pageBytes - 1) }
 }

@@ -1,4 +1,4 @@
-// Memory for the shards' indexes, which grow with the number of items and the memory limit.
+// Memory for the shards' indexes, which grow and shrink with the number of items.
 package import NodeTransport
 package import Storage
 internal import Synchronization
@@ -82,6 +82,13 @@ package final class IndexRanges: Sendable {
     /// Commits more memory for one shard's index after it has grown.
     package func makeRoom(for shard: Int) {
         state.withLock { Self.makeRoom(for: &$0.pairs[shard], $0.limitBytes) }
+    }
+
+    /// Releases the pages that a shard's index no longer uses; the caller must hold the shard.
+    package func trim(_ shard: Int) {
+        let pair = state.withLock { $0.pairs[shard] }
+        pair.index.releasePages(after: pair.memory.indexBytesInUse)
+        pair.overflow.releasePages(after: pair.memory.overflowBytesInUse)
     }
 
     private static func makeRoom(for pair: inout Pair, _ limit: Int) {

@@ -13,19 +13,23 @@ extension MemoryFile {
     /// An allowance for the file system's own blocks and for rounding up to whole blocks.
     private static let overheadBytes = 256 << 10
 
+    /// The segments that hold items, each with its first slot.
+    package var savableSegments: [(segment: SavedSegment, slot: Int)] {
+        SavedSegment.all(infos: infos.start, shape: header.shape, slotEnd: header.slotEnd)
+    }
+
     /// Writes as many items to a file as time and space allow, and logs the result.
     ///
     /// - Parameters:
     ///   - segments: The segments to write, most read first.
     ///   - path: The file.
     ///   - pool: The pool that holds the segments.
-    ///   - infos: The address of the table of segment infos.
     ///   - end: The deadline.
     ///   - clock: The node's clock.
     ///   - logger: The node's log.
     package func save(
         _ segments: [(segment: SavedSegment, slot: Int)], to path: String, from pool: SharedPool,
-        infos: UInt, until end: Instant, _ clock: NodeClock, _ logger: Logger
+        until end: Instant, _ clock: NodeClock, _ logger: Logger
     ) {
         let temporary = path + SavedFile.temporarySuffix
         do throws(SavedFile.Problem) {
@@ -36,7 +40,7 @@ extension MemoryFile {
             guard descriptor >= 0 else { throw .system("can't be created", code: errno) }
             defer { close(descriptor) }
             try write(
-                segments, to: descriptor, from: pool, infos: infos, until: end, clock, logger)
+                segments, to: descriptor, from: pool, until: end, clock, logger)
             guard rename(temporary, path) == 0 else {
                 throw .system("can't be replaced", code: errno)
             }
@@ -58,7 +62,7 @@ extension MemoryFile {
 
     private func write(
         _ segments: [(segment: SavedSegment, slot: Int)], to descriptor: Int32,
-        from pool: SharedPool, infos: UInt, until end: Instant, _ clock: NodeClock,
+        from pool: SharedPool, until end: Instant, _ clock: NodeClock,
         _ logger: Logger
     ) throws(SavedFile.Problem) {
         let began = clock.now
@@ -90,13 +94,10 @@ extension MemoryFile {
                 break
             }
             try SavedFile.check(code)
-            let info = infos + UInt(slot * SavedSegment.infoBytes)
             list.withUnsafeMutableBytes { list in
                 let entry = UnsafeMutableRawBufferPointer(
                     rebasing: list[(count * SavedFile.entryBytes)...])
-                entry.copyMemory(
-                    from: UnsafeRawBufferPointer(
-                        start: UnsafeRawPointer(bitPattern: info), count: SavedSegment.infoBytes))
+                segment.write(to: entry)
                 entry.storeBytes(
                     of: SavedFile.sum(bytes), toByteOffset: SavedSegment.infoBytes,
                     as: UInt64.self)

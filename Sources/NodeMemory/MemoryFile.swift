@@ -156,6 +156,7 @@ package final class MemoryFile: Sendable {
         )
         (self.path, self.descriptor, self.shape) = (path, descriptor, shape)
         (saveLock, self.logger) = (lock, logger)
+        let formerLayout = descriptor.flatMap(Self.layout)
         var length = 0
         if let descriptor { length = try Self.prepare(descriptor, shape) }
         do throws(NodeError) {
@@ -167,6 +168,9 @@ package final class MemoryFile: Sendable {
         } catch { throw .system("it can't be mapped", code: errno) }
         let (header, machine) = (LastingHeader(at: range.start), NodeClock.machine)
         var refusal = length != 0 && length != shape.byteCount ? LastingRefusal.otherShape : nil
+        if refusal != nil, let formerLayout, formerLayout != LastingHeader.layout {
+            refusal = .otherLayout(formerLayout)
+        }
         if length == shape.byteCount, !header.isNew {
             do throws(LastingRefusal) {
                 let isVolatile = descriptor.map { kiln_is_in_memory($0) != 0 } ?? false
@@ -250,6 +254,12 @@ package final class MemoryFile: Sendable {
     private static func isOwn(_ descriptor: Int32) -> Bool {
         var first: UInt64 = 0
         return pread(descriptor, &first, 8, 0) == 8 && first == LastingHeader.magic
+    }
+
+    /// Returns the layout version in a file's header; nil if it has none.
+    private static func layout(_ descriptor: Int32) -> UInt64? {
+        var layout: UInt64 = 0
+        return pread(descriptor, &layout, 8, 8) == 8 && layout != 0 ? layout : nil
     }
 
     /// Zeroes the memory, except for a file's magic number.

@@ -1,6 +1,6 @@
 // How much memory a node has, and how it is divided.
 internal import Glibc
-internal import Storage
+package import Storage
 
 /// The settings that determine a node's memory layout.
 package struct MemorySettings {
@@ -37,23 +37,20 @@ package struct MemorySettings {
 /// The division of a node's memory into shards and segments.
 package struct MemoryShape {
     package let limitBytes: Int
-    package private(set) var shards = 4
-    package private(set) var segmentBytes = largestSegmentBytes
-    /// The number of segment-sized slots for which address space is reserved.
+    package let shards: Int
+    package let geometry: SegmentGeometry
+    /// The number of slots for which address space is reserved.
     package private(set) var mostSlots = 0
     /// The address space reserved for each shard's index; its overflow buckets get the same amount.
     private(set) var mostIndexBytes = 0
 
-    /// The maximum segment size, chosen so that a merge does not hold a shard's lock for long.
-    private static let largestSegmentBytes = 256 << 10
-    private static let smallestSegmentBytes = 32 << 10
     /// The address space reserved for segments, as a multiple of the memory limit.
     ///
     /// The surplus lets large values find adjacent free slots without moving anything.
     private static let slotFactor = 4
-    private static let spareSlots = 64
-    /// The highest slot number, limited by the 24 bits that an index entry has for it.
-    private static let slotNumbers = 1 << 24 - 1
+    private static let spareSegments = 64
+    /// The highest slot number, limited by the 32 bits that an index entry has for it.
+    private static let slotNumbers = 1 << 32 - 1
     /// The address space set aside for the process itself, and for each event loop's stack.
     ///
     /// The first covers code, the heap and helper threads.
@@ -62,12 +59,18 @@ package struct MemoryShape {
     package init(_ settings: MemorySettings) {
         let limit = settings.limitBytes
         limitBytes = limit
+        var shards = 4
         while shards < settings.threads * 4 { shards *= 2 }
         // A shard can only evict its own items, so its share must exceed the largest item.
         while shards > 1 && limit / shards < 2 * settings.itemSizeLimitBytes { shards /= 2 }
-        while segmentBytes > Self.smallestSegmentBytes && segmentBytes > limit / (64 * shards) {
+        // Open and spare segments are partly empty, so each shard should have at least 64.
+        let sizes = SegmentGeometry.segmentSizes
+        var segmentBytes = sizes.upperBound
+        while segmentBytes > sizes.lowerBound && segmentBytes > limit / (64 * shards) {
             segmentBytes /= 2
         }
+        self.shards = shards
+        geometry = SegmentGeometry(segmentBytes: segmentBytes)
         guard let addressLimit = Self.addressLimitBytes else {
             reserveSlots(bytes: max(limit, Self.usefulLimitBytes) * Self.slotFactor)
             mostIndexBytes = indexBytes(for: highestLimitBytes)
@@ -87,20 +90,20 @@ package struct MemoryShape {
     }
 
     private mutating func reserveSlots(bytes: Int) {
-        let count = bytes / (segmentBytes * Self.slotFactor) * Self.slotFactor
-        mostSlots = min(count + Self.spareSlots, Self.slotNumbers)
+        let count = bytes / (geometry.segmentBytes * Self.slotFactor) * Self.slotFactor
+        mostSlots = min((count + Self.spareSegments) * geometry.segmentSlots, Self.slotNumbers)
     }
 
     /// The dimensions that must match for a later process to reuse the memory.
     var lasting: LastingShape {
         LastingShape(
-            limitBytes: limitBytes, segmentBytes: segmentBytes, slotCount: mostSlots,
-            shardCount: shards)
+            limitBytes: limitBytes, geometry: geometry, slotCount: mostSlots, shardCount: shards)
     }
 
     /// Returns the number of slots to use with a memory limit.
     package func slots(for limit: Int) -> Int {
-        min(limit / segmentBytes * Self.slotFactor + Self.spareSlots, mostSlots)
+        let count = limit / geometry.segmentBytes * Self.slotFactor + Self.spareSegments
+        return min(count * geometry.segmentSlots, mostSlots)
     }
 
     /// Returns the size limit that applies separately to a shard's index and its overflow buckets.
@@ -109,7 +112,10 @@ package struct MemoryShape {
     package func indexBytes(for limit: Int) -> Int { max(1 << 20, limit / shards) }
 
     /// The highest memory limit that fits in the reserved address space.
-    package var highestLimitBytes: Int { mostSlots * segmentBytes }
+    package var highestLimitBytes: Int { mostSlots * geometry.slotBytes }
+
+    /// The system's page size.
+    package static var pageBytes: Int { sysconf(Int32(_SC_PAGESIZE)) }
 
     /// The process's address space limit (`ulimit -v`), or nil if there is none.
     package static var addressLimitBytes: Int? {
@@ -125,7 +131,7 @@ package struct MemoryShape {
     /// This determines a memory file's length. The rounding keeps that length stable when a running
     /// virtual machine gains or loses memory.
     private static var usefulLimitBytes: Int {
-        let bytes = sysconf(Int32(_SC_PHYS_PAGES)) * sysconf(Int32(_SC_PAGESIZE))
+        let bytes = sysconf(Int32(_SC_PHYS_PAGES)) * pageBytes
         return 1 << (Int.bitWidth - (bytes - 1).leadingZeroBitCount)
     }
 }

@@ -47,7 +47,7 @@ struct SavedContents {
         guard contents.readList(descriptor, at: file.list, page, saved) else {
             throw .refused(.damaged)
         }
-        if saved.shardCount == shape.shardCount && saved.segmentBytes == shape.segmentBytes {
+        if saved.shardCount == shape.shardCount && saved.geometry == shape.geometry {
             copyNonzeroPages(UnsafeRawBufferPointer(head), to: target)
             return (contents, nil)
         }
@@ -68,7 +68,7 @@ struct SavedContents {
             guard isRead else { throw .refused(.damaged) }
             // Check the format version first, because other versions may store the checksum
             // elsewhere.
-            guard self[.layout] == LastingHeader.layout else {
+            guard LastingHeader.savedLayouts.contains(self[.layout]) else {
                 throw .refused(.otherLayout(self[.layout]))
             }
             let sum = words.withUnsafeBytes {
@@ -94,7 +94,7 @@ struct SavedContents {
             for place in stride(from: 0, to: list.count, by: SavedFile.entryBytes) {
                 guard let entry = list.baseAddress.map({ $0 + place }),
                     let segment = SavedSegment(
-                        at: entry, shardCount: shape.shardCount, segmentBytes: shape.segmentBytes,
+                        at: entry, shardCount: shape.shardCount, geometry: shape.geometry,
                         slotLimit: shape.slotCount)
                 else { return false }
                 segments.append(segment)

@@ -38,7 +38,7 @@ package struct SavedFile {
     package static let temporarySuffix = ".tmp"
     package static let entryBytes = SavedSegment.infoBytes + 8
     /// The number of segments that an index can address.
-    static let mostSegments = 1 << 24
+    static let mostSegments = 1 << 28
     /// An upper bound on the size of the header and records, ample for any number of threads.
     static let mostHeadBytes = 1 << 30
 

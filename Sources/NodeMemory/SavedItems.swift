@@ -17,7 +17,7 @@ package final class SavedItems: Sendable {
         ///
         /// The queues need no limit of their own, because the segments count toward the memory
         /// limit.
-        var waiting: [[(slot: UInt32, count: Int)]]
+        var waiting: [ArraySlice<(slot: UInt32, count: Int)>]
         /// The shards that accept no more segments.
         var refusing: Set<Int> = []
         var outcome = Arrival.later
@@ -31,7 +31,7 @@ package final class SavedItems: Sendable {
     private let contents: SavedContents
     /// The shape of the memory that receives the items.
     private let shape: LastingShape
-    /// The saved shard records, needed only if the segment size or the shard count has changed.
+    /// The saved shard records, needed only if the geometry or the shard count has changed.
     private let records: SavedRecords?
     private let path: String
     /// The open file; -1 once it is no longer needed.
@@ -221,7 +221,7 @@ package final class SavedItems: Sendable {
     private func end(_ outcome: Arrival, _ pool: SharedPool) {
         let left = state.withLock { state in
             state.outcome = outcome
-            guard outcome == .damaged else { return [[(slot: UInt32, count: Int)]]() }
+            guard outcome == .damaged else { return [ArraySlice<(slot: UInt32, count: Int)>]() }
             defer { state.waiting = Array(repeating: [], count: state.waiting.count) }
             return state.waiting
         }
@@ -245,7 +245,7 @@ package final class SavedItems: Sendable {
         state.withLock { state in
             state.refusing.insert(shard)
             defer { state.waiting[shard] = [] }
-            return state.waiting[shard]
+            return Array(state.waiting[shard])
         }
     }
 }

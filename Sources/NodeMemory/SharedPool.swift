@@ -8,7 +8,7 @@ internal import Synchronization
 
 /// A thread-safe segment pool, together with the memory that backs it.
 ///
-/// The lock is rarely contended, because shards acquire a segment only a few times a second.
+/// The lock is rarely contended, because a shard takes it only once per segment or large value.
 package final class SharedPool: Sendable {
     private struct State {
         var pool: SegmentPool
@@ -18,6 +18,8 @@ package final class SharedPool: Sendable {
         var collapsed: Set<Int> = []
         /// The next candidate for conversion to a huge page.
         var nextPage = 0
+        /// The bytes at the start of the range in which the kernel may not create huge pages.
+        var protectedBytes = 0
         /// The number of consecutive failures to create a huge page.
         var refusals = 0
         /// Decides how much memory is faulted in ahead of use.
@@ -29,14 +31,14 @@ package final class SharedPool: Sendable {
 
         /// Makes the slots before `end` usable, and returns false if the system is out of memory.
         mutating func makeUsable(_ end: Int) -> Bool {
-            segments.makeUsable(end * pool.segmentBytes, ahead: SharedPool.usableAheadBytes)
-                && infos.makeUsable(end * StoreMemory.infoBytes)
+            segments.makeUsable(end * pool.geometry.slotBytes, ahead: SharedPool.usableAheadBytes)
+                && infos.makeUsable(pool.geometry.infoBytes(slotEnd: end))
         }
     }
 
     private let state: Mutex<State>
     private let segments: UInt
-    private let segmentBytes: Int
+    private let slotBytes: Int
     /// The memory that survives a restart; nil if items are not preserved.
     private let file: MemoryFile?
     /// The extra memory committed whenever the segments need more.
@@ -49,7 +51,7 @@ package final class SharedPool: Sendable {
     ) {
         self.segments = segments.start
         self.file = file
-        segmentBytes = pool.segmentBytes
+        slotBytes = pool.geometry.slotBytes
         state = Mutex(State(pool: pool, segments: segments, infos: infos))
         updateCapacity()
     }
@@ -61,9 +63,11 @@ package final class SharedPool: Sendable {
             release: { self.release($0, $1, shard: shard) },
             charge: { bytes in
                 self.charge(bytes)
-                indexes.makeRoom(for: shard)
+                if bytes < 0 { indexes.trim(shard) } else { indexes.makeRoom(for: shard) }
             },
             isOvercommitted: { self.state.withLock { $0.pool.mustGiveBack(shard) } })
+        source.request = { self.acquire($0, shard: shard, $1) }
+        source.exceedsShare = { self.state.withLock { $0.pool.exceedsShare(shard) } }
         source.reportLoss = { self.report($0) }
         if let saved = file?.saved {
             source.nextArrival = { saved.next(for: shard) }
@@ -88,26 +92,30 @@ package final class SharedPool: Sendable {
     }
 
     /// Acquires adjacent slots for a shard and returns the first, or nil if there is no room.
-    package func acquire(_ count: Int, shard: Int) -> UInt32? {
+    package func acquire(_ count: Int, shard: Int, _ request: SlotRequest = .withinLimit) -> UInt32?
+    {
         change { state in
             // Try twice. A failure lowers the pool's capacity, so the second attempt first releases
             // the pages of free slots.
             for _ in 0..<2 {
-                guard let first = state.pool.acquire(count, shard: shard) else { return nil }
-                giveBackDropped(&state)
-                if state.makeUsable(Int(first) + count), hasRoom(first, count) { return first }
-                guard file?.hasSmallPages == true else {
-                    state.pool.release(first, count: count, shard: shard)
+                guard let first = state.pool.acquire(count, shard: shard, request) else {
                     return nil
                 }
-                state.pool.releaseUnbacked(first, count: count, shard: shard)
                 giveBackDropped(&state)
+                let pages = state.pool.lastBacked
+                if pages.isEmpty || state.makeUsable(pages.upperBound) && hasRoom(pages) {
+                    return first
+                }
+                let isInFile = file?.hasSmallPages == true
+                state.pool.releaseUnbacked(first, count: count, shard: shard, isInFile: isInFile)
+                giveBackDropped(&state)
+                guard isInFile else { return nil }
             }
             return nil
         }
     }
 
-    /// Acquires slots like ``acquire(_:shard:)``, and also returns their address.
+    /// Acquires slots like ``acquire(_:shard:_:)``, and also returns their address.
     func acquireMemory(
         _ count: Int, shard: Int
     ) -> (slot: UInt32, start: UnsafeMutableRawPointer)? {
@@ -125,12 +133,13 @@ package final class SharedPool: Sendable {
         let (change, limit) = state.withLock { state in
             // A failed allocation may have lowered the capacity since the last update.
             let before = state.pool.usableSlots
-            // Subtract one for slot 0, which holds no items but may still occupy space.
+            // The slots before the first segment hold no items but may still occupy space.
+            let unused = state.pool.geometry.slotsPerInfo
             state.pool.capacitySlots =
-                capacity.map { max(0, ($0 - state.infos.usableBytes) / segmentBytes - 1) } ?? .max
-            let slots = min(before, state.pool.usableSlots, Int.max / segmentBytes)
+                capacity.map { max(0, ($0 - state.infos.usableBytes) / slotBytes - unused) } ?? .max
+            let slots = min(before, state.pool.usableSlots, Int.max / slotBytes)
             let limit = state.pool.limitBytes
-            return (state.shortage.update(usableBytes: slots * segmentBytes, limit: limit), limit)
+            return (state.shortage.update(usableBytes: slots * slotBytes, limit: limit), limit)
         }
         switch change {
         case .shrunk(let bytes):
@@ -151,10 +160,12 @@ package final class SharedPool: Sendable {
     }
 
     /// Allocates file space for slots, and records in the header that they may hold items.
-    private func hasRoom(_ first: UInt32, _ count: Int) -> Bool {
+    private func hasRoom(_ slots: Range<Int>) -> Bool {
         guard let file else { return true }
-        guard file.allocate(Int(first) * segmentBytes, count * segmentBytes) else { return false }
-        file.header.slotEnd = max(file.header.slotEnd, Int(first) + count)
+        guard file.allocate(slots.lowerBound * slotBytes, slots.count * slotBytes) else {
+            return false
+        }
+        file.header.slotEnd = max(file.header.slotEnd, slots.upperBound)
         return true
     }
 
@@ -170,14 +181,17 @@ package final class SharedPool: Sendable {
     package func recordFlush(due: Int64) { file?.header.flushDue = due }
 
     package func charge(_ bytes: Int) {
-        state.withLock { $0.pool.charge(bytes) }
+        change { $0.pool.charge(bytes) }
     }
 
     package var limitBytes: Int { state.withLock { $0.pool.limitBytes } }
 
+    /// The bytes of free memory between segments that the process still holds.
+    package var gapBytes: Int { state.withLock { $0.pool.gapBytes } }
+
     /// Sets the memory limit, and the number of slots in which to search for adjacent free ones.
     package func setLimit(_ bytes: Int, slotCount: Int) {
-        state.withLock { state in
+        change { state in
             state.pool.extend(to: slotCount)
             state.pool.limitBytes = bytes
             file?.header.limitBytes = bytes
@@ -185,7 +199,7 @@ package final class SharedPool: Sendable {
     }
 
     /// The address of a slot's bytes.
-    package func address(of slot: Int) -> UInt { segments + UInt(slot * segmentBytes) }
+    package func address(of slot: Int) -> UInt { segments + UInt(slot * slotBytes) }
 
     /// Returns pages to the system.
     private func giveBack(_ start: UInt, _ count: Int) {
@@ -205,13 +219,12 @@ package final class SharedPool: Sendable {
         defer { for _ in 0..<Self.pagesAtOnce { collapseNext() } }
         let size = UInt(AddressRange.hugePageBytes)
         let (start, end) = state.withLock { state in
-            let most = state.lead.update(usedBytes: state.pool.usedEnd * segmentBytes)
-            let next = state.pool.upcoming(
-                PrefaultLead.leastBytes / segmentBytes...most / segmentBytes)
+            let most = state.lead.update(usedBytes: state.pool.usedEnd * slotBytes)
+            let next = state.pool.upcoming(PrefaultLead.leastBytes / slotBytes...most / slotBytes)
             // Skip a huge page that already holds a segment, because it is already faulted in. Slot
             // 0 never holds a segment.
             let first =
-                next.lowerBound == 1
+                state.pool.isUntouched
                 ? segments : (address(of: next.lowerBound) + size - 1) & ~(size - 1)
             let end = max(first, address(of: next.upperBound) & ~(size - 1))
             if done > end {
@@ -246,16 +259,16 @@ package final class SharedPool: Sendable {
     private func collapseNext() {
         guard file?.hasSmallPages == true else { return }
         let size = AddressRange.hugePageBytes
-        let count = max(1, size / segmentBytes)
+        let count = max(1, size / slotBytes)
         let page = state.withLock { state -> Int? in
             guard state.refusals < Self.mostRefusals else { return nil }
             let end = state.pool.usedEnd / count
             for _ in 0..<min(end, Self.pagesPerSearch) {
                 let page = state.nextPage < end ? state.nextPage : 0
                 state.nextPage = page + 1
-                guard !state.collapsed.contains(page),
-                    state.pool.areUsed(page * count..<(page + 1) * count)
-                else { continue }
+                guard !state.collapsed.contains(page), state.pool.isBacked(hugePage: page) else {
+                    continue
+                }
                 state.collapsed.insert(page)
                 return page
             }
@@ -280,12 +293,23 @@ package final class SharedPool: Sendable {
 
     private func giveBackDropped(_ state: inout State) {
         guard state.pool.hasDropped else { return }
+        keepHolesEmpty(&state)
         for slots in state.pool.takeDropped() {
-            let count = max(1, AddressRange.hugePageBytes / segmentBytes)
+            let count = max(1, AddressRange.hugePageBytes / slotBytes)
             for page in slots.lowerBound / count...(slots.upperBound - 1) / count {
                 state.collapsed.remove(page)
             }
-            giveBack(address(of: slots.lowerBound), slots.count * segmentBytes)
+            giveBack(address(of: slots.lowerBound), slots.count * slotBytes)
         }
+    }
+
+    /// Stops the kernel from creating huge pages in the used range, which would refill its holes.
+    ///
+    /// The huge pages that exist there stay.
+    private func keepHolesEmpty(_ state: inout State) {
+        let bytes = (state.pool.usedEnd * slotBytes) & ~(AddressRange.hugePageBytes - 1)
+        guard file?.hasSmallPages != true, bytes > state.protectedBytes else { return }
+        madvise(UnsafeMutableRawPointer(bitPattern: segments), bytes, MADV_NOHUGEPAGE)
+        state.protectedBytes = bytes
     }
 }

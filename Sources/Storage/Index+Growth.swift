@@ -24,11 +24,11 @@ extension Index {
         let old = bucket(split)
         let newNumber = UInt64(split) | (levelMask + 1)
         let fresh = bucket(Int(newNumber))
-        var words = InlineArray<48, UInt64>(repeating: 0)
-        let count = drain(old, into: &words)
+        var words = InlineArray<96, UInt64>(repeating: 0)
+        let count = drain(old, into: &words, at: 0)
         for slot in 0..<Self.wordsPerBucket { kiln_store_relaxed(fresh + slot, 0) }
         let fullMask = levelMask << 1 | 1
-        for position in 0..<count {
+        for position in 0..<count where Self.isItem(words[position]) {
             let word = words[position]
             let number = mixedHash(ItemPosition(word: word)) & fullMask
             _ = insert(word, chain: number == newNumber ? fresh : old)
@@ -43,23 +43,26 @@ extension Index {
         kiln_prefetch_write(bucket(split | Int(levelMask + 1)))
     }
 
-    /// Moves all item entries of a bucket chain into `words`, and frees its overflow buckets.
-    private mutating func drain(_ chain: Word, into words: inout InlineArray<48, UInt64>) -> Int {
-        var count = 0
+    /// Moves the items and markers of a chain into `words`, and frees its overflow buckets.
+    ///
+    /// - Returns: The position in `words` after the last entry.
+    mutating func drain(_ chain: Word, into words: inout InlineArray<96, UInt64>, at start: Int)
+        -> Int
+    {
+        var count = start
         var current: Word? = chain
         while let bucket = current {
             current = next(after: bucket)
             for slot in 0..<Self.wordsPerBucket {
                 let word = kiln_load_relaxed(bucket + slot)
-                if Self.isItem(word) {
+                if word >> Self.tagShift != 0 {
                     words[count] = word
                     count += 1
                 }
                 kiln_store_relaxed(bucket + slot, 0)
             }
             if bucket != chain {
-                kiln_store_relaxed(bucket, overflowFree)
-                overflowFree = UInt64((bucket - overflowBase) / Self.wordsPerBucket)
+                overflowNumbers.release((bucket - overflowBase) / Self.wordsPerBucket)
             }
         }
         return count

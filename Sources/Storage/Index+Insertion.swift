@@ -5,21 +5,23 @@ internal import CIntrinsics
 extension Index {
     /// Inserts an item that is not in the index yet.
     ///
-    /// If its key has a ghost no older than `memory`, the item starts with a frequency of 1.
+    /// If its key has a recent ghost, the item starts with a frequency of 1.
     ///
     /// - Parameters:
     /// - mixed: The key's mixed hash.
     /// - position: The item's position in the segments.
-    /// - time: The current time, in the unit of ``bury(_:at:)``.
-    /// - memory: The maximum age of a ghost that is still honoured.
+    /// - clock: The current time of ghosts.
     /// - Returns: The item's index word; nil if the chain is at its length limit.
-    mutating func insert(
-        _ mixed: UInt64, _ position: ItemPosition, at time: UInt64, memory: UInt64
-    ) -> Word? {
+    mutating func insert(_ mixed: UInt64, _ position: ItemPosition, at clock: GhostClock) -> Word? {
         let tag = Self.tag(mixed)
         let chain = bucket(bucketNumber(mixed))
-        let place = findPlace(chain, tag: tag, at: time)
-        let isKnown = place.ghostAge <= memory
+        var place = findPlace(chain, tag: tag, at: clock)
+        if place.last != chain && place.itemCount < Self.foldLimit {
+            // Without this, churn would in time leave every bucket with an overflow bucket.
+            rewrite(chain)
+            place = findPlace(chain, tag: tag, at: clock)
+        }
+        let isKnown = place.ghostAge <= Ghost.longestAge
         let value = tag | (isKnown ? 1 : 0) << Self.frequencyShift | position.bits
         if let word = place.word {
             kiln_store_relaxed(word, value)
@@ -42,10 +44,12 @@ extension Index {
         var word: Word?
         /// The time since this key was evicted; `.max` if the index has no record of that.
         var ghostAge = UInt64.max
+        /// The number of items in the chain; `.max` if the search ended early.
+        var itemCount = 0
     }
 
     @inline(__always)
-    private func findPlace(_ chain: Word, tag: UInt64, at time: UInt64) -> Place {
+    private func findPlace(_ chain: Word, tag: UInt64, at clock: GhostClock) -> Place {
         var place = Place(last: chain)
         var oldest: Word?
         var oldestAge: UInt64 = 0
@@ -56,12 +60,15 @@ extension Index {
                     if place.word == nil { place.word = place.last + slot }
                     continue
                 }
-                if Self.isItem(word) || word >> Self.tagShift == 0 { continue }
-                let isTrace = word & Self.traceBit != 0
-                let age = isTrace ? Self.timeMask : (time &- word) & Self.timeMask
+                if word >> Self.tagShift == 0 { continue }
+                if Self.isItem(word) {
+                    place.itemCount &+= 1
+                    continue
+                }
+                let age = Self.ghost(word, at: clock)?.age ?? .max
                 if (word ^ tag) >> Self.tagShift == 0 {
                     return Place(
-                        last: place.last, word: place.last + slot, ghostAge: isTrace ? .max : age)
+                        last: place.last, word: place.last + slot, ghostAge: age, itemCount: .max)
                 }
                 if age >= oldestAge {
                     oldestAge = age
@@ -93,17 +100,31 @@ extension Index {
         }
     }
 
+    /// Returns the first empty entry of a bucket chain.
+    func emptyWord(_ chain: Word) -> Word? {
+        var current: Word? = chain
+        while let words = current {
+            for slot in 0..<Self.wordsPerBucket where kiln_load_relaxed(words + slot) == 0 {
+                return words + slot
+            }
+            current = next(after: words)
+        }
+        return nil
+    }
+
     /// Appends an overflow bucket to a chain and stores `value` in it.
     ///
     /// The final entry of `last` moves there too, to make room for the link. Call this only if
     /// every entry of the chain is an item or a link.
     private mutating func extend(_ last: Word, with value: UInt64, chain: Word) -> Word? {
-        guard chainLength(chain) < Self.chainLimit, let number = takeOverflow() else { return nil }
-        let fresh = overflowBase + Int(number) * Self.wordsPerBucket
+        guard chainLength(chain) < Self.chainLimit,
+            let number = overflowNumbers.take(limit: overflowLimit)
+        else { return nil }
+        let fresh = overflowBase + number * Self.wordsPerBucket
         kiln_store_relaxed(fresh, kiln_load_relaxed(last + 7))
         kiln_store_relaxed(fresh + 1, value)
         for slot in 2..<Self.wordsPerBucket { kiln_store_relaxed(fresh + slot, 0) }
-        kiln_store_relaxed(last + 7, number)
+        kiln_store_relaxed(last + 7, UInt64(number))
         return fresh + 1
     }
 
@@ -115,16 +136,5 @@ extension Index {
             current = following
         }
         return length
-    }
-
-    private mutating func takeOverflow() -> UInt64? {
-        if overflowFree != 0 {
-            let number = overflowFree
-            overflowFree = kiln_load_relaxed(overflowBase + Int(number) * Self.wordsPerBucket)
-            return number
-        }
-        guard overflowUsed < overflowLimit else { return nil }
-        defer { overflowUsed += 1 }
-        return UInt64(overflowUsed)
     }
 }

@@ -5,14 +5,15 @@
 // A bucket is eight words. A word of 0 is empty; otherwise its bits are:
 //
 // - 63..52: tag (never 0)
-// - 51..44: frequency
-// - 43..20: segment slot
-// - 19..0: offset in the segment, divided by 4
+// - 51..20: first slot of the segment
+// - 19..16: frequency
+// - 15..0: offset in the segment, divided by 4
 //
-// An evicted item leaves a ghost: a word with frequency 0, slot 0, and the eviction time in place
-// of the offset. Ghosts use only words that would be empty, and let a returning key rank above a
-// new one. An expired or flushed item leaves a trace instead, which holds some bits of its hash, so
-// that the next miss can be counted as expired or flushed.
+// An evicted item leaves a ghost: a word with slot 0, and in the bits below it the queue that the
+// item was in and the eviction time. Ghosts use only words that would be empty. They let a
+// returning key rank above a new one, and tell ``EvictionBalance`` which queue lacks memory. An
+// expired or flushed item leaves a trace instead, which holds some bits of its hash, so that the
+// next miss can be counted as expired or flushed.
 //
 // When a bucket overflows, its last word becomes a link (tag 0) to an overflow bucket. Chains are
 // at most ``chainLimit`` buckets long, so colliding keys evict each other instead of slowing
@@ -34,8 +35,8 @@ struct ItemPosition: Equatable {
 
     @inline(__always)
     init(word: UInt64) {
-        slot = UInt32(truncatingIfNeeded: word >> 20) & 0xFF_FFFF
-        offset = Int(truncatingIfNeeded: word & 0xF_FFFF) &* 4
+        slot = UInt32(truncatingIfNeeded: word >> 20)
+        offset = Int(truncatingIfNeeded: word & 0xFFFF) &* 4
     }
 
     @inline(__always)
@@ -54,39 +55,38 @@ struct Index {
     static let doubledLoad = 11
 
     static let tagShift: UInt64 = 52
-    static let frequencyShift: UInt64 = 44
+    static let frequencyShift: UInt64 = 16
     static let tagMask: UInt64 = 0xFFF << 52
-    static let slotMask: UInt64 = 0xFF_FFFF << 20
+    static let slotMask: UInt64 = 0xFFFF_FFFF << 20
     /// The bits that hold the eviction time in the entry of an evicted item.
-    static let timeMask: UInt64 = (1 << 19) - 1
+    static let timeMask: UInt64 = (1 << 18) - 1
+    /// The flag in the entry of an item that was evicted from a main segment.
+    static let mainBit: UInt64 = 1 << 18
     /// Flags in the entry of a removed item: `traceBit` means expired or flushed rather than
     /// evicted, and `flushBit` means flushed.
     static let traceBit: UInt64 = 1 << 19
     static let flushBit: UInt64 = 1 << 18
     /// The bits that hold part of the key's hash in the entry of an expired or flushed item.
     static let traceMask: UInt64 = (1 << 18) - 1
-    static let frequencyMask: UInt64 = 0xFF << 44
-    static let positionMask: UInt64 = (1 << 44) - 1
+    static let frequencyMask: UInt64 = 0xF << 16
+    static let positionMask: UInt64 = slotMask | 0xFFFF
 
     let base: Word
     let overflowBase: Word
-    /// Three words shared with other threads: the table's shape, ``bucketLimit`` and
-    /// ``overflowLimit``.
+    /// Four words shared with other threads: the table's shape, ``bucketLimit``, ``overflowLimit``
+    /// and ``overflowUsed``.
     ///
     /// ``IndexProbe`` reads the shape: the level in the low 6 bits, then the next bucket to split.
     /// The limits rise as more memory is granted.
     let geometry: Word
     var levelMask: UInt64
     var split = 0
-    /// The next unused overflow bucket, starting at 1 because a link to 0 would look empty.
-    var overflowUsed = 1
-    /// The first free overflow bucket; each free bucket's first word holds the number of the next.
-    var overflowFree: UInt64 = 0
+    var overflowNumbers: OverflowNumbers
     var itemCount = 0
-    /// True once the index has held a marker for an expired or flushed item.
+    /// True once the index has held a marker for an evicted, expired or flushed item.
     ///
     /// Until then, lookups skip the search for such markers.
-    private(set) var hasTraces = false
+    private(set) var hasMarkers = false
 
     /// The number of buckets in a new index.
     static let initialBuckets = 64
@@ -94,6 +94,7 @@ struct Index {
     init(memory: IndexMemory) {
         base = memory.buckets
         overflowBase = memory.overflow
+        overflowNumbers = OverflowNumbers(base: memory.overflow)
         geometry = memory.geometry
         levelMask = UInt64(Self.initialBuckets - 1)
         memory.publishLimits()
@@ -104,15 +105,19 @@ struct Index {
     var bucketLimit: Int { Int(truncatingIfNeeded: kiln_load_relaxed(geometry + 1)) }
     var overflowLimit: Int { Int(truncatingIfNeeded: kiln_load_relaxed(geometry + 2)) }
 
+    /// One past the highest overflow bucket in use.
+    var overflowUsed: Int { overflowNumbers.end }
+
     /// Buckets in use, overflow buckets not counted.
     var bucketCount: Int { Int(levelMask) + 1 + split }
 
-    /// The memory that the main and overflow buckets have used so far, in bytes.
+    /// The memory that the main and overflow buckets use, in bytes.
     var bytes: Int { (bucketCount + overflowUsed) * Self.bucketBytes }
 
     func publishGeometry() {
         let level = UInt64(levelMask.nonzeroBitCount)
         kiln_store_relaxed(geometry, UInt64(split) << 6 | level)
+        kiln_store_relaxed(geometry + 3, UInt64(overflowUsed))
     }
 
     @inline(__always)
@@ -199,7 +204,7 @@ struct Index {
     static func setFrequency(_ word: Word, _ frequency: Int) {
         let old = kiln_load_relaxed(word)
         kiln_store_relaxed(
-            word, old & ~frequencyMask | UInt64(min(255, frequency)) << frequencyShift)
+            word, old & ~frequencyMask | UInt64(min(15, frequency)) << frequencyShift)
     }
 
     @inline(__always)
@@ -215,11 +220,21 @@ struct Index {
     // MARK: Changes
 
     /// Replaces an evicted item's entry with a marker (a ghost) that records the eviction time.
-    mutating func bury(_ word: Word, at time: UInt64) {
+    mutating func bury(_ word: Word, isMain: Bool, at clock: GhostClock) {
         let old = kiln_load_relaxed(word)
         assert(Self.isItem(old), "cannot mark an entry as evicted: it holds no item")
-        kiln_store_relaxed(word, old & Self.tagMask | time & Self.timeMask)
+        let time = isMain ? clock.main & Self.timeMask | Self.mainBit : clock.fresh & Self.timeMask
+        kiln_store_relaxed(word, old & Self.tagMask | time)
         itemCount -= 1
+        hasMarkers = true
+    }
+
+    /// Decodes a marker; nil if it is the trace of an expired or flushed item.
+    @inline(__always)
+    static func ghost(_ word: UInt64, at clock: GhostClock) -> Ghost? {
+        guard word & traceBit == 0 else { return nil }
+        let isMain = word & mainBit != 0
+        return Ghost(isMain: isMain, age: ((isMain ? clock.main : clock.fresh) &- word) & timeMask)
     }
 
     /// Replaces an expired or flushed item's entry with a marker (a trace) that records the cause.
@@ -229,27 +244,37 @@ struct Index {
         let kind = Self.traceBit | (isFlushed ? Self.flushBit : 0)
         kiln_store_relaxed(word, old & Self.tagMask | kind | Self.trace(mixed))
         itemCount -= 1
-        hasTraces = true
+        hasMarkers = true
     }
 
     /// Returns hash bits that are in neither the tag nor the bucket number.
     private static func trace(_ mixed: UInt64) -> UInt64 { mixed >> 32 & traceMask }
 
-    /// Removes the marker that an expired or flushed item with this hash left in the index.
-    ///
-    /// - Returns: True if the item was flushed, false if it expired, nil if there is no marker.
+    /// The reason why a key is no longer in the index.
+    enum Marker: Equatable {
+        case evicted(Ghost)
+        case expired
+        case flushed
+    }
+
+    /// Returns the marker that an item with this hash left, and removes it unless it is a ghost.
     @inline(never)
-    func takeTrace(_ mixed: UInt64) -> Bool? {
-        let wanted = Self.tag(mixed) | Self.traceBit | Self.trace(mixed)
+    func takeMarker(_ mixed: UInt64, at clock: GhostClock) -> Marker? {
+        let tag = Self.tag(mixed)
         var current = bucket(bucketNumber(mixed))
+        var found: Ghost?
         while true {
             for position in 0..<Self.wordsPerBucket {
                 let word = kiln_load_relaxed(current + position)
-                guard word & ~Self.flushBit == wanted else { continue }
+                guard (word ^ tag) >> 20 == 0 else { continue }
+                found = Self.ghost(word, at: clock) ?? found
+                guard word & ~Self.flushBit == tag | Self.traceBit | Self.trace(mixed) else {
+                    continue
+                }
                 kiln_store_relaxed(current + position, 0)
-                return word & Self.flushBit != 0
+                return word & Self.flushBit != 0 ? .flushed : .expired
             }
-            guard let following = next(after: current) else { return nil }
+            guard let following = next(after: current) else { return found.map { .evicted($0) } }
             current = following
         }
     }

@@ -11,14 +11,14 @@ public struct IndexProbe: Sendable {
     private let index: UInt
     private let segments: UInt
     private let geometry: UInt
-    private let segmentShift: UInt64
+    private let slotShift: UInt64
     private let secret: UInt64
 
-    init(memory: StoreMemory, segmentBytes: Int, secret: UInt64) {
+    init(memory: StoreMemory, slotBytes: Int, secret: UInt64) {
         index = memory.index
         segments = memory.segments
         geometry = memory.geometry
-        segmentShift = UInt64(segmentBytes.trailingZeroBitCount)
+        slotShift = UInt64(slotBytes.trailingZeroBitCount)
         self.secret = secret
     }
 
@@ -50,7 +50,7 @@ public struct IndexProbe: Sendable {
             let position = ItemPosition(word: word)
             if position.slot == 0 { continue }
             let address =
-                segments &+ UInt(position.slot) &<< UInt(segmentShift) &+ UInt(position.offset)
+                segments &+ UInt(position.slot) &<< UInt(slotShift) &+ UInt(position.offset)
             if let item = UnsafeRawPointer(bitPattern: address) {
                 kiln_prefetch(item)
                 kiln_prefetch(item + 64)

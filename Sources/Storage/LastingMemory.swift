@@ -2,7 +2,7 @@
 //
 // - header: one page with the writer's identity, the layout version and clock readings
 // - records: each shard's state other than its items, see `LastingRecord`
-// - infos: ``StoreMemory/infoBytes`` for each slot
+// - infos: the segments' metadata
 // - segments: starting at the next huge page boundary
 //
 // Persistence adds no writes except a few words ten times a second. A killed process leaves
@@ -13,20 +13,30 @@ internal import Primitives
 public struct LastingShape: Equatable, Sendable {
     /// The memory limit.
     public var limitBytes: Int
-    /// Bytes of a segment.
-    public var segmentBytes: Int
-    /// The number of segment slots.
+    /// The sizes of segments and slots.
+    public var geometry: SegmentGeometry
+    /// The number of slots.
     public var slotCount: Int
     /// The number of shards.
     public var shardCount: Int
 
     /// Creates a shape.
-    public init(limitBytes: Int, segmentBytes: Int, slotCount: Int, shardCount: Int) {
+    public init(limitBytes: Int, geometry: SegmentGeometry, slotCount: Int, shardCount: Int) {
         self.limitBytes = limitBytes
-        self.segmentBytes = segmentBytes
+        self.geometry = geometry
         self.slotCount = slotCount
         self.shardCount = shardCount
     }
+
+    /// Creates a shape whose slots are whole segments.
+    public init(limitBytes: Int, segmentBytes: Int, slotCount: Int, shardCount: Int) {
+        self.init(
+            limitBytes: limitBytes, geometry: SegmentGeometry(wholeSegments: segmentBytes),
+            slotCount: slotCount, shardCount: shardCount)
+    }
+
+    /// Bytes of a segment of small items.
+    public var segmentBytes: Int { geometry.segmentBytes }
 
     /// The offset of the shards' records, equal to the largest page size that Linux supports.
     public static let records = 64 << 10
@@ -40,11 +50,11 @@ public struct LastingShape: Equatable, Sendable {
     /// The offset of the segments, aligned to a huge page.
     public var segments: Int {
         let size = 2 << 20
-        return (infos + (slotCount + 1) * StoreMemory.infoBytes + size - 1) & ~(size - 1)
+        return (infos + geometry.infoBytes(slotEnd: slotCount + 1) + size - 1) & ~(size - 1)
     }
 
     /// The total size in bytes.
-    public var byteCount: Int { segments + (slotCount + 1) * segmentBytes }
+    public var byteCount: Int { segments + (slotCount + 1) * geometry.slotBytes }
 }
 
 /// The readings of a machine's clocks.
@@ -94,7 +104,10 @@ public struct LastingHeader {
     /// The layout version of the header, records, infos and items.
     ///
     /// Increase it whenever any of them changes.
-    public static let layout: UInt64 = 1
+    public static let layout: UInt64 = 2
+
+    /// The layouts whose saved items can be loaded; in layout 1, slots are whole segments.
+    public static let savedLayouts = 1...layout
 
     /// "KILNMEM" and a newline, so that the file is easy to recognize.
     public static let magic: UInt64 = 0x0A4D_454D_4E4C_494B
@@ -105,6 +118,8 @@ public struct LastingHeader {
     private enum Word: Int {
         case magic, layout, segmentBytes, slotCount, shardCount, secret, machineBootID, origin
         case checksum
+        // This word is written at startup too, and is 0 in layout 1.
+        case slotBytes
         // The following words change while the process runs.
         case limitBytes = 16
         case sinceBoot, date, slotEnd, cluster, bootID, flushDue, isMarked
@@ -185,6 +200,7 @@ public struct LastingHeader {
     ) {
         self[.layout] = Self.layout
         self[.segmentBytes] = UInt64(shape.segmentBytes)
+        self[.slotBytes] = UInt64(shape.geometry.slotBytes)
         self[.slotCount] = UInt64(shape.slotCount)
         self[.shardCount] = UInt64(shape.shardCount)
         self[.secret] = secret
@@ -234,8 +250,11 @@ public struct LastingHeader {
         isVolatile: Bool = false, _ clocks: MachineClocks
     ) throws(LastingRefusal) -> Int64 {
         guard self[.magic] == Self.magic else { throw .foreign }
-        guard self[.layout] == Self.layout else { throw .otherLayout(self[.layout]) }
-        guard self[.checksum] == checksum else { throw .damaged }
+        guard self[.layout] == Self.layout || isCopy && Self.savedLayouts.contains(self[.layout])
+        else { throw .otherLayout(self[.layout]) }
+        guard self[.checksum] == checksum,
+            SegmentGeometry.isValid(Int(truncatingIfNeeded: self[.segmentBytes]))
+        else { throw .damaged }
         guard isCopy || self.shape == shape else { throw .otherShape }
         guard !isAlone || owner.cluster == 0 else { throw .otherNode }
         guard slotEnd >= 1, slotEnd - 1 <= self.shape.slotCount else { throw .damaged }
@@ -253,10 +272,14 @@ public struct LastingHeader {
         clocks.machineBootID != 0 && clocks.machineBootID == self[.machineBootID]
     }
 
-    /// The shape of the memory that this header was written for.
+    /// The shape of the memory that this header was written for; the header must be valid.
     public var shape: LastingShape {
-        LastingShape(
-            limitBytes: limitBytes, segmentBytes: Int(truncatingIfNeeded: self[.segmentBytes]),
+        let bytes = Int(truncatingIfNeeded: self[.segmentBytes])
+        let divided = SegmentGeometry(segmentBytes: bytes)
+        let isDivided = self[.slotBytes] == divided.slotBytes
+        return LastingShape(
+            limitBytes: limitBytes,
+            geometry: isDivided ? divided : SegmentGeometry(wholeSegments: bytes),
             slotCount: Int(truncatingIfNeeded: self[.slotCount]),
             shardCount: Int(truncatingIfNeeded: self[.shardCount]))
     }

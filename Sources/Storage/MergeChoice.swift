@@ -1,6 +1,45 @@
 // Chooses the items of a segment that survive an eviction.
 
-/// Selects the most valuable items of a segment, up to a byte budget.
+/// Ranks the items of one segment by their reads per byte.
+struct ItemRanking {
+    private let meanBytes: Int
+    private let meanLog: Int
+    /// ``EvictionBalance/sizeWeight`` in 256ths.
+    private let sizeWeight: Int
+    private let pass: UInt64
+
+    /// Creates the ranking for one pass over a segment whose items have a mean size of `meanBytes`.
+    ///
+    /// `pass` must differ each time, so that no key is always lucky.
+    init(meanBytes: Int, sizeWeight: Double, pass: UInt64) {
+        (self.meanBytes, meanLog) = (meanBytes, Self.quarterLog(max(1, meanBytes)))
+        (self.sizeWeight, self.pass) = (Int(sizeWeight * 256), pass)
+    }
+
+    /// Returns a rank from 1 to 63, or 0 for an item that must go.
+    ///
+    /// Doubling the reads per byte adds four to the rank. An unread item counts half a read if it
+    /// is lucky: the chance is the larger the smaller it is than the mean, so that its expected
+    /// stay is inversely proportional to its size.
+    @inline(__always)
+    func rank(_ frequency: Int, bytes: Int, hash: UInt64) -> Int {
+        let draw = Int(truncatingIfNeeded: ((hash &+ pass) &* 0x9E37_79B9_7F4A_7C15) >> 56)
+        let isLucky = draw &* meanBytes < min(meanBytes &- bytes, meanBytes &* 7 / 8) &* sizeWeight
+        let halfReads = max(frequency &* 2, isLucky ? 1 : 0)
+        guard halfReads > 0 else { return 0 }
+        return max(
+            1, min(63, 24 &+ Self.quarterLog(halfReads) &+ meanLog &- Self.quarterLog(bytes)))
+    }
+
+    /// Returns 4 × log2(number), interpolating linearly between powers of two.
+    @inline(__always)
+    private static func quarterLog(_ number: Int) -> Int {
+        let log = 63 - number.leadingZeroBitCount
+        return log &* 4 &+ ((number &<< 2) &>> log & 3)
+    }
+}
+
+/// Selects the items of a segment with the highest ranks, up to a byte budget.
 struct MergeChoice {
     /// The total size of the items of each rank.
     typealias Histogram = InlineArray<64, Int>
@@ -12,9 +51,9 @@ struct MergeChoice {
     /// A hard limit on the bytes kept, because the histogram may be based on a sample.
     private var limit: Int
 
-    /// Finds the rank at which the budget runs out; items that were never read are never kept.
+    /// Finds the rank at which the budget runs out; items of rank 0 are never kept.
     init(_ bytesByRank: Histogram, budget: Int) {
-        limit = budget + budget / 4
+        limit = budget + budget / 6
         var rest = budget
         for rank in stride(from: 63, through: 1, by: -1) {
             guard bytesByRank[rank] <= rest else {
@@ -27,8 +66,7 @@ struct MergeChoice {
     }
 
     /// Returns true if an item survives; call it exactly once per item.
-    mutating func keeps(_ frequency: Int, bytes: Int) -> Bool {
-        let rank = Self.rank(frequency, bytes: bytes)
+    mutating func keeps(rank: Int, bytes: Int) -> Bool {
         guard limit >= bytes else { return false }
         if rank <= cutoff {
             guard rank == cutoff && tieBytes >= bytes else { return false }
@@ -36,23 +74,5 @@ struct MergeChoice {
         }
         limit -= bytes
         return true
-    }
-
-    /// Ranks an item by its frequency divided by the square root of its size; 0 if it was never
-    /// read.
-    ///
-    /// Doubling that ratio adds four to the rank. Dividing by the full size would evict nearly all
-    /// large values.
-    @inline(__always)
-    static func rank(_ frequency: Int, bytes: Int) -> Int {
-        guard frequency > 0 else { return 0 }
-        return max(1, min(63, 41 + quarterLog(frequency) - quarterLog(bytes) / 2))
-    }
-
-    /// Returns 4 × log2(number), interpolating linearly between powers of two.
-    @inline(__always)
-    private static func quarterLog(_ number: Int) -> Int {
-        let log = 63 - number.leadingZeroBitCount
-        return log * 4 + ((number << 2) >> log & 3)
     }
 }

@@ -8,8 +8,11 @@ public struct SavedSegment: Sendable {
     public static let infoBytes = StoreMemory.infoBytes
 
     var info: SegmentInfo
+    private let geometry: SegmentGeometry
 
-    init(_ info: SegmentInfo) { self.info = info }
+    init(_ info: SegmentInfo, _ geometry: SegmentGeometry) {
+        (self.info, self.geometry) = (info, geometry)
+    }
 
     /// The shard that owns the segment.
     public var shard: Int { Int(info.owner) }
@@ -23,25 +26,53 @@ public struct SavedSegment: Sendable {
     /// - Parameters:
     /// - address: An address in the info table, or in a copy of it.
     /// - shardCount: The number of shards.
-    /// - segmentBytes: The size of a slot.
+    /// - geometry: The sizes of segments and slots.
     /// - slotLimit: The maximum number of slots that the segment may span.
     public init?(
-        at address: UnsafeMutableRawPointer, shardCount: Int, segmentBytes: Int, slotLimit: Int
+        at address: UnsafeMutableRawPointer, shardCount: Int, geometry: SegmentGeometry,
+        slotLimit: Int
     ) {
         guard SegmentInfo.isValid(address) else { return nil }
-        info = address.assumingMemoryBound(to: SegmentInfo.self).pointee
-        guard shard < shardCount, info.hasRemains(segmentBytes, slotLimit: slotLimit) else {
+        self.init(address.assumingMemoryBound(to: SegmentInfo.self).pointee, geometry)
+        guard shard < shardCount, info.hasRemains(geometry, slotLimit: slotLimit) else {
             return nil
         }
     }
 
+    /// Reads the info of a segment in memory whose slots are whole segments.
+    public init?(
+        at address: UnsafeMutableRawPointer, shardCount: Int, segmentBytes: Int, slotLimit: Int
+    ) {
+        self.init(
+            at: address, shardCount: shardCount,
+            geometry: SegmentGeometry(wholeSegments: segmentBytes), slotLimit: slotLimit)
+    }
+
+    /// Returns the segments below `slotEnd` that hold items, each with its first slot.
+    public static func all(
+        infos: UInt, shape: LastingShape, slotEnd: Int
+    ) -> [(segment: SavedSegment, slot: Int)] {
+        guard let start = UnsafeMutableRawPointer(bitPattern: infos) else { return [] }
+        let geometry = shape.geometry
+        return stride(from: 0, to: slotEnd, by: geometry.slotsPerInfo).compactMap { first in
+            SavedSegment(
+                at: start + geometry.infoBytes(slotEnd: first), shardCount: shape.shardCount,
+                geometry: geometry, slotLimit: slotEnd - first
+            ).map { ($0, first + Int($0.info.lead)) }
+        }
+    }
+
+    /// Copies the segment's metadata to the start of `bytes`, as it is stored in a saved file.
+    public func write(to bytes: UnsafeMutableRawBufferPointer) {
+        bytes.storeBytes(of: info, as: SegmentInfo.self)
+    }
+
     /// Writes the segment's metadata to the table at `infos`, marked as not yet indexed.
     public func enter(at slot: UInt32, infos: UInt) {
-        let address = infos + UInt(slot) * UInt(StoreMemory.infoBytes)
-        guard let place = UnsafeMutableRawPointer(bitPattern: address) else { return }
+        guard let start = UnsafeMutableRawPointer(bitPattern: infos) else { return }
         var entered = info
         (entered.isUnread, entered.pins, entered.next, entered.previous) = (true, 0, 0, 0)
-        place.assumingMemoryBound(to: SegmentInfo.self).pointee = entered
+        SegmentTable(start, geometry).write(entered, at: slot)
     }
 }
 

@@ -1,4 +1,4 @@
-// A store's record of each of its segments, and the queues it keeps them in.
+// A store's record of each of its segments.
 
 /// The state of a segment.
 enum SegmentState: UInt8 {
@@ -14,7 +14,7 @@ enum SegmentState: UInt8 {
 struct SegmentInfo {
     /// Bytes appended so far.
     var usedBytes: UInt32 = 0
-    /// Slots of this segment; more than 1 for a value larger than a segment.
+    /// The number of slots that the segment occupies.
     var runCount: UInt32 = 1
     /// The total size of the live items.
     var liveBytes: Int = 0
@@ -25,7 +25,7 @@ struct SegmentInfo {
     /// The adjacent segments in the eviction queue; 0 for none.
     var next: UInt32 = 0
     var previous: UInt32 = 0
-    /// A sequence number assigned when the segment is queued, so that the oldest has the lowest.
+    /// The store's clock (``Store/nextSequence``) when the segment was opened or last queued.
     var sequence: UInt64 = 0
     /// The highest version of its items.
     var maxVersion: UInt64 = 0
@@ -39,12 +39,30 @@ struct SegmentInfo {
     var isMain = false
     /// True if the segment is from a previous process and its items are not indexed yet.
     var isUnread = false
+    /// The position of the segment's first slot among the slots that share this entry.
+    var lead: UInt8 = 0
     /// The shard that owns the segment.
     var owner: UInt16 = 0
+    /// 0 for a segment of small items; for a run, a class from 1 to 8 that rises with its size.
+    var sizeClass: UInt8 = 0
 
-    /// The index of the segment's eviction queue: one per TTL class for new items, then one per TTL
-    /// class for items that survived an eviction.
-    var queue: Int { Int(ttlClass) + (isMain ? TTLClass.count : 0) }
+    /// True if the segment is the run of one large item.
+    var isRun: Bool { sizeClass != 0 }
+
+    /// The number of the segment's queue.
+    ///
+    /// Segments of small items have a queue per TTL class, and runs have one per size class and
+    /// eight TTL classes. Main segments have a second set of queues.
+    var queue: Int {
+        let group = min(15, (Int(ttlClass) + 7) / 8)
+        let number = isRun ? TTLClass.count + Int(sizeClass - 1) * 16 + group : Int(ttlClass)
+        return number + (isMain ? SegmentQueues.count / 2 : 0)
+    }
+
+    /// Returns the size class of the run for an item, which is larger than `packedLimit`.
+    static func sizeClass(_ bytes: Int, _ geometry: SegmentGeometry) -> UInt8 {
+        UInt8(max(1, min(8, 64 - (bytes / geometry.packedLimit).leadingZeroBitCount)))
+    }
 }
 
 /// TTL classes, which let items with similar expiry share segments (Segcache, section 4.2).
@@ -59,43 +77,6 @@ enum TTLClass {
         let fraction =
             log >= 2 ? Int(seconds >> Int64(log - 2)) & 3 : Int(seconds << Int64(2 - log)) & 3
         return min(count - 1, 1 + log * 4 + fraction)
-    }
-}
-
-/// The full segments of one TTL class, oldest first, linked through their metadata.
-struct SegmentQueue {
-    var head: UInt32 = 0
-    var tail: UInt32 = 0
-
-    mutating func append(_ slot: UInt32, _ infos: UnsafeMutablePointer<SegmentInfo>) {
-        infos[Int(slot)].previous = tail
-        infos[Int(slot)].next = 0
-        if tail == 0 { head = slot } else { infos[Int(tail)].next = slot }
-        tail = slot
-    }
-
-    /// Puts a segment before all others.
-    mutating func prepend(_ slot: UInt32, _ infos: UnsafeMutablePointer<SegmentInfo>) {
-        infos[Int(slot)].previous = 0
-        infos[Int(slot)].next = head
-        if head == 0 { tail = slot } else { infos[Int(head)].previous = slot }
-        head = slot
-    }
-
-    mutating func remove(_ slot: UInt32, _ infos: UnsafeMutablePointer<SegmentInfo>) {
-        let info = infos[Int(slot)]
-        if info.previous == 0 {
-            head = info.next
-        } else {
-            infos[Int(info.previous)].next = info.next
-        }
-        if info.next == 0 {
-            tail = info.previous
-        } else {
-            infos[Int(info.next)].previous = info.previous
-        }
-        infos[Int(slot)].next = 0
-        infos[Int(slot)].previous = 0
     }
 }
 

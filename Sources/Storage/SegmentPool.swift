@@ -1,16 +1,31 @@
-// The memory pool shared by all shards, which tracks free slots and each shard's usage.
+// The memory pool shared by all shards, which enforces the memory limit and each shard's share.
+
+/// The condition under which a shard asks the pool for slots.
+public enum SlotRequest: Sendable {
+    /// The shard would rather evict items than have the pool move pages from gaps to a new place.
+    case ifCheap
+    /// The shard needs the slots if the memory limit has room for them.
+    case withinLimit
+    /// The shard has just released at least as many slots, so the limit does not apply.
+    case inExchange
+}
 
 /// Allocates segments to shards from one reserved address range, within a shared memory limit.
 ///
-/// A slot is a segment-sized piece of the range, numbered from 1. The range is larger than the
-/// limit, so that adjacent slots for an oversized value can be found without moving anything. A
-/// slot is *backed* from its first allocation until the caller releases its pages
-/// (``takeDropped()``). Every call costs at most O(slots / 64).
+/// The range is divided into slots (``SegmentGeometry``). It is larger than the limit, so that
+/// adjacent slots can be found without moving items: the pool releases the pages of free slots
+/// (``takeDropped()``) and uses new pages elsewhere. The cost of a call does not depend on the
+/// number of segments.
 public struct SegmentPool: Sendable {
-    /// The memory limit, which covers all segments, indexes and connection buffers.
-    public var limitBytes: Int
-    /// Bytes of a segment.
-    public let segmentBytes: Int
+    /// The pool moves pages even for ``SlotRequest/ifCheap`` once gaps take 1 / `gapShare` of it.
+    private static let gapShare = 8
+
+    /// The memory limit, which covers segments, their metadata, indexes and connection buffers.
+    public var limitBytes: Int {
+        didSet { space.shrink(to: backingLimit) }
+    }
+    /// The sizes of segments and slots.
+    public let geometry: SegmentGeometry
     /// Bytes charged for memory that is not in segments (indexes, connection buffers).
     public private(set) var chargedBytes = 0
     /// Slots in use.
@@ -22,53 +37,49 @@ public struct SegmentPool: Sendable {
     /// Unlike ``limitBytes``, this can't be exceeded even briefly.
     public var capacitySlots = Int.max
 
-    /// Slots of the reserved range that may be handed out.
-    public private(set) var slotCount: Int
     private let largestItemBytes: Int
-    private var used: [UInt64]  // Bit per slot.
-    private var backed: [UInt64]
-    private var backedSlots = 0
     private var held: [Int]  // Slots per shard.
-    /// One past the highest slot ever allocated.
-    private var freshStart = 1
-    private var dropped: [Range<Int>] = []
-    private var searchStart = 0
+    private var space: SlotSpace
 
     /// Creates a pool.
     ///
     /// - Parameters:
     /// - limitBytes: The memory limit.
-    /// - segmentBytes: The segment size, a power of two.
-    /// - slotCount: The number of slots in the reserved range.
+    /// - geometry: The sizes of segments and slots.
+    /// - slotCount: The number of slots in the reserved range, not counting slot 0.
     /// - shardCount: The number of shards; each is guaranteed a quarter of its fair share.
     /// - largestItemBytes: Each shard is also guaranteed room for one item of this size.
+    /// - pageBytes: The system's page size.
+    public init(
+        limitBytes: Int, geometry: SegmentGeometry, slotCount: Int, shardCount: Int,
+        largestItemBytes: Int = 0, pageBytes: Int = 4096
+    ) {
+        self.geometry = geometry
+        self.largestItemBytes = largestItemBytes
+        held = Array(repeating: 0, count: shardCount)
+        space = SlotSpace(geometry, pageBytes: pageBytes, end: slotCount + 1)
+        self.limitBytes = limitBytes
+    }
+
+    /// Creates a pool whose slots are whole segments.
     public init(
         limitBytes: Int, segmentBytes: Int, slotCount: Int, shardCount: Int,
         largestItemBytes: Int = 0
     ) {
-        precondition(segmentBytes.nonzeroBitCount == 1, "\(segmentBytes) is not a power of two")
-        self.limitBytes = limitBytes
-        self.segmentBytes = segmentBytes
-        self.slotCount = slotCount
-        self.largestItemBytes = largestItemBytes
-        let words = (slotCount + 1 + 63) / 64
-        used = Array(repeating: 0, count: words)
-        backed = Array(repeating: 0, count: words)
-        used[0] = 1  // Reserve slot 0, because index entries use it to mean "no item".
-        held = Array(repeating: 0, count: shardCount)
+        self.init(
+            limitBytes: limitBytes, geometry: SegmentGeometry(wholeSegments: segmentBytes),
+            slotCount: slotCount, shardCount: shardCount, largestItemBytes: largestItemBytes)
     }
 
     /// Extends the range to `slotCount` slots; it never shrinks.
-    public mutating func extend(to slotCount: Int) {
-        guard slotCount > self.slotCount else { return }
-        self.slotCount = slotCount
-        let missing = (slotCount + 1 + 63) / 64 - used.count
-        used += Array(repeating: 0, count: missing)
-        backed += Array(repeating: 0, count: missing)
-    }
+    public mutating func extend(to slotCount: Int) { space.end = max(space.end, slotCount + 1) }
+
+    // MARK: Limits
 
     /// Slots for the largest item plus the open and spare segments that a shard needs.
-    private var workingSlots: Int { largestItemBytes / segmentBytes + 4 }
+    private var workingSlots: Int {
+        largestItemBytes / geometry.slotBytes + 4 * geometry.segmentSlots
+    }
 
     /// The part of ``capacitySlots`` that the shards may fill.
     ///
@@ -77,25 +88,24 @@ public struct SegmentPool: Sendable {
 
     /// The number of slots guaranteed to each shard.
     private var floorPerShard: Int {
-        let floor = max(min(limitBytes / segmentBytes, usableSlots) / held.count / 4, workingSlots)
-        return min(floor, usableSlots / held.count)
+        let share = min(limitBytes / geometry.slotBytes, usableSlots) / held.count
+        return min(max(share / 4, workingSlots), usableSlots / held.count)
+    }
+
+    /// The number of slots that fit in the memory limit.
+    ///
+    /// Memory outside segments displaces at most half of them, so that oversized indexes or slow
+    /// clients cannot empty the cache. The metadata of whole-segment slots is too small to count.
+    private var limitSlots: Int {
+        let infoBytes = geometry.infoShift > 0 ? StoreMemory.infoBytes >> geometry.infoShift : 0
+        return (limitBytes - min(chargedBytes, limitBytes / 2)) / (geometry.slotBytes + infoBytes)
     }
 
     /// The number of slots that may be backed by pages.
-    private var backingLimit: Int {
-        min((limitBytes - displacedBytes) / segmentBytes, capacitySlots)
-    }
-
-    /// The bytes used outside segments that reduce the memory available for segments.
-    ///
-    /// It is capped at half the limit, so that oversized indexes or slow clients cannot empty the
-    /// cache.
-    private var displacedBytes: Int { min(chargedBytes, limitBytes / 2) }
+    private var backingLimit: Int { min(limitSlots, capacitySlots) }
 
     /// True while the shards exceed the memory limit, for example because an index has grown.
-    public var isOvercommitted: Bool {
-        usedSlots * segmentBytes + displacedBytes > limitBytes || usedSlots > usableSlots
-    }
+    public var isOvercommitted: Bool { space.backedSlots > limitSlots || usedSlots > usableSlots }
 
     /// Returns true if the pool is over its limit and this shard must release slots.
     ///
@@ -104,159 +114,125 @@ public struct SegmentPool: Sendable {
         isOvercommitted && held[shard] * held.count >= usedSlots && held[shard] > floorPerShard
     }
 
+    /// Returns true if a shard holds more than is guaranteed and a sixteenth above the average.
+    public func exceedsShare(_ shard: Int) -> Bool {
+        held[shard] * held.count > usedSlots + usedSlots / 16 && held[shard] > floorPerShard
+    }
+
     /// Accounts for `bytes` of memory outside segments; a negative value releases it.
     public mutating func charge(_ bytes: Int) {
         chargedBytes += bytes
         assert(chargedBytes >= 0, "more bytes were released than were charged: \(chargedBytes)")
+        space.shrink(to: backingLimit)
     }
 
-    /// Allocates `count` adjacent slots to a shard and returns the first; nil at the limit.
-    public mutating func acquire(_ count: Int, shard: Int) -> UInt32? {
-        let wanted = (usedSlots + count) * segmentBytes + displacedBytes
-        let fits = wanted <= limitBytes && usedSlots + count <= usableSlots
+    // MARK: Slots
+
+    /// Allocates `count` adjacent slots to a shard and returns the first; nil if there is no room.
+    public mutating func acquire(
+        _ count: Int, shard: Int, _ request: SlotRequest = .withinLimit
+    ) -> UInt32? {
+        assert(count >= geometry.slotsPerInfo, "\(count) slots have no metadata entry of their own")
+        space.lastBacked = 0..<0
         // Always allow a shard enough slots for one item, even if the file system is nearly full.
-        let floor = max(floorPerShard, min(count + 2, workingSlots))
-        guard fits || held[shard] + count <= floor else { return nil }
-        guard let first = findRun(count) else { return nil }
-        makeRoom(for: first..<first + count)
-        for slot in first..<first + count {
-            used[slot >> 6] |= 1 << UInt64(slot & 63)
-            if backed[slot >> 6] >> UInt64(slot & 63) & 1 == 0 {
-                backed[slot >> 6] |= 1 << UInt64(slot & 63)
-                backedSlots += 1
+        let floor = max(floorPerShard, min(count + 2 * geometry.segmentSlots, workingSlots))
+        let isGuaranteed = request == .inExchange || held[shard] + count <= floor
+        guard isGuaranteed || usedSlots + count <= min(limitSlots, usableSlots) else { return nil }
+        var first = space.takeGap(count)
+        if first == nil {
+            let limit = backingLimit - space.pages(for: count)
+            let mayMove = isGuaranteed || request == .withinLimit || isWorthMoving(count, shard)
+            let fits = space.backedSlots <= limit || mayMove && space.shrink(to: limit)
+            guard fits || isGuaranteed else { return nil }
+            first = space.takeNewPages(count)
+            if first == nil && mayMove {
+                // No gap or hole is long enough on its own, so join them all.
+                space.shrink(to: 0)
+                first = space.takeNewPages(count)
             }
         }
+        guard let first else { return nil }
         usedSlots += count
         held[shard] += count
-        freshStart = max(freshStart, first + count)
         return UInt32(first)
     }
 
-    /// Marks slots that a shard held in the previous process as used.
+    /// Returns true if moving pages is better than having the shard evict until a gap fits.
+    private func isWorthMoving(_ count: Int, _ shard: Int) -> Bool {
+        space.gapSlots - count > usedSlots / Self.gapShare
+            || held[shard] * held.count * 4 < usedSlots * 3
+    }
+
+    /// Releases `count` slots starting at `first`.
+    public mutating func release(_ first: UInt32, count: Int, shard: Int) {
+        giveUp(first, count, shard, dropsPages: false)
+        space.shrink(to: backingLimit)
+    }
+
+    /// Takes back slots that were just acquired, because the system has no memory for their pages.
+    ///
+    /// If the pages are in a file, the capacity drops to the number of slots that have pages now,
+    /// so the next attempt first releases the pages of free slots.
+    public mutating func releaseUnbacked(
+        _ first: UInt32, count: Int, shard: Int, isInFile: Bool = true
+    ) {
+        giveUp(first, count, shard, dropsPages: true)
+        if isInFile { capacitySlots = space.backedSlots }
+    }
+
+    private mutating func giveUp(_ first: UInt32, _ count: Int, _ shard: Int, dropsPages: Bool) {
+        precondition(held[shard] >= count, "shard \(shard) does not hold \(count) slots")
+        usedSlots -= count
+        held[shard] -= count
+        space.release(Int(first)..<Int(first) + count, dropsPages: dropsPages)
+    }
+
+    /// Marks slots that a shard held in the previous process as used; call it in ascending order.
     mutating func adopt(_ slots: Range<Int>, shard: Int) {
-        for slot in slots {
-            used[slot >> 6] |= 1 << UInt64(slot & 63)
-            backed[slot >> 6] |= 1 << UInt64(slot & 63)
-        }
-        backedSlots += slots.count
+        space.adopt(slots)
         usedSlots += slots.count
         held[shard] += slots.count
-        freshStart = max(freshStart, slots.upperBound)
     }
 
-    /// Schedules the pages of all free slots for release, since the previous process may have used
-    /// them.
-    mutating func dropFree() {
-        var first = 1
-        for slot in 1...slotCount + 1 where slot > slotCount || !isFree(slot) {
-            if first < slot { dropped.append(first..<slot) }
-            first = slot + 1
-        }
-    }
-
-    /// One past the highest slot ever used.
-    public var usedEnd: Int { freshStart }
+    /// Schedules the pages after the adopted slots for release, since they may have been used.
+    mutating func endAdoption() { space.endAdoption() }
 
     /// The number of shards that draw from the pool.
     var shardCount: Int { held.count }
 
-    /// Releases `count` slots starting at `first`.
-    public mutating func release(_ first: UInt32, count: Int, shard: Int) {
-        for slot in Int(first)..<Int(first) + count {
-            precondition(
-                used[slot >> 6] >> UInt64(slot & 63) & 1 == 1, "slot \(slot) is free already")
-            used[slot >> 6] &= ~(1 << UInt64(slot & 63))
-        }
-        usedSlots -= count
-        held[shard] -= count
-        searchStart = min(searchStart, Int(first) >> 6)
-        dropExcess(keeping: 0..<0, needed: 0)
-    }
+    // MARK: Pages
 
-    /// Takes back slots that were just acquired, because the file system has no space for them.
-    ///
-    /// The capacity drops to the number of slots that have pages now, so the next attempt first
-    /// releases the pages of free slots.
-    public mutating func releaseUnbacked(_ first: UInt32, count: Int, shard: Int) {
-        let slots = Int(first)..<Int(first) + count
-        for slot in slots { backed[slot >> 6] &= ~(1 << UInt64(slot & 63)) }
-        backedSlots -= count
-        dropped.append(slots)
-        capacitySlots = backedSlots
-        release(first, count: count, shard: shard)
-    }
+    /// One past the highest slot ever used.
+    public var usedEnd: Int { space.freshStart }
+
+    /// True if no slot was ever used.
+    public var isUntouched: Bool { space.isUntouched }
+
+    /// The bytes of free slots that have pages.
+    public var gapBytes: Int { space.gapSlots * geometry.slotBytes }
+
+    /// The slots that got new pages in the last call of ``acquire(_:shard:_:)``.
+    public var lastBacked: Range<Int> { space.lastBacked }
 
     /// Returns the unused slots that will be allocated next, so that the caller can prefault them.
     ///
     /// It returns half as many slots as already have pages, clamped to `counts` and to the memory
     /// limit.
     public func upcoming(_ counts: ClosedRange<Int>) -> Range<Int> {
-        let room = backingLimit - backedSlots
-        let wanted = min(max((backedSlots + 1) / 2, counts.lowerBound), counts.upperBound)
-        let ahead = min(wanted, room, slotCount + 1 - freshStart)
-        return freshStart..<freshStart + max(0, ahead)
+        let room = backingLimit - space.backedSlots
+        let wanted = min(max((space.backedSlots + 1) / 2, counts.lowerBound), counts.upperBound)
+        return usedEnd..<usedEnd + max(0, min(wanted, room, space.end - usedEnd))
     }
 
     /// Returns the slots whose pages the caller must release before doing anything else.
     public mutating func takeDropped() -> [Range<Int>] {
-        defer { dropped.removeAll(keepingCapacity: true) }
-        return dropped
+        defer { space.dropped.removeAll(keepingCapacity: true) }
+        return space.dropped
     }
 
     /// True if ``takeDropped()`` has slots to return.
-    public var hasDropped: Bool { !dropped.isEmpty }
+    public var hasDropped: Bool { !space.dropped.isEmpty }
 
-    private func isFree(_ slot: Int) -> Bool {
-        used[slot >> 6] >> UInt64(slot & 63) & 1 == 0
-    }
-
-    /// Returns true if all of these slots are in use, treating the reserved slot 0 as used.
-    public func areUsed(_ slots: Range<Int>) -> Bool {
-        slots.upperBound <= slotCount + 1 && slots.allSatisfy { !isFree($0) }
-    }
-
-    /// Finds the lowest run of `count` free slots, so that slots that already have pages are
-    /// reused.
-    private mutating func findRun(_ count: Int) -> Int? {
-        while searchStart < used.count && used[searchStart] == ~0 { searchStart += 1 }
-        var slot = searchStart << 6
-        var run = 0
-        while slot <= slotCount {
-            if slot & 63 == 0 && used[slot >> 6] == ~0 {
-                run = 0
-                slot += 64
-                continue
-            }
-            run = isFree(slot) ? run + 1 : 0
-            if run == count { return slot - count + 1 }
-            slot += 1
-        }
-        return nil
-    }
-
-    /// Releases the pages of free slots if using the wanted slots would exceed the memory limit.
-    private mutating func makeRoom(for wanted: Range<Int>) {
-        let fresh = wanted.reduce(into: 0) { total, slot in
-            total += backed[slot >> 6] >> UInt64(slot & 63) & 1 == 0 ? 1 : 0
-        }
-        if fresh > 0 { dropExcess(keeping: wanted, needed: fresh) }
-    }
-
-    private mutating func dropExcess(keeping wanted: Range<Int>, needed: Int) {
-        var excess = backedSlots + needed - max(backingLimit, usedSlots)
-        guard excess > 0 && backedSlots > usedSlots else { return }
-        for word in stride(from: used.count - 1, through: 0, by: -1) where excess > 0 {
-            var candidates = backed[word] & ~used[word]
-            while candidates != 0 && excess > 0 {
-                let bit = 63 - candidates.leadingZeroBitCount
-                candidates &= ~(1 << UInt64(bit))
-                let slot = word << 6 + bit
-                if wanted.contains(slot) { continue }
-                backed[word] &= ~(1 << UInt64(bit))
-                backedSlots -= 1
-                excess -= 1
-                dropped.append(slot..<slot + 1)
-            }
-        }
-    }
+    /// Returns true if all of the range's 2 MiB part with this number has pages.
+    public func isBacked(hugePage: Int) -> Bool { space.isBacked(hugePage: hugePage) }
 }

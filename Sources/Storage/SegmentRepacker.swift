@@ -1,4 +1,5 @@
-// Loads saved items into memory with another segment size or shard count (a changed `-m` or `-t`).
+// Loads saved items into memory with another geometry or shard count: after a change of `-m` or
+// `-t`, or from an older layout.
 //
 // Versions and flush bounds only compare within one shard. So the flushes of each old shard are
 // applied while its items are copied, and the new shards start without bounds and with a version
@@ -147,9 +148,9 @@ public struct SegmentRepacker {
 
     private mutating func add(_ item: ItemLayout, bytes: Int, from source: SegmentInfo) -> Bool {
         let shard = target.shard(KeyHash(of: item.key.bytes))
-        let size = target.shape.segmentBytes
-        guard bytes <= size else {
-            guard var run = begin((bytes + size - 1) / size, shard, like: source) else {
+        let geometry = target.shape.geometry
+        guard bytes <= geometry.packedLimit else {
+            guard var run = begin(geometry.slots(for: bytes), shard, like: source) else {
                 return false
             }
             run.append(item, bytes: bytes)
@@ -158,11 +159,11 @@ public struct SegmentRepacker {
         }
         let group = (Int(source.ttlClass) + Self.classesPerGroup - 1) / Self.classesPerGroup
         let place = shard * Self.groupCount + group
-        if let filling = open[place], Int(filling.info.usedBytes) + bytes > size {
+        if let filling = open[place], Int(filling.info.usedBytes) + bytes > geometry.segmentBytes {
             deliver(filling)
             open[place] = nil
         }
-        if open[place] == nil { open[place] = begin(1, shard, like: source) }
+        if open[place] == nil { open[place] = begin(geometry.segmentSlots, shard, like: source) }
         open[place]?.append(item, bytes: bytes)
         return open[place] != nil
     }
@@ -178,6 +179,6 @@ public struct SegmentRepacker {
     }
 
     private func deliver(_ filling: Filling) {
-        target.deliver(SavedSegment(filling.info), filling.slot)
+        target.deliver(SavedSegment(filling.info, target.shape.geometry), filling.slot)
     }
 }

@@ -14,12 +14,9 @@ extension Store {
     public func oldestSeconds(at now: Instant) -> Int {
         var oldest: UInt32 = 0
         var lowest = UInt64.max
-        for queue in queues where queue.head != 0 {
-            let sequence = info(queue.head).pointee.sequence
-            if sequence < lowest {
-                lowest = sequence
-                oldest = queue.head
-            }
+        queues.forEachHead { slot in
+            guard info(slot).pointee.sequence < lowest else { return }
+            (lowest, oldest) = (info(slot).pointee.sequence, slot)
         }
         guard oldest != 0 else { return 0 }
         let end = Int(info(oldest).pointee.usedBytes)

@@ -27,17 +27,17 @@ extension Store {
     /// This rate keeps up with overwrites, because segments with the most dead bytes go first.
     private static let stepFactor = 4
 
-    /// True if replaced and removed items take more than an eighth of the used bytes.
-    private var wantsCompaction: Bool {
+    /// Returns true if replaced and removed items take more than 1 / `share` of the used bytes.
+    private func wantsCompaction(share: Int = 8) -> Bool {
         let dead = usedBytes - counts.liveBytes - counts.pendingBytes
         // Start earlier if eviction is off, because only compaction can then free memory.
         let least = configuration.segmentBytes * (configuration.evicts ? 4 : 1)
-        return dead * 8 > usedBytes && dead > least
+        return dead * share > usedBytes && dead > least
     }
 
     /// Runs one compaction step, if any segment is worth compacting.
     mutating func stepCompaction() {
-        guard compaction.slot != 0 || wantsCompaction else {
+        guard compaction.slot != 0 || wantsCompaction() else {
             compaction.nextStep = usedBytes + Self.stepBytes
             return
         }
@@ -57,15 +57,17 @@ extension Store {
     /// - Parameters:
     /// - bytes: The maximum number of bytes to process. If no spare segment is left, the current
     ///   segment is finished even if that exceeds the limit.
-    /// - needsSpare: True to stop as soon as an extra spare segment is available.
+    /// - spares: The number of spare segments at which to stop.
     /// - Returns: True if there was a segment worth compacting and space to copy it to.
     @discardableResult
-    mutating func compact(_ bytes: Int, needsSpare: Bool = false) -> Bool {
+    mutating func compact(_ bytes: Int, untilSpares spares: Int = .max) -> Bool {
         moves &+= 1
+        // Work harder if the alternative is to refuse a write.
+        let share = spares != .max && !configuration.evicts ? 16 : 8
         var rest = bytes
-        while rest > 0 && !(needsSpare && spareSlots.count > 1) {
+        while rest > 0 && spareSlots.count < spares {
             if compaction.slot == 0 {
-                guard wantsCompaction, let slot = mostDead() else { return false }
+                guard wantsCompaction(share: share), let slot = mostDead() else { return false }
                 counts.compactions &+= 1
                 (compaction.slot, compaction.offset) = (slot, 0)
             }
@@ -101,15 +103,12 @@ extension Store {
         var best: UInt32?
         // Skip segments with fewer dead bytes than this, which are not worth copying.
         var most = configuration.segmentBytes / 16
-        for queue in queues.indices {
-            var slot = queues[queue].head
+        queues.forEachHead { head in
+            var slot = info(head).pointee.isRun ? 0 : head
             while slot != 0 {
                 let known = info(slot)
                 let dead = Int(known.pointee.usedBytes) - known.pointee.liveBytes
-                if dead > most && known.pointee.pins == 0 && known.pointee.runCount == 1 {
-                    most = dead
-                    best = slot
-                }
+                if dead > most && known.pointee.pins == 0 { (most, best) = (dead, slot) }
                 slot = known.pointee.next
             }
         }

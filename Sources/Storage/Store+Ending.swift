@@ -5,35 +5,55 @@ extension Store {
     /// Does a bounded amount of housekeeping.
     ///
     /// One call frees a fully expired or flushed segment, removes some items under flushed
-    /// prefixes, or returns memory to an overcommitted pool. A sweep inspects a few segments per
-    /// call, to find expired ones that are queued behind a pinned or longer-lived segment.
+    /// prefixes, shrinks the index, or returns memory to an overcommitted pool. A sweep inspects a
+    /// few segments per call, to find expired ones that are queued behind a longer-lived segment.
     ///
     /// - Returns: True if more work may be ready now.
     public mutating func maintain(at now: Instant) -> Bool {
         record?.latestVersion = latestVersion
         if stepReopening(at: now) { return true }
         sealEnded(at: now)
-        if freeEndedSegment(at: now) || sweep(at: now) { return true }
+        if freeEndedSegment(at: now) || sweep(at: now) || clearSampled(at: now) { return true }
         // Do not sweep while loading, because flushed items may still arrive from disk.
         let isSweeping = reopening == nil && sweepFlushed(at: now)
-        if source.isOvercommitted() {
-            return configuration.evicts && releaseSomething(at: now) || isSweeping
-        }
-        return isSweeping
+        let isOvercommitted = source.isOvercommitted()
+        if isOvercommitted { isShortOfMemory = true }
+        let isShrinking = shrinkIndex()
+        return isOvercommitted && configuration.evicts && releaseSomething(at: now) || isSweeping
+            || isShrinking
     }
 
-    /// Closes open segments whose items have all expired or been flushed, so they can be freed.
-    private mutating func sealEnded(at now: Instant) {
-        for entry in 0..<Self.openLimit where open[entry].slot != 0 {
-            let known = info(open[entry].slot).pointee
-            if known.usedBytes > 0 && known.pins == 0 && hasEnded(known, at: now) { seal(entry) }
+    /// Gives back some buckets of an oversized index if items need the memory; false if it did not.
+    private mutating func shrinkIndex() -> Bool {
+        chargeIndex()
+        isShortOfMemory = isShortOfMemory && index.wantsToShrink
+        // Shrinking moves items to earlier buckets, which a scan or a sweep may have passed.
+        guard isShortOfMemory, flushSweep.bucket == nil, isKnownUniquelyReferenced(&scanHold) else {
+            return false
         }
-        for entry in 0..<Self.targetLimit where targets[entry].slot != 0 {
-            let known = info(targets[entry].slot).pointee
-            if known.usedBytes > 0 && known.pins == 0 && hasEnded(known, at: now) {
-                sealTarget(entry)
-            }
+        for _ in 0..<Self.shrinkLimit where index.wantsToShrink {
+            guard index.shrink() else { return false }
         }
+        return true
+    }
+
+    /// The number of buckets that one call of ``maintain(at:)`` gives back, in about 30 µs.
+    private static let shrinkLimit = 256
+
+    /// Closes open segments that have ended or are no longer being filled, so they can be freed.
+    mutating func sealEnded(at now: Instant) {
+        for entry in 0..<Self.openLimit where isFinished(open[entry].slot, at: now) { seal(entry) }
+        for entry in 0..<Self.targetLimit where isFinished(targets[entry].slot, at: now) {
+            sealTarget(entry)
+        }
+    }
+
+    private func isFinished(_ slot: UInt32, at now: Instant) -> Bool {
+        guard slot != 0, info(slot).pointee.pins == 0 else { return false }
+        let known = info(slot).pointee
+        // The whole memory was written while the segment was open.
+        let isIdle = counts.merges > 0 && nextSequence - known.sequence > heldBytes
+        return isIdle || known.usedBytes > 0 && hasEnded(known, at: now)
     }
 
     private func hasEnded(_ info: SegmentInfo, at now: Instant) -> Bool {
@@ -43,15 +63,13 @@ extension Store {
 
     /// Frees one fully expired or flushed segment at the head of a queue; false if there is none.
     mutating func freeEndedSegment(at now: Instant) -> Bool {
-        for queue in queues.indices where queues[queue].head != 0 {
-            let slot = queues[queue].head
-            guard info(slot).pointee.pins == 0 && hasEnded(info(slot).pointee, at: now) else {
-                continue
-            }
-            freeEnded(slot)
-            return true
+        var ended: UInt32 = 0
+        queues.forEachHead { slot in
+            let known = info(slot).pointee
+            if ended == 0 && known.pins == 0 && hasEnded(known, at: now) { ended = slot }
         }
-        return false
+        if ended != 0 { freeEnded(ended) }
+        return ended != 0
     }
 
     private mutating func freeEnded(_ slot: UInt32) {
@@ -70,18 +88,10 @@ extension Store {
 
     /// Continues the search for fully expired or flushed segments; true if it freed one.
     private mutating func sweep(at now: Instant) -> Bool {
-        var looked = 0
-        var queuesLooked = 0
-        while looked < Self.sweepLimit && queuesLooked <= queues.count {
-            if sweepSlot == 0 {
-                sweepQueue = (sweepQueue + 1) % queues.count
-                sweepSlot = queues[sweepQueue].head
-                queuesLooked += 1
-                continue
-            }
-            let slot = sweepSlot
-            sweepSlot = info(slot).pointee.next
-            looked += 1
+        for _ in 0..<min(Self.sweepLimit, counts.slots) {
+            let slot = sweepSlot != 0 ? sweepSlot : queues.segment(after: 0)
+            guard slot != 0 else { break }
+            sweepSlot = queues.segment(after: slot)
             if info(slot).pointee.pins == 0 && hasEnded(info(slot).pointee, at: now) {
                 freeEnded(slot)
                 return true
@@ -100,27 +110,52 @@ extension Store {
     mutating func clearEnded(at now: Instant) -> Bool {
         guard now >= clearing.next else { return false }
         clearing.next = now.advanced(by: Clearing.rest)
-        var (looked, queuesLooked, cleared) = (0, 0, 0)
-        while looked < Clearing.limit && queuesLooked <= queues.count {
-            guard clearing.slot != 0 else {
-                clearing.queue = (clearing.queue + 1) % queues.count
-                clearing.slot = queues[clearing.queue].head
-                queuesLooked += 1
-                continue
-            }
-            let slot = clearing.slot
-            clearing.slot = info(slot).pointee.next
-            looked += 1
-            guard info(slot).pointee.pins == 0 else { continue }
-            walk(slot) { store, item in
-                guard !store.isServed(item.layout, at: now) else { return }
-                store.end(item)
-                store.discard(item)
-                cleared += 1
-            }
-            freeIfEmpty(slot)
+        var (looked, cleared) = (0, 0)
+        while looked < Clearing.limit * configuration.geometry.segmentSlots {
+            guard let slot = nextToClear() else { break }
+            looked += Int(info(slot).pointee.runCount)
+            if info(slot).pointee.pins == 0 { cleared += clear(slot, at: now) }
         }
         return cleared > 0
+    }
+
+    /// Samples a few segments of a nearly full store, and clears one with many expired items.
+    ///
+    /// Such segments arise when there are more TTL classes than open segments.
+    private mutating func clearSampled(at now: Instant) -> Bool {
+        guard heldBytes > configuration.shareBytes / 4 * 3 else { return false }
+        for _ in 0..<Clearing.sampledSegments {
+            guard let slot = nextToClear() else { break }
+            let known = info(slot).pointee
+            guard known.maxExpiryTick != 0 && known.pins == 0 else { continue }
+            var (offset, sampled, expired) = (0, 0, 0)
+            while offset < known.usedBytes && sampled < Clearing.sampledItems {
+                let layout = layout(at: ItemPosition(slot: slot, offset: offset))
+                if layout.isLive && layout.expiry.hasPassed(at: now) { expired += 1 }
+                (offset, sampled) = (offset + layout.bytes, sampled + 1)
+            }
+            if expired * 8 >= sampled && clear(slot, at: now) > 0 { return true }
+        }
+        return false
+    }
+
+    private mutating func nextToClear() -> UInt32? {
+        let slot = clearing.slot != 0 ? clearing.slot : queues.segment(after: 0)
+        guard slot != 0 else { return nil }
+        clearing.slot = queues.segment(after: slot)
+        return slot
+    }
+
+    /// Removes a segment's expired and flushed items, and returns their number.
+    private mutating func clear(_ slot: UInt32, at now: Instant) -> Int {
+        let before = index.itemCount
+        walk(slot) { store, item in
+            guard !store.isServed(item.layout, at: now) else { return }
+            store.end(item)
+            store.discard(item)
+        }
+        freeIfEmpty(slot)
+        return before - index.itemCount
     }
 }
 
@@ -128,11 +163,12 @@ extension Store {
 struct Clearing {
     /// The number of segments that one put may search while its client waits.
     static let limit = 16
+    /// The number of segments that one round of maintenance samples, and of items in each.
+    static let (sampledSegments, sampledItems) = (4, 16)
     /// The pause between searches, so that writes to a full store are rejected cheaply.
     static let rest: Duration = .milliseconds(100)
 
-    var queue = 0
-    /// The next segment; 0 at the end of a queue.
+    /// The next segment; 0 for the first.
     var slot: UInt32 = 0
     var next = Instant(nanoseconds: .min)
 }

@@ -1,64 +1,45 @@
-// Eviction: fresh segments are filtered first, and main segments are merged by decayed frequency.
+// Eviction: new items are filtered first, and main segments are merged by reads per byte.
 //
-// New items are on probation in fresh segments, which may hold a tenth of the memory when it is
-// full. Evicting a fresh segment copies the items that were read to main segments and drops the
-// rest (S3-FIFO: Yang et al., SOSP 2023). Evicting a main segment copies its most-read items to the
-// end of the queue and halves their frequency (Segcache: Yang et al., NSDI 2021, section 4.4). An
-// item stored again soon after its eviction finds its ghost in the index, and passes probation.
+// Evicting a segment of new items copies those that were read to main segments and drops the rest
+// (S3-FIFO: Yang et al., SOSP 2023). Evicting a main segment copies its most-read items to the end
+// of the queue and halves their frequency (Segcache: Yang et al., NSDI 2021, section 4.4). A run is
+// requeued instead of copied. An item stored again soon after its eviction finds its ghost in the
+// index, and starts with one read.
 //
-// Each round ranks ("weighs") one segment's items and drops at least half of the segment, so no put
-// waits for more than a few rounds. The constants were tuned with `kiln-micro hit-ratio`.
+// The next segment is the one with the highest age, weighted by ``EvictionBalance``. Each round
+// ranks ("weighs") one segment's items and drops about a quarter of the segment or more, so no put
+// waits for more than a few rounds.
 internal import Primitives
 
 extension Store {
-    /// Segments of new items are evicted first while they exceed 1 / `freshShare` of the slots.
-    private static let freshShare = 10
-
     /// Evicts the least valuable items of one segment; false if there is nothing to evict.
     mutating func evict(at now: Instant) -> Bool {
         if dropUnread() { return true }
-        // Skip pinned segments, inspecting each only once. If all segments of new items are pinned,
-        // evict from the main queues instead.
+        // Skip pinned segments, inspecting each only once.
         let end = nextSequence
-        for _ in 0...counts.slots {
-            guard let slot = nextToWeigh(before: end) else { break }
-            let known = info(slot).pointee
-            if known.pins > 0 {
+        while let slot = nextToWeigh(before: end) {
+            if info(slot).pointee.pins > 0 {
                 requeue(slot)
                 continue
             }
-            // An item larger than half a segment is never copied: it either stays or is evicted.
-            let isSingle = known.liveItems == 1 && known.liveBytes > configuration.segmentBytes / 2
-            if known.runCount > 1 || isSingle {
-                weighSingle(slot, at: now)
-            } else {
-                weigh(slot, at: now)
-            }
+            if info(slot).pointee.isRun { weighRun(slot, at: now) } else { weigh(slot, at: now) }
             return true
         }
         return sealForEviction() || dropArrival()
     }
 
     /// Returns the next segment to evict, considering only sequence numbers below `end`.
-    ///
-    /// It is the oldest segment of new items if those exceed their share of memory, and otherwise
-    /// the oldest segment of the main queues.
     private func nextToWeigh(before end: UInt64) -> UInt32? {
-        let fresh = oldest(in: 0..<TTLClass.count, before: end)
-        let isCrowded = (counts.slots - mainSlots) * Self.freshShare > counts.slots
-        if isCrowded, let fresh { return fresh }
-        return oldest(in: TTLClass.count..<TTLClass.count * 2, before: end) ?? fresh
-    }
-
-    private func oldest(in range: Range<Int>, before end: UInt64) -> UInt32? {
-        var best: UInt32?
-        var lowest = end
-        for queue in range where queues[queue].head != 0 {
-            let sequence = info(queues[queue].head).pointee.sequence
-            if sequence < lowest {
-                lowest = sequence
-                best = queues[queue].head
-            }
+        var (best, highest) = (UInt32?.none, -Double.infinity)
+        let meanBytes = counts.liveBytes / max(1, index.itemCount)
+        queues.forEachHead { slot in
+            let known = info(slot).pointee
+            guard known.sequence < end else { return }
+            let urgency = balance.urgency(
+                age: Int(end - known.sequence), isMain: known.isMain,
+                itemBytes: known.liveBytes / max(1, Int(known.liveItems)), meanBytes: meanBytes,
+                memoryBytes: heldBytes)
+            if urgency > highest { (best, highest) = (slot, urgency) }
         }
         return best
     }
@@ -74,7 +55,7 @@ extension Store {
         var best: Int?
         for entry in 0..<Self.openLimit where open[entry].slot != 0 {
             let known = info(open[entry].slot).pointee
-            guard known.pins == 0 && known.usedBytes > 0 else { continue }
+            guard known.pins == 0 else { continue }
             if let best, info(open[best].slot).pointee.usedBytes >= known.usedBytes { continue }
             best = entry
         }
@@ -88,69 +69,88 @@ extension Store {
     /// The maximum number of large items that eviction may skip in a row while a put is waiting.
     private static let spareLimitInARow = 16
 
-    /// Evicts the single large item of a segment, unless the item was read recently.
-    ///
-    /// An item that stays has its read count halved.
-    private mutating func weighSingle(_ slot: UInt32, at now: Instant) {
-        dequeue(slot)
-        let info = info(slot)
-        info.pointee.isMain = true
-        enqueue(slot)
+    /// Evicts the item of a run, or requeues the run as a main segment if the item was read.
+    private mutating func weighRun(_ slot: UInt32, at now: Instant) {
+        let known = info(slot).pointee
         walk(slot) { store, item in
             let frequency = Index.frequency(item.word)
-            if !store.isServed(item.layout, at: now) {
+            guard store.isServed(item.layout, at: now) else {
                 store.end(item)
-            } else if frequency > 0 && store.spared < Self.spareLimitInARow {
-                Index.setFrequency(item.word, frequency / 2)
-                store.spared += 1
-                return
-            } else {
-                store.spared = 0
-                store.evicted(item.layout, frequency: frequency, at: now)
-                store.index.bury(item.word, at: store.counts.merges)
+                return store.bury(item.layout, at: item.position)
             }
+            store.recordPass(known, read: min(1, frequency))
+            if frequency > 0 && store.spared < Self.spareLimitInARow {
+                Index.setFrequency(item.word, known.isMain ? frequency / 2 : 0)
+                store.spared += 1
+                store.dequeue(slot)
+                store.info(slot).pointee.isMain = true
+                return store.enqueue(slot)
+            }
+            store.spared = 0
+            store.counts.merges &+= 1
+            store.balance.recordEvictions(
+                1, bytes: known.liveBytes, isMain: known.isMain, memoryBytes: store.heldBytes)
+            store.evicted(item.layout, frequency: frequency, at: now)
+            store.index.bury(item.word, isMain: known.isMain, at: store.balance.clock)
             store.bury(item.layout, at: item.position)
         }
     }
 
-    // MARK: Ranking items
-
-    /// Copies a segment's most read items to a main segment, drops the others and frees it.
+    /// Copies a segment's best items to a main segment, drops the others and frees it.
+    ///
+    /// New items that survive start again from zero reads, because reads that follow a write
+    /// closely say little about later ones.
     private mutating func weigh(_ slot: UInt32, at now: Instant) {
         counts.merges &+= 1
-        let ttlClass = Int(info(slot).pointee.ttlClass)
+        let known = info(slot).pointee
+        let ranking = ItemRanking(
+            meanBytes: known.liveBytes / max(1, Int(known.liveItems)),
+            sizeWeight: balance.sizeWeight, pass: counts.merges)
         var choice = MergeChoice(
-            histogram(of: slot, at: now), budget: configuration.segmentBytes / 2)
+            histogram(of: slot, ranking, at: now), budget: configuration.segmentBytes / 4 * 3)
+        var (read, dropped, droppedBytes) = (0, 0, 0)
         walk(slot) { store, item in
-            let frequency = Index.frequency(item.word)
-            let bytes = item.layout.bytes
+            let (frequency, bytes) = (Index.frequency(item.word), item.layout.bytes)
+            read &+= min(1, frequency)
+            let rank = ranking.rank(frequency, bytes: bytes, hash: item.mixed)
             if !store.isServed(item.layout, at: now) {
                 store.end(item)
-            } else if choice.keeps(frequency, bytes: bytes),
-                let target = store.target(for: bytes, ttlClass: ttlClass, isMain: true)
+            } else if choice.keeps(rank: rank, bytes: bytes),
+                let target = store.target(for: bytes, ttlClass: Int(known.ttlClass), isMain: true)
             {
-                store.move(item, to: target, frequency: frequency / 2)
-                return
+                return store.move(item, to: target, frequency: known.isMain ? frequency / 2 : 0)
             } else {
+                (dropped, droppedBytes) = (dropped &+ 1, droppedBytes &+ bytes)
                 store.evicted(item.layout, frequency: frequency, at: now)
-                store.index.bury(item.word, at: store.counts.merges)
+                store.index.bury(item.word, isMain: known.isMain, at: store.balance.clock)
             }
             store.discard(item)
         }
+        recordPass(known, read: read)
+        balance.recordEvictions(
+            dropped, bytes: droppedBytes, isMain: known.isMain, memoryBytes: heldBytes)
         assert(info(slot).pointee.liveItems == 0, "an evicted segment still has live items")
         freeSegment(slot)
     }
 
-    /// Returns the total size of a segment's valid items for each eviction rank.
-    ///
-    /// If there are many items, only every fourth is sampled.
-    private mutating func histogram(of slot: UInt32, at now: Instant) -> MergeChoice.Histogram {
+    /// Reports how many items of a main segment were read; new items count while main is tiny.
+    private mutating func recordPass(_ known: SegmentInfo, read: Int) {
+        guard known.isMain || queues.mainSlots * 16 < counts.slots else { return }
+        balance.recordPass(
+            read: read, of: Int(known.liveItems), bytes: known.liveBytes, memoryBytes: heldBytes)
+    }
+
+    /// Returns the total size of a segment's valid items for each rank, from about 100 samples.
+    private mutating func histogram(
+        of slot: UInt32, _ ranking: ItemRanking, at now: Instant
+    ) -> MergeChoice.Histogram {
         var bytes = MergeChoice.Histogram(repeating: 0)
-        let stride = info(slot).pointee.liveItems > 400 ? 4 : 1
+        let stride = max(1, Int(info(slot).pointee.liveItems) / 64)
         walk(slot, every: stride) { store, item in
             guard store.isServed(item.layout, at: now) else { return }
             let count = item.layout.bytes
-            bytes[MergeChoice.rank(Index.frequency(item.word), bytes: count)] += count * stride
+            let rank = ranking.rank(Index.frequency(item.word), bytes: count, hash: item.mixed)
+            bytes[rank] += count * stride
         }
         return bytes
     }

@@ -171,7 +171,7 @@ extension Store {
     }
 
     private mutating func removeFlushed(from bucket: Int) {
-        let (segments, shift, floor) = (segments, segmentShift, floor)
+        let (segments, shift, floor) = (segments, slotShift, floor)
         var old = InlineArray<48, UnsafeMutablePointer<UInt64>?>(repeating: nil)
         var count = 0
         index.forEach(bucket: bucket) { word in

@@ -14,7 +14,7 @@ extension Store {
     public mutating func visit(
         bucket: Int, frequency: Int = 0, at now: Instant, _ body: (Item) -> Void
     ) {
-        let (segments, shift) = (segments, segmentShift)
+        let (segments, shift) = (segments, slotShift)
         let (bound, floor, flushed) = (minVersion, floor, flushed)
         index.forEach(bucket: bucket) { word in
             guard frequency == 0 || Index.frequency(word) >= frequency else { return }
@@ -31,7 +31,7 @@ extension Store {
     /// Prefetches a bucket's items, so that ``visit(bucket:at:_:)`` does not stall on cache misses.
     public mutating func prefetch(bucket: Int) {
         guard bucket < index.bucketCount else { return }
-        let (segments, shift) = (segments, segmentShift)
+        let (segments, shift) = (segments, slotShift)
         index.forEach(bucket: bucket) { word in
             let position = Index.position(word)
             kiln_prefetch(segments + (Int(position.slot) &<< shift &+ position.offset))

@@ -3,7 +3,7 @@ internal import Primitives
 
 extension Store {
     /// The maximum number of empty segments kept for eviction and compaction to copy items into.
-    static let spareLimit = 8
+    static let spareLimit = 3
 
     /// Allocates like `allocate(_:_:at:)`, but ensures that `item` is not moved or evicted.
     mutating func allocate(
@@ -15,19 +15,17 @@ extension Store {
         return try allocate(bytes, expiry, at: now)
     }
 
-    /// Allocates `bytes` in the open segment of the expiry's TTL class.
+    /// Allocates `bytes` in the open segment of the expiry's TTL class, or in a run of their own.
     mutating func allocate(
         _ bytes: Int, _ expiry: Expiry, at now: Instant
     ) throws(StoreError) -> ItemPosition {
         guard bytes <= itemSizeLimit else { throw .tooLarge(bytes: bytes, limit: itemSizeLimit) }
         if usedBytes >= compaction.nextStep { stepCompaction() }
         let wanted = TTLClass.of(expiry, nowTick: Expiry.ticks(at: now))
-        if let position = reuse(bytes, ttlClass: wanted) ?? append(bytes, ttlClass: wanted) {
-            return position
-        }
-        if bytes > configuration.segmentBytes {
+        if bytes > configuration.geometry.packedLimit {
             return try allocateRun(bytes, ttlClass: wanted, at: now)
         }
+        if let position = append(bytes, ttlClass: wanted) { return position }
         let ttlClass = openClass(for: wanted)
         var entry = openIndex(of: ttlClass)
         if let known = entry, !hasRoom(open[known].slot, for: bytes) {
@@ -35,10 +33,8 @@ extension Store {
             entry = nil
         }
         if entry == nil {
-            guard let slot = takeSegment(at: now) else {
-                counts.outOfMemory &+= 1
-                throw .outOfMemory
-            }
+            keepSpare()
+            let slot = try takeSlots(configuration.geometry.segmentSlots, at: now)
             entry = openSegment(slot, ttlClass: wanted)
         }
         guard let entry else { throw .outOfMemory }
@@ -79,26 +75,30 @@ extension Store {
         return nil
     }
 
+    /// The number of segments that may be open for new items.
+    ///
+    /// They are half empty on average, so a small store opens only one in 32 of its segments.
+    var openShare: Int {
+        let segments = max(heldBytes, configuration.shareBytes) / configuration.segmentBytes
+        return min(Self.openLimit, max(4, segments / 32))
+    }
+
     /// Returns the TTL class whose open segment should receive an item of class `wanted`.
     ///
     /// That is `wanted` itself, unless it has no open segment and no more can be opened. Then it is
-    /// the next shorter open class, or the shortest. An item that never expires goes to the longest
-    /// class, because it stops its segment from expiring.
+    /// the next longer open class, so that the item does not delay its segment's expiry, or else
+    /// the longest.
     func openClass(for wanted: Int) -> Int {
-        var shorter = 0
-        var shortest = TTLClass.count
-        var longest = 0
-        for entry in 0..<Self.openLimit {
-            guard open[entry].slot != 0 else { return wanted }
-            let known = Int(open[entry].ttlClass)
-            if known == wanted { return wanted }
-            guard known > 0 else { continue }
-            if known < wanted && known > shorter { shorter = known }
-            shortest = min(shortest, known)
-            longest = max(longest, known)
+        // Class 0 never expires, so subtracting 1 with overflow sorts it last.
+        let order = UInt8(wanted) &- 1
+        var (count, longest, longer) = (0, UInt8.min, UInt8?.none)
+        for entry in 0..<Self.openLimit where open[entry].slot != 0 {
+            let known = open[entry].ttlClass &- 1
+            if known == order { return wanted }
+            if known > order { longer = min(longer ?? .max, known) }
+            (count, longest) = (count + 1, max(longest, known))
         }
-        if wanted == 0 { return longest }
-        return shorter > 0 ? shorter : shortest
+        return count < openShare ? wanted : Int((longer ?? longest) &+ 1)
     }
 
     private mutating func openSegment(_ slot: UInt32, ttlClass: Int) -> Int {
@@ -110,13 +110,14 @@ extension Store {
         preconditionFailure("cannot open a segment: the limit of open segments is reached")
     }
 
-    func reset(_ slot: UInt32, ttlClass: Int, state: SegmentState, runCount: Int = 1) {
+    func reset(_ slot: UInt32, ttlClass: Int, state: SegmentState, runCount: Int? = nil) {
         var fresh = SegmentInfo()
         fresh.ttlClass = UInt8(ttlClass)
         fresh.state = state
-        fresh.runCount = UInt32(runCount)
+        fresh.runCount = UInt32(runCount ?? configuration.geometry.segmentSlots)
+        fresh.sequence = nextSequence
         fresh.owner = UInt16(truncatingIfNeeded: configuration.shard)
-        info(slot).pointee = fresh
+        infos.write(fresh, at: slot)
     }
 
     /// Closes an open segment for appending and queues it.
@@ -135,42 +136,92 @@ extension Store {
         info.pointee.state = .sealed
         info.pointee.sequence = nextSequence
         nextSequence += 1
-        queues[info.pointee.queue].append(slot, infos)
-        if info.pointee.isMain { mainSlots += Int(info.pointee.runCount) }
+        queues.insert(slot)
     }
 
     /// Takes a sealed segment out of its queue.
     mutating func dequeue(_ slot: UInt32) {
-        let info = info(slot)
-        if sweepSlot == slot { sweepSlot = info.pointee.next }
-        if clearing.slot == slot { clearing.slot = info.pointee.next }
-        queues[info.pointee.queue].remove(slot, infos)
-        if info.pointee.isMain { mainSlots -= Int(info.pointee.runCount) }
+        if sweepSlot == slot || clearing.slot == slot {
+            let following = queues.segment(after: slot)
+            let next = following == slot ? 0 : following
+            if sweepSlot == slot { sweepSlot = next }
+            if clearing.slot == slot { clearing.slot = next }
+        }
+        queues.remove(slot)
     }
 
-    // MARK: Runs
+    // MARK: Acquiring and releasing slots
 
-    /// Allocates adjacent slots for an item that is larger than a segment.
+    /// Allocates a run of slots for one large item.
     private mutating func allocateRun(
         _ bytes: Int, ttlClass: Int, at now: Instant
     ) throws(StoreError) -> ItemPosition {
-        let count = (bytes + configuration.segmentBytes - 1) >> segmentShift
+        let count = configuration.geometry.slots(for: bytes)
+        let slot = try takeSlots(count, at: now)
+        reset(slot, ttlClass: ttlClass, state: .sealed, runCount: count)
+        info(slot).pointee.sizeClass = SegmentInfo.sizeClass(bytes, configuration.geometry)
+        enqueue(slot)
+        return take(bytes, of: slot)
+    }
+
+    /// Returns `count` adjacent slots, taken from the pool or freed by compaction or eviction.
+    private mutating func takeSlots(_ count: Int, at now: Instant) throws(StoreError) -> UInt32 {
         moves &+= 1
-        while true {
-            if let slot = source.acquire(count) {
-                counts.slots += count
-                reset(slot, ttlClass: ttlClass, state: .sealed, runCount: count)
-                info(slot).pointee.usedBytes = UInt32(bytes)
-                usedBytes &+= bytes
-                enqueue(slot)
-                return ItemPosition(slot: slot, offset: 0)
-            }
-            // Each iteration releases a slot, so the loop terminates.
-            guard releaseSomething(at: now) else {
-                counts.outOfMemory &+= 1
-                throw .outOfMemory
-            }
+        guard let slot = request(count, .ifCheap) ?? makeRoom(count, at: now) else {
+            counts.outOfMemory &+= 1
+            throw .outOfMemory
         }
+        nextSequence += UInt64(count << slotShift)
+        return slot
+    }
+
+    private mutating func request(_ count: Int, _ request: SlotRequest) -> UInt32? {
+        guard let slot = source.request(count, request) else { return nil }
+        counts.slots += count
+        return slot
+    }
+
+    /// The multiple of the wanted slots that a store frees before it has the pool move pages.
+    private static let patience = 5
+
+    /// Frees segments until `count` adjacent slots are available, and returns them.
+    private mutating func makeRoom(_ count: Int, at now: Instant) -> UInt32? {
+        isShortOfMemory = true
+        let (before, isSegment) = (counts.slots, count == configuration.geometry.segmentSlots)
+        if isSegment { sealEnded(at: now) }
+        var asked = before
+        repeat {
+            // Keep one spare segment, because eviction and compaction copy items into it. Keep one
+            // more from a run, which would split what the next segment needs.
+            if spareSlots.count > (isSegment ? 1 : 2), let slot = spareSlots.popLast() {
+                if isSegment { return leavingRoom(slot, at: now) }
+                give(slot, count: configuration.geometry.segmentSlots)
+            }
+            guard counts.slots < asked else { continue }
+            asked = counts.slots
+            let isPaid = before - counts.slots >= count * Self.patience
+            if let slot = request(count, isPaid ? .inExchange : .ifCheap) {
+                return leavingRoom(slot, at: now)
+            }
+        } while freeSomething(at: now)
+        while true {
+            let isPaid = before - counts.slots >= count
+            if let slot = request(count, isPaid ? .inExchange : .withinLimit) { return slot }
+            // Without eviction the last spare must stay, or compaction could never run again.
+            guard spareSlots.count > (configuration.evicts ? 0 : 1),
+                let spare = spareSlots.popLast()
+            else { return nil }
+            if isSegment { return spare }
+            give(spare, count: configuration.geometry.segmentSlots)
+        }
+    }
+
+    /// Returns `slot`, after freeing memory for other shards if this one has more than its share.
+    ///
+    /// Otherwise the shares would drift apart, because a store frees more or less than it takes.
+    private mutating func leavingRoom(_ slot: UInt32, at now: Instant) -> UInt32 {
+        if configuration.evicts && source.exceedsShare() { _ = releaseSomething(at: now) }
+        return slot
     }
 
     /// Releases at least one slot to the pool; false if nothing can be freed.
@@ -178,82 +229,40 @@ extension Store {
     /// One spare segment is kept as long as possible, because eviction copies items into it.
     mutating func releaseSomething(at now: Instant) -> Bool {
         let before = counts.slots
-        compactForSpare()
-        for _ in 0..<Self.evictionTries {
-            if spareSlots.count > 1, let slot = spareSlots.popLast() {
-                give(slot, count: 1)
-                return true
-            }
-            guard freeEndedSegment(at: now) || (configuration.evicts && evict(at: now)) else {
-                break
-            }
+        while spareSlots.count < 2 && freeSomething(at: now) {
             if counts.slots < before { return true }
         }
-        guard let slot = lastSpare() else { return false }
-        give(slot, count: 1)
+        guard let slot = spareSlots.popLast() else { return false }
+        give(slot, count: configuration.geometry.segmentSlots)
         return true
     }
 
-    // MARK: Acquiring and releasing segments
-
-    /// Returns an empty segment, taken from the pool or freed by compaction or eviction.
-    private mutating func takeSegment(at now: Instant) -> UInt32? {
-        moves &+= 1
-        keepSpare()
-        if let slot = source.acquire(1) {
-            counts.slots += 1
-            return slot
-        }
-        compactForSpare()
-        // Keep one spare segment, because eviction and compaction copy items into it.
-        if spareSlots.count > 1 { return spareSlots.popLast() }
-        for _ in 0..<Self.evictionTries {
-            guard freeEndedSegment(at: now) || (configuration.evicts && evict(at: now)) else {
-                break
-            }
-            if spareSlots.count > 1 { return spareSlots.popLast() }
-            // Freeing a multi-slot segment returns its slots to the pool, so try the pool again.
-            if let slot = source.acquire(1) {
-                counts.slots += 1
-                return slot
-            }
-        }
-        if !configuration.evicts && clearEnded(at: now) {
-            compactForSpare()
-            if spareSlots.count > 1 {
-                clearing.next = now
-                return spareSlots.popLast()
-            }
-        }
-        return lastSpare()
-    }
-
-    /// Takes the last spare segment; nil if eviction is disabled.
+    /// Does one round of expiry, compaction or eviction; false if nothing is left to free.
     ///
-    /// Without eviction the spare must stay, or compaction could never reclaim removed items.
-    private mutating func lastSpare() -> UInt32? {
-        configuration.evicts ? spareSlots.popLast() : nil
-    }
-
-    /// Compacts until a segment is free, to avoid evicting live items while dead bytes remain.
-    ///
-    /// A put waits for this, so it handles only a few segments, or more if eviction is disabled.
-    private mutating func compactForSpare() {
-        let count = configuration.evicts ? 4 : 16
-        compact(count * configuration.segmentBytes, needsSpare: true)
+    /// Repeated rounds end, because each one drops items or dead bytes, or lowers a read count.
+    private mutating func freeSomething(at now: Instant) -> Bool {
+        if freeEndedSegment(at: now) { return true }
+        // A put waits for this, so compact only a few segments, or more if eviction is disabled.
+        let bytes = (configuration.evicts ? 4 : 16) * configuration.segmentBytes
+        let (before, spares) = (counts.slots, max(1, spareSlots.count))
+        compact(bytes, untilSpares: spares + 1)
+        if spareSlots.count > spares { return true }
+        if configuration.evicts { return evict(at: now) }
+        guard clearEnded(at: now) else { return false }
+        compact(bytes, untilSpares: spares + 1)
+        guard spareSlots.count > spares || counts.slots < before else { return false }
+        clearing.next = now
+        return true
     }
 
     /// Acquires a spare segment to copy items into, unless the store already has one.
     mutating func keepSpare() {
-        guard spareSlots.isEmpty, let slot = source.acquire(1) else { return }
-        counts.slots += 1
+        let count = configuration.geometry.segmentSlots
+        guard spareSlots.isEmpty,
+            let slot = request(count, configuration.evicts ? .ifCheap : .withinLimit)
+        else { return }
         spareSlots.append(slot)
     }
-
-    /// The maximum number of eviction rounds per allocation.
-    ///
-    /// Every round frees a segment, unless it finds only pinned segments or spares a large value.
-    private static let evictionTries = 64
 
     /// Frees an unpinned segment whose items have already been removed from the index.
     mutating func freeSegment(_ slot: UInt32) {
@@ -265,9 +274,8 @@ extension Store {
         info.pointee.state = .free
         if compaction.slot == slot { compaction.slot = 0 }
         compaction.nextStep = min(compaction.nextStep, usedBytes + Self.stepBytes)
-        extents.removeAll(in: slot)
         let count = Int(info.pointee.runCount)
-        if count == 1 && spareSlots.count < Self.spareLimit {
+        if count == configuration.geometry.segmentSlots && spareSlots.count < Self.spareLimit {
             spareSlots.append(slot)
         } else {
             give(slot, count: count)
@@ -287,10 +295,6 @@ extension Store {
         info.pointee.liveBytes &-= bytes
         info.pointee.liveItems &-= 1
         counts.liveBytes &-= bytes
-        // Never reuse the space in persistent memory, where recovery needs stable item lengths.
-        if bytes >= Self.pinnableBytes && info.pointee.runCount == 1 && record == nil {
-            extents.push(Extent(position: position, bytes: bytes))
-        }
         freeIfEmpty(position.slot)
     }
 
@@ -301,7 +305,6 @@ extension Store {
         switch info.pointee.state {
         case .sealed: freeSegment(slot)
         case .open:
-            extents.removeAll(in: slot)
             usedBytes &-= Int(info.pointee.usedBytes)
             info.pointee.usedBytes = 0
             info.pointee.maxVersion = 0

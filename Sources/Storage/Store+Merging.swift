@@ -40,13 +40,11 @@ extension Store {
     private func targetEntry(_ ttlClass: Int, _ isMain: Bool) -> Int? {
         var best: Int?
         var shortest = Int.max
-        var isFull = true
+        var count = 0
         for entry in 0..<Self.targetLimit {
             let known = targets[entry]
-            guard known.slot != 0 else {
-                isFull = false
-                continue
-            }
+            guard known.slot != 0 else { continue }
+            count += 1
             let isMixed = (known.ttlClass == 0) != (ttlClass == 0)
             let distance =
                 abs(Int(known.ttlClass) - ttlClass) + (isMixed ? 1 << 10 : 0)
@@ -57,7 +55,7 @@ extension Store {
                 best = entry
             }
         }
-        return isFull ? best : nil
+        return count >= max(3, openShare / 2) ? best : nil
     }
 
     /// Closes a destination segment and queues it for eviction, or frees it if it is empty.

@@ -19,7 +19,7 @@ public import Primitives
 /// The segments of a previous process that a store has not loaded yet.
 struct Reopening {
     /// The segments, coldest first; they are loaded from the end.
-    var slots: [UInt32]
+    var slots: ArraySlice<UInt32>
     /// Keys that were changed since the process began.
     var changed = KeyFilter()
     /// The sequence number of the last loaded segment.
@@ -32,9 +32,9 @@ struct Reopening {
     var bound = Version.lowest
 
     /// The starting value of `sequence`; segments sealed by this process get higher numbers.
-    static let firstSequence: UInt64 = 1 << 40
+    static let firstSequence: UInt64 = 1 << 50
 
-    init(_ slots: [UInt32]) { self.slots = slots }
+    init(_ slots: [UInt32]) { self.slots = slots[...] }
 
     /// True if nothing is left to load.
     var isOver: Bool { slots.isEmpty && !awaitsMore }
@@ -68,10 +68,8 @@ extension SegmentPool {
         guard let start = UnsafeMutableRawPointer(bitPattern: infos) else { return remains }
         // Slots beyond the current range may be in use if the memory limit was once higher.
         extend(to: slotEnd - 1)
-        var slot = 1
-        while slot < slotEnd {
-            let address = start + slot * StoreMemory.infoBytes
-            slot += 1
+        for first in stride(from: 0, to: slotEnd, by: geometry.slotsPerInfo) {
+            let address = start + geometry.infoBytes(slotEnd: first)
             let isWhole = SegmentInfo.isValid(address)
             let info = address.assumingMemoryBound(to: SegmentInfo.self)
             guard isWhole, Int(info.pointee.owner) < shardCount else {
@@ -80,8 +78,10 @@ extension SegmentPool {
             }
             let owner = Int(info.pointee.owner)
             remains[owner].highest = max(remains[owner].highest, info.pointee.maxVersion)
-            let count = Int(info.pointee.runCount)
-            guard info.pointee.hasRemains(segmentBytes, slotLimit: slotEnd - slot + 1) else {
+            let slot = first + Int(info.pointee.lead)
+            guard slot >= usedEnd, info.pointee.lead < geometry.slotsPerInfo,
+                info.pointee.hasRemains(geometry, slotLimit: slotEnd - slot)
+            else {
                 if info.pointee.isUnread && info.pointee.state != .free {
                     remains[owner].discardedItems += Int(info.pointee.liveItems)
                 }
@@ -89,20 +89,19 @@ extension SegmentPool {
                 continue
             }
             info.pointee.isUnread = true
-            adopt(slot - 1..<slot - 1 + count, shard: owner)
-            remains[owner].slots.append(UInt32(slot - 1))
-            slot += count - 1
+            adopt(slot..<slot + Int(info.pointee.runCount), shard: owner)
+            remains[owner].slots.append(UInt32(slot))
         }
-        dropFree()
+        endAdoption()
         return remains
     }
 }
 
 extension SegmentInfo {
     /// Returns true if the segment holds items that a new process can reuse.
-    func hasRemains(_ segmentBytes: Int, slotLimit: Int) -> Bool {
-        state != .free && liveItems > 0 && !isUnread && (1...slotLimit).contains(Int(runCount))
-            && Int(usedBytes) <= Int(runCount) * segmentBytes
+    func hasRemains(_ geometry: SegmentGeometry, slotLimit: Int) -> Bool {
+        state != .free && liveItems > 0 && !isUnread && runCount >= geometry.slotsPerInfo
+            && runCount <= slotLimit && Int(usedBytes) <= Int(runCount) * geometry.slotBytes
     }
 
     /// Returns true if the bytes at `address` are a valid `SegmentInfo`.
@@ -173,26 +172,36 @@ extension Store {
     /// The number of items sampled to estimate how hot a segment is.
     private static let sampledItems = 16
 
-    /// Ranks a segment by how many of its first items were read, then by recency.
+    /// Ranks a segment by the share of its first items that were read, then by recency.
     public func heat(of slot: UInt32) -> UInt64 {
         let known = info(slot).pointee
-        var (offset, fetched) = (0, UInt64(0))
-        for _ in 0..<Self.sampledItems {
+        var (offset, sampled, fetched) = (0, 0, 0)
+        while sampled < Self.sampledItems {
             let layout = layout(at: ItemPosition(slot: slot, offset: offset))
             guard let bytes = layout.bytes(within: Int(known.usedBytes) - offset) else { break }
             if layout.isLive && layout.wasFetched { fetched += 1 }
-            offset += bytes
+            (offset, sampled) = (offset + bytes, sampled + 1)
         }
-        return fetched << 58 | known.maxVersion >> 6
+        return UInt64(fetched * Self.sampledItems / max(1, sampled)) << 58 | known.maxVersion >> 6
     }
 
     // MARK: Loading items
 
-    /// Loads the next segment, and returns false if none is ready.
+    /// Loads the next segment, or a few runs; false if none is ready.
     ///
     /// With `isStopping`, the segment is only preserved for the next process, which is much faster.
     /// The store must not serve or be maintained after that.
     public mutating func stepReopening(at now: Instant, isStopping: Bool = false) -> Bool {
+        let (geometry, before) = (configuration.geometry, index.itemCount)
+        for step in 0..<geometry.segmentSlots / geometry.slotsPerInfo {
+            guard loadNext(at: now, isStopping: isStopping) else { return step > 0 }
+            // A run adds one index entry, which takes far less time than a segment of small items.
+            if index.itemCount - before > step + 1 { break }
+        }
+        return true
+    }
+
+    private mutating func loadNext(at now: Instant, isStopping: Bool) -> Bool {
         guard reopening != nil else { return false }
         if reopening?.slots.isEmpty == true, reopening?.awaitsMore == true {
             return takeArrival(at: now, isStopping: isStopping)
@@ -229,11 +238,14 @@ extension Store {
         info.pointee.maxVersion = left.maxVersion
         var (offset, rest) = (0, Int(left.liveItems))
         var isOver = false
+        let isPacked = left.runCount == configuration.geometry.segmentSlots
         while !isOver && rest > 0 {
             var batch = WalkBatch()
             while batch.count < WalkBatch.limit && rest > 0 {
                 let layout = layout(at: ItemPosition(slot: slot, offset: offset))
-                guard let bytes = layout.bytes(within: Int(left.usedBytes) - offset) else {
+                guard isPacked || offset == 0,
+                    let bytes = layout.bytes(within: Int(left.usedBytes) - offset)
+                else {
                     isOver = true
                     break
                 }
@@ -254,6 +266,12 @@ extension Store {
         usedBytes &+= offset
         compaction.nextStep &+= offset
         guard info.pointee.liveItems > 0 else { return freeSegment(slot) }
+        let isSingle =
+            info.pointee.liveItems == 1
+            && info.pointee.liveBytes > configuration.geometry.packedLimit
+        if !isPacked || isSingle {
+            info.pointee.sizeClass = SegmentInfo.sizeClass(offset, configuration.geometry)
+        }
         info.pointee.isUnread = false
         enqueueFirst(slot)
     }
@@ -296,20 +314,19 @@ extension Store {
 
     /// Queues a segment for eviction ahead of those loaded earlier, which are hotter.
     private mutating func enqueueFirst(_ slot: UInt32) {
-        reopening?.sequence -= 1
         let info = info(slot)
+        let bytes = UInt64(info.pointee.runCount) << slotShift
+        reopening?.sequence -= bytes
         info.pointee.state = .sealed
         info.pointee.sequence = reopening?.sequence ?? 0
-        queues[info.pointee.queue].prepend(slot, infos)
-        if info.pointee.isMain { mainSlots += Int(info.pointee.runCount) }
+        queues.insert(slot, isOldest: true)
     }
 
     // MARK: Making room
 
     /// Discards the coldest segment that is not loaded yet; false if there is none.
     mutating func dropUnread() -> Bool {
-        guard let slot = reopening?.slots.first else { return false }
-        reopening?.slots.removeFirst()
+        guard let slot = reopening?.slots.popFirst() else { return false }
         drop(slot)
         if reopening?.isOver == true { reopening = nil }
         return true

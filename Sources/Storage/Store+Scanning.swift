@@ -2,13 +2,13 @@
 public import Primitives
 
 extension Store {
-    /// The number of buckets for ``scan(bucket:at:_:)``, which grows as items are added.
+    /// The number of buckets for ``scan(bucket:at:_:)``, which follows the number of items.
     public var scanEnd: Int { index.bucketCount }
 
     /// Calls `body` with each servable item of one index bucket.
     ///
-    /// A scan from bucket 0 to ``scanEnd`` visits every item that is stored for the whole scan. An
-    /// item may be visited twice if the index grows meanwhile.
+    /// A scan from bucket 0 to ``scanEnd`` visits every item that is stored for the whole scan, if
+    /// it keeps ``scanHold``. An item may be visited twice if the index grows meanwhile.
     ///
     /// - Returns: The number of items in the bucket, including expired and flushed ones.
     @discardableResult

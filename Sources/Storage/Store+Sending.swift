@@ -27,9 +27,7 @@ extension Store {
 
     /// The memory limit for values still being received: half the store, but at least one item.
     private var pendingLimit: Int {
-        max(
-            itemSizeLimit,
-            max(counts.slots * configuration.segmentBytes, configuration.shareBytes) / 2)
+        max(itemSizeLimit, max(heldBytes, configuration.shareBytes) / 2)
     }
 
     /// Reserves space for an incoming value, until ``commit`` or ``abort(_:)``.
@@ -73,7 +71,7 @@ extension Store {
         counts.pendingBytes -= shape.bytes
         let layout = reservation.layout
         layout.writeHeader(shape, attributes, second: Self.second(now))
-        let offset = layout.address - (segments + Int(reservation.slot) << segmentShift)
+        let offset = layout.address - (segments + Int(reservation.slot) << slotShift)
         let position = ItemPosition(slot: reservation.slot, offset: offset)
         let mixed = mixed(hash)
         let old = key.withUnsafeBytes { locate($0, mixed) }

@@ -131,9 +131,7 @@ extension Store {
         _ mixed: UInt64, _ position: ItemPosition
     ) -> UnsafeMutablePointer<UInt64> {
         while true {
-            let word = index.insert(
-                mixed, position, at: counts.merges, memory: UInt64(counts.slots))
-            if let word { return word }
+            if let word = index.insert(mixed, position, at: balance.clock) { return word }
             guard let victim = index.coldest(mixed) else {
                 preconditionFailure("a full index bucket chain has no item to evict")
             }
@@ -149,7 +147,7 @@ extension Store {
     private mutating func grow() {
         for _ in 0..<2 where index.wantsToGrow {
             let segments = segments
-            let shift = segmentShift
+            let shift = slotShift
             let secret = configuration.secret
             index.grow { position in
                 let layout = ItemLayout(segments + (Int(position.slot) << shift + position.offset))
@@ -160,15 +158,16 @@ extension Store {
         chargeIndex()
     }
 
-    /// Counts the index's growth against the memory limit, in batches rather than per bucket.
-    private mutating func chargeIndex() {
+    /// Counts the index's size against the memory limit, in batches rather than per bucket.
+    mutating func chargeIndex() {
         let growth = index.bytes - chargedIndexBytes
-        guard growth >= Self.indexChargeBytes else { return }
+        guard abs(growth) >= Self.indexChargeBytes else { return }
+        index.publishGeometry()
         source.charge(growth)
         chargedIndexBytes += growth
     }
 
-    /// The number of bytes by which the index grows before the growth is reported to the pool.
+    /// The number of bytes by which the index's size changes before that is reported to the pool.
     private static let indexChargeBytes = 64 << 10
 
     @inline(__always)
@@ -187,7 +186,7 @@ extension Store {
         guard attributes.expiry.tick != 0 else { return true }
         let wanted = TTLClass.of(attributes.expiry, nowTick: Expiry.ticks(at: now))
         let known = Int(info.pointee.ttlClass)
-        return known == wanted || known == openClass(for: wanted)
+        return known == wanted || !info.pointee.isRun && known == openClass(for: wanted)
     }
 
     @inline(__always)

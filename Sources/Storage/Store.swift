@@ -4,10 +4,10 @@ public import Primitives
 
 /// The items of one shard.
 ///
-/// Items are appended to the open segment of their TTL class and found through a linear-hashing
-/// index. A segment whose items have all expired is freed whole. When memory runs out, the oldest
-/// segments of a class are merged, keeping the most-read items (section 4.4 of the paper). Expiry
-/// is exact per item.
+/// Small items are appended to the open segment of their TTL class, and a large item gets a run of
+/// slots of its own. A linear-hashing index finds them. A segment whose items have all expired is
+/// freed whole. When memory runs out, the oldest segments are merged, keeping the items with the
+/// most reads per byte. Expiry is exact per item.
 ///
 /// Only one thread may use a store at a time. Lookups allocate nothing, and writes allocate only
 /// segments from the pool.
@@ -48,30 +48,32 @@ public struct Store: ~Copyable {
     let source: SegmentSource
     let memory: StoreMemory
     let segments: UnsafeMutableRawPointer
-    let infos: UnsafeMutablePointer<SegmentInfo>
-    let segmentShift: Int
+    let infos: SegmentTable
+    let slotShift: Int
     var index: Index
-    var queues: [SegmentQueue]
+    var queues: SegmentQueues
     var open = InlineArray<16, OpenSegment>(repeating: OpenSegment())
     /// The index in ``open`` of the segment last appended to.
     var latestOpen = 0
     /// The open segments into which eviction and compaction copy surviving items.
     var targets = InlineArray<8, OpenSegment>(repeating: OpenSegment())
-    /// The number of slots in full segments whose items have survived an eviction.
-    var mainSlots = 0
+    var balance = EvictionBalance()
     /// A counter that increases whenever storing an item may have moved other items.
     var moves: UInt64 = 0
     /// The next segment that the sweep for expired segments inspects.
     var sweepSlot: UInt32 = 0
-    var sweepQueue = 0
     /// The progress of the search for expired items in live segments.
     var clearing = Clearing()
-    var extents = ExtentStack()
     var compaction = Compaction()
     /// The number of large items that eviction has skipped in a row.
     var spared = 0
     var spareSlots: [UInt32] = []
+    /// The clock that segments age by: the bytes allocated for new items, plus one per queuing.
     var nextSequence: UInt64 = 1
+    /// True if memory has run out since the index last had nothing to give back.
+    var isShortOfMemory = false
+    /// The reference that a scan of all items keeps until it ends.
+    public internal(set) var scanHold = ScanHold()
     var usedBytes = 0
     var counts = StoreStatistics()
     var chargedIndexBytes = 0
@@ -87,15 +89,11 @@ public struct Store: ~Copyable {
         self.source = source
         record = LastingRecord(at: memory.record)
         segments = UnsafeMutableRawPointer(memory.words(memory.segments))
-        precondition(
-            MemoryLayout<SegmentInfo>.stride <= StoreMemory.infoBytes,
-            "SegmentInfo is larger than StoreMemory.infoBytes")
-        infos = UnsafeMutableRawPointer(memory.words(memory.infos)).assumingMemoryBound(
-            to: SegmentInfo.self)
-        segmentShift = configuration.segmentBytes.trailingZeroBitCount
+        infos = SegmentTable(memory.words(memory.infos), configuration.geometry)
+        slotShift = configuration.geometry.slotBytes.trailingZeroBitCount
         index = Index(memory: memory.indexMemory)
         flushed = FlushedPrefixes(secret: configuration.secret)
-        queues = Array(repeating: SegmentQueue(), count: TTLClass.count * 2)
+        queues = SegmentQueues(infos)
         spareSlots.reserveCapacity(Self.spareLimit)
     }
 
@@ -104,8 +102,7 @@ public struct Store: ~Copyable {
 
     /// A prefetcher for this store that needs no lock.
     public var probe: IndexProbe {
-        IndexProbe(
-            memory: memory, segmentBytes: configuration.segmentBytes, secret: configuration.secret)
+        IndexProbe(memory: memory, slotBytes: 1 << slotShift, secret: configuration.secret)
     }
 
     /// Counters and sizes.
@@ -114,19 +111,23 @@ public struct Store: ~Copyable {
         all.items = index.itemCount
         all.deadBytes = usedBytes - counts.liveBytes
         all.indexBytes = index.bytes
+        all.heldBytes = heldBytes
+        all.slackBytes = heldBytes - usedBytes
         return all
     }
+
+    var heldBytes: Int { counts.slots &<< slotShift }
 
     // MARK: Addresses
 
     @inline(__always)
     func layout(at position: ItemPosition) -> ItemLayout {
-        ItemLayout(segments + (Int(position.slot) &<< segmentShift &+ position.offset))
+        ItemLayout(segments + (Int(position.slot) &<< slotShift &+ position.offset))
     }
 
     @inline(__always)
     func info(_ slot: UInt32) -> UnsafeMutablePointer<SegmentInfo> {
-        infos + Int(slot)
+        infos[slot]
     }
 
     @inline(__always)
@@ -185,17 +186,20 @@ public struct Store: ~Copyable {
     /// Returns the reason why ``find(_:hash:at:notBefore:)`` just returned nil.
     ///
     /// As in memcached, an expired or flushed item is reported only once; later calls return
-    /// `.unknown`.
+    /// `.unknown`. A miss on an evicted key adapts the eviction policy.
     public mutating func absence(
         of key: RawSpan, hash: KeyHash, at now: Instant, notBefore: Version
     ) -> Absence {
         key.withUnsafeBytes { bytes in
             let mixed = mixed(hash)
             guard let item = locate(bytes, mixed) else {
-                guard index.hasTraces, let isFlushed = index.takeTrace(mixed) else {
-                    return .unknown
+                switch index.hasMarkers ? index.takeMarker(mixed, at: balance.clock) : nil {
+                case .expired: return .expired
+                case .flushed: return .flushed
+                case .evicted(let ghost): balance.recordMiss(ghost, memoryBytes: heldBytes)
+                case nil: break
                 }
-                return isFlushed ? .flushed : .expired
+                return .unknown
             }
             let isFlushed = item.layout.version < notBefore || self.isFlushed(item.layout)
             if !isServed(item.layout, at: now) { remove(item) }

@@ -6,9 +6,9 @@ internal import CIntrinsics
 /// All ranges must start zeroed, stay mapped for the store's lifetime, and have no other user. The
 /// stores of one pool share the segments and infos.
 public struct StoreMemory: Sendable {
-    /// Start of the segments' range; slot `n` is at offset `n * segmentBytes`.
+    /// Start of the segments' range; slot `n` is at offset `n * slotBytes`.
     public var segments: UInt
-    /// The start of the segment metadata table, which has ``infoBytes`` for each slot.
+    /// The start of the segment metadata table, see ``SegmentGeometry/infoBytes(slotEnd:)``.
     public var infos: UInt
     /// Start of this shard's index.
     public var index: UInt
@@ -47,6 +47,11 @@ public struct StoreMemory: Sendable {
         return (1 << Int(shape & 63) + Int(shape >> 6)) * Index.bucketBytes
     }
 
+    /// The size of the overflow buckets up to the last one in use; stale without the shard's lock.
+    public var overflowBytesInUse: Int {
+        Int(kiln_load_relaxed(words(geometry) + 3)) * Index.bucketBytes
+    }
+
     /// Raises the limits to which the index may grow, without the shard's lock.
     public func grant(indexBytes: Int, overflowBytes: Int) {
         var larger = self
@@ -76,10 +81,14 @@ public struct SegmentSource: Sendable {
     public var acquire: @Sendable (_ count: Int) -> UInt32?
     /// Releases adjacent slots.
     public var release: @Sendable (_ first: UInt32, _ count: Int) -> Void
-    /// Counts index memory against the pool's memory limit.
+    /// Counts index memory against the pool's memory limit; negative if the index has shrunk.
     public var charge: @Sendable (_ bytes: Int) -> Void
     /// Returns true while the pool exceeds its current limit.
     public var isOvercommitted: @Sendable () -> Bool
+    /// Acquires adjacent slots under a condition; by default, ``acquire`` serves all requests.
+    public var request: @Sendable (_ count: Int, SlotRequest) -> UInt32?
+    /// Returns true if the store holds clearly more than the other shards.
+    public var exceedsShare: @Sendable () -> Bool = { false }
     /// Returns the next segment read back from disk, if any.
     public var nextArrival: @Sendable () -> Arrival = { .over }
     /// Declines all further segments from disk.
@@ -95,6 +104,7 @@ public struct SegmentSource: Sendable {
         isOvercommitted: @escaping @Sendable () -> Bool
     ) {
         self.acquire = acquire
+        request = { count, _ in acquire(count) }
         self.release = release
         self.charge = charge
         self.isOvercommitted = isOvercommitted
@@ -103,8 +113,8 @@ public struct SegmentSource: Sendable {
 
 /// A store's immutable settings.
 public struct StoreConfiguration: Sendable {
-    /// Bytes of a segment, a power of two from 32 KiB to 1 MiB.
-    public var segmentBytes: Int
+    /// The sizes of segments and slots.
+    public var geometry: SegmentGeometry
     /// Largest item: key, value and header (`-I`).
     public var itemSizeLimit: Int
     /// Mixed into every hash, so that clients cannot target a bucket.
@@ -119,19 +129,29 @@ public struct StoreConfiguration: Sendable {
     /// The store's number among the shards that share the segments.
     public var shard: Int
 
+    /// Bytes of a segment of small items.
+    public var segmentBytes: Int { geometry.segmentBytes }
+
     /// Creates a configuration.
     public init(
-        segmentBytes: Int, itemSizeLimit: Int, secret: UInt64, evicts: Bool, shareBytes: Int = 0,
-        shard: Int = 0
+        geometry: SegmentGeometry, itemSizeLimit: Int, secret: UInt64, evicts: Bool,
+        shareBytes: Int = 0, shard: Int = 0
     ) {
-        precondition(
-            segmentBytes.nonzeroBitCount == 1 && segmentBytes >= 1 << 15 && segmentBytes <= 1 << 20,
-            "segment size \(segmentBytes) is not a power of two from 32 KiB to 1 MiB")
-        self.segmentBytes = segmentBytes
+        self.geometry = geometry
         self.itemSizeLimit = itemSizeLimit
         self.secret = secret
         self.evicts = evicts
         self.shareBytes = shareBytes
         self.shard = shard
+    }
+
+    /// Creates a configuration for a pool whose slots are whole segments.
+    public init(
+        segmentBytes: Int, itemSizeLimit: Int, secret: UInt64, evicts: Bool, shareBytes: Int = 0,
+        shard: Int = 0
+    ) {
+        self.init(
+            geometry: SegmentGeometry(wholeSegments: segmentBytes), itemSizeLimit: itemSizeLimit,
+            secret: secret, evicts: evicts, shareBytes: shareBytes, shard: shard)
     }
 }

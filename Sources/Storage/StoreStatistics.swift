@@ -8,8 +8,12 @@ public struct StoreStatistics: Equatable, Sendable {
     public var liveBytes = 0
     /// The segment bytes currently taken up by replaced or removed items.
     public var deadBytes = 0
-    /// The number of segment slots that the store currently holds.
+    /// The number of slots that the store currently holds.
     public var slots = 0
+    /// The size of those slots in bytes.
+    public var heldBytes = 0
+    /// The held bytes that no item has used: the ends of segments and runs, and spare segments.
+    public var slackBytes = 0
     /// Bytes of the index now.
     public var indexBytes = 0
     /// The bytes reserved for values that are still being received.
@@ -52,6 +56,8 @@ public struct StoreStatistics: Equatable, Sendable {
         liveBytes += other.liveBytes
         deadBytes += other.deadBytes
         slots += other.slots
+        heldBytes += other.heldBytes
+        slackBytes += other.slackBytes
         indexBytes += other.indexBytes
         pendingBytes += other.pendingBytes
         totalItems += other.totalItems

@@ -129,7 +129,9 @@ extension ServerAnswer {
         let sizes: [(StaticString, Int)] = [
             ("kiln_shards", shared.shards.access.count),
             ("kiln_segment_bytes", shared.shards.segmentBytes),
-            ("kiln_segments", store.slots), ("kiln_dead_bytes", store.deadBytes),
+            ("kiln_segments", shared.shards.segmentCount(store)),
+            ("kiln_dead_bytes", store.deadBytes), ("kiln_slack_bytes", store.slackBytes),
+            ("kiln_gap_bytes", shared.shards.pool.gapBytes),
             ("kiln_pending_bytes", store.pendingBytes),
         ]
         for (name, value) in sizes { text.appendStatistic(name, value) }

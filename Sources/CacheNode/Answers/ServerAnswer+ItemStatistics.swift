@@ -52,7 +52,7 @@ extension ServerAnswer {
     mutating func appendSlabStatistics() {
         let totals = shared.totals
         let (store, shards) = (totals.store, totals.shards)
-        let held = store.slots * shared.shards.segmentBytes
+        let held = store.heldBytes
         if store.slots > 0 {
             let mean =
                 store.items > 0 ? max(1, (store.liveBytes + store.items - 1) / store.items) : 1
@@ -60,7 +60,8 @@ extension ServerAnswer {
             let values: [(StaticString, UInt64)] = [
                 ("chunk_size", UInt64(mean)),
                 ("chunks_per_page", UInt64(max(1, shared.shards.segmentBytes / mean))),
-                ("total_pages", UInt64(store.slots)), ("total_chunks", UInt64(chunks)),
+                ("total_pages", UInt64(shared.shards.segmentCount(store))),
+                ("total_chunks", UInt64(chunks)),
                 ("used_chunks", UInt64(store.items)), ("free_chunks", UInt64(chunks - store.items)),
                 ("free_chunks_end", 0), ("get_hits", shards.getHits), ("cmd_set", shards.cmdSet),
                 ("delete_hits", shards.deleteHits), ("incr_hits", shards.incrHits),

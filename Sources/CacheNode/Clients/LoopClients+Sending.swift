@@ -107,13 +107,7 @@ extension LoopClients {
             counters.add(.blockedConnections, 1)
         }
         memory.addUnreadBytes(reply.bytes.count)
-        var pinned = 0
-        if !reply.splices.isEmpty {
-            // Pinning a value pins its whole segment.
-            let segments = Set(reply.splices.map(\.value.token)).count
-            let bytes = reply.count - reply.bytes.count
-            pinned = max(bytes, segments * shared.shards.segmentBytes)
-        }
+        let pinned = reply.count - reply.bytes.count
         memory.pinnedBytes += pinned
         connection.state.output?.pointee.pinnedBytes += pinned
         reply.removeAll()

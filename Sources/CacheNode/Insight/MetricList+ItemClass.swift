@@ -64,13 +64,13 @@ extension MetricList {
     }
 
     private mutating func addPages(_ shared: NodeShared, _ store: StoreStatistics) {
-        let held = store.slots * shared.shards.segmentBytes
+        let held = store.heldBytes
         let mean = store.items > 0 ? max(1, (store.liveBytes + store.items - 1) / store.items) : 1
         let chunks = store.slots > 0 ? max(store.items, held / mean) : 0
         gauges([
             ("chunk_size_bytes", "Bytes of an item, on average.", mean),
             ("chunks_per_page", "Items that a segment holds.", shared.shards.segmentBytes / mean),
-            ("current_pages", "Allocated segments.", store.slots),
+            ("current_pages", "Allocated segments.", shared.shards.segmentCount(store)),
             ("current_chunks", "Items that fit in the allocated segments.", chunks),
             ("chunks_used", "Items stored now.", store.items),
             (

@@ -1,6 +1,7 @@
 // Kiln's own per-node metrics: data path, memory, hot keys, copies and forwarding.
 internal import DataPlane
 internal import HotKeys
+internal import NodeMemory
 internal import NodeViews
 internal import Storage
 internal import Synchronization
@@ -15,7 +16,7 @@ extension MetricList {
             "kiln_ready", "1 if the node is serving its keys.",
             view.reasonNotReady == nil ? 1 : 0)
         addLoops(shared, totals)
-        addMemory(totals)
+        addMemory(totals, gapBytes: shared.shards.pool.gapBytes)
         addHotKeys(shared)
         addCopies(totals)
         addForwards(totals)
@@ -57,7 +58,7 @@ extension MetricList {
             .gauge, busy.enumerated().map { ([("loop", "\($0.offset)")], $0.element) })
     }
 
-    private mutating func addMemory(_ totals: NodeTotals) {
+    private mutating func addMemory(_ totals: NodeTotals, gapBytes: Int) {
         let store = totals.store
         add(
             "kiln_memory_bytes", "Memory that counts against the limit, by use.", .gauge,
@@ -65,6 +66,7 @@ extension MetricList {
             [
                 ("items", store.liveBytes), ("dead", store.deadBytes), ("index", store.indexBytes),
                 ("uploads", store.pendingBytes), ("buffers", Int(clamping: totals[.bufferBytes])),
+                ("slack", store.slackBytes), ("gaps", gapBytes),
             ])
         counter("kiln_merges_total", "Segment merges to free memory.", store.merges)
         counter(

@@ -100,7 +100,7 @@ extension MetricList {
             shared.shards.pool.limitBytes)
         gauge(
             "memcached_malloced_bytes", "Bytes of allocated segments.",
-            store.slots * shared.shards.segmentBytes)
+            store.heldBytes)
         gauge("memcached_current_items", "Items stored now.", store.items)
         counter("memcached_items_total", "Items ever stored.", store.totalItems)
         counter(

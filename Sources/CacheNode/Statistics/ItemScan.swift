@@ -16,6 +16,7 @@ struct ItemScan {
 
     private var shard = 0
     private var bucket = 0
+    private var hold: ScanHold?
     /// A reusable buffer for the items of one bucket.
     private var found: [Item] = []
 
@@ -39,6 +40,7 @@ struct ItemScan {
         _ shards: ShardAccess, at now: ClockReading, _ body: (inout ShardInstance, Item) -> Void
     ) {
         shards.withShard(shard) { instance in
+            hold = instance.store.scanHold
             let end = instance.store.scanEnd
             var looked = 0
             while bucket < end && looked < Self.stepLimit {
@@ -50,7 +52,7 @@ struct ItemScan {
                 bucket += 1
             }
             guard bucket >= end else { return }
-            bucket = 0
+            (bucket, hold) = (0, nil)
             shard += 1
         }
     }

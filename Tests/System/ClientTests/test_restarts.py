@@ -227,6 +227,36 @@ def test_items_saved_by_c88f4cf_load_completely(tmp_path, flags):
             assert connection.ask(b"get item:%d\r\n" % number, b"END\r\n") == expected
 
 
+def test_a_memory_file_of_the_first_layout_starts_empty(shared_memory):
+    file = shared_memory / "items"
+    file.write_bytes(b"KILNMEM\n" + struct.pack("<Q", 1) + bytes(4096))
+    with Node("--memory-file", file) as node:
+        node.await_log("was written by another release (layout 1)")
+        node.await_count(0)
+
+
+@pytest.mark.parametrize("option", ["--memory-file", "--save-to"])
+def test_values_of_all_sizes_survive_between_gaps(shared_memory, option):
+    flags = (option, shared_memory / "items")
+    values = {b"item:%d" % number: b"%d," % number * (number * 37 % 9000 + 1) for number in range(600)}
+    with Node(*flags) as node, node.connect() as connection:
+        for key, value in values.items():
+            assert connection.set(key, value) == b"STORED"
+        for key in list(values)[::3]:
+            assert connection.ask_line(b"delete %b\r\n" % key) == b"DELETED"
+            del values[key]
+        statistics = node.statistics()
+        assert int(statistics["kiln_gap_bytes"]) > 1 << 20 and int(statistics["kiln_slack_bytes"]) > 0
+        node.end()
+    with Node(*flags) as node, node.connect() as connection:
+        node.await_count(len(values))
+        for number in range(200):
+            assert connection.set(b"new:%d" % number, b"x" * number * 200) == b"STORED"
+        for key, value in values.items():
+            expected = b"VALUE %b 0 %d\r\n%b\r\nEND\r\n" % (key, len(value), value)
+            assert connection.ask(b"get %b\r\n" % key, b"END\r\n") == expected
+
+
 def without_boot_id(uptime_offset):
     """A wrapper that hides /proc/sys, as systemd's ProcSubset=pid does, and shifts the uptime."""
     script = 'mount -t proc -o subset=pid proc /proc && exec "$@"'

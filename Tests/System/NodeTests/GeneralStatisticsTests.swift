@@ -14,7 +14,8 @@ import Testing
         log_watcher_skipped log_watcher_sent log_watchers bytes curr_items total_items
         expired_unfetched evicted_unfetched evicted_active evictions reclaimed crawler_reclaimed
         crawler_items_checked direct_reclaims kiln_version kiln_shards kiln_segment_bytes
-        kiln_segments kiln_dead_bytes kiln_pending_bytes kiln_buffer_bytes kiln_merges
+        kiln_segments kiln_dead_bytes kiln_slack_bytes kiln_gap_bytes
+        kiln_pending_bytes kiln_buffer_bytes kiln_merges
         kiln_compactions kiln_segments_expired kiln_chain_evictions kiln_protocol_errors
         kiln_blocked_connections kiln_turns kiln_keys kiln_longest_turn_us index_growth_pause_max_us
         """.split { $0 == " " || $0 == "\n" }.map(String.init)

@@ -112,8 +112,8 @@ extension TestPool {
     /// Memory of the same kind, for a copy.
     func another() -> TestPool {
         TestPool(
-            limitBytes: pool.withLock { $0.limitBytes }, segmentBytes: segmentBytes,
-            slotCount: slotCount, isLasting: true)
+            limitBytes: pool.withLock { $0.limitBytes }, geometry: geometry,
+            segmentCount: slotCount / geometry.segmentSlots, isLasting: true)
     }
 
     /// Opens the memory left by a process, without indexing its items yet.

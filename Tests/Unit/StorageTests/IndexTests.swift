@@ -8,8 +8,7 @@ import Testing
 final class IndexBed {
     var index: Index
     let room: StoreMemory
-    var time: UInt64 = 0
-    var memory: UInt64 = 100
+    var clock = GhostClock()
 
     init(buckets: Int = 1 << 20, overflow: Int = 1 << 18, of most: Int? = nil) {
         room = StoreMemory(
@@ -34,11 +33,17 @@ final class IndexBed {
 
     func insert(_ number: Int) -> Bool {
         let hash = Self.hash(number)
-        return index.insert(hash, Self.position(number), at: time, memory: memory) != nil
+        return index.insert(hash, Self.position(number), at: clock) != nil
     }
 
     func grow() {
         while index.wantsToGrow { index.grow { Self.hash(Self.number($0)) } }
+    }
+
+    func remove(_ number: Int) {
+        if let word = index.find(Self.hash(number), at: Self.position(number)) {
+            index.remove(word)
+        }
     }
 
     func finds(_ number: Int) -> Bool {
@@ -134,6 +139,44 @@ struct IndexTests {
         #expect(overflow < bed.index.bucketCount / 4, "\(overflow) overflow buckets")
     }
 
+    @Test("an index shrinks to fit its items, overflow buckets included, and grows again")
+    func shrinking() {
+        let bed = IndexBed()
+        for _ in 0..<2 {
+            for number in 0..<100_000 where !bed.finds(number) {
+                if !bed.insert(number) { Issue.record("no room for \(number)") }
+                bed.grow()
+            }
+            for number in 0..<100_000 where number % 10 != 0 { bed.remove(number) }
+            while bed.index.wantsToShrink, bed.index.shrink() {}
+            #expect(bed.index.bucketCount == 2_500 && bed.index.bytes < 10_000 * 19)
+            #expect((0..<100_000).allSatisfy { bed.finds($0) == ($0 % 10 == 0) })
+        }
+    }
+
+    @Test("two long chains are not joined, so shrinking never loses an item")
+    func shrinkingStopsAtLongChains() {
+        let bed = IndexBed()
+        let hashes = (1...60).map { UInt64($0) << 52 | ($0 % 2 == 0 ? 31 : 63) }
+        for (number, hash) in hashes.enumerated() {
+            _ = bed.index.insert(hash, IndexBed.position(number), at: bed.clock)
+        }
+        let hasShrunk = bed.index.shrink()
+        #expect(!hasShrunk && bed.index.bucketCount == 64 && bed.index.itemCount == 60)
+    }
+
+    @Test("replacing all items many times does not leave every bucket with an overflow bucket")
+    func churn() {
+        let bed = IndexBed()
+        for number in 0..<150_000 {
+            if number >= 5_000 { bed.remove(number - 5_000) }
+            if !bed.insert(number) { Issue.record("no room for \(number)") }
+            bed.grow()
+        }
+        #expect((145_000..<150_000).allSatisfy(bed.finds))
+        #expect(bed.index.bytes < 5_000 * 16)
+    }
+
     @Test("removed words are used again and leave nothing behind")
     func removal() {
         let bed = IndexBed()
@@ -158,25 +201,30 @@ struct IndexTests {
 
     @Test(
         "an evicted key's ghost gives it a first read when it comes back in time",
-        arguments: [5, 100, 101])
-    func ghosts(age: UInt64) {
+        arguments: [5, Ghost.longestAge, Ghost.longestAge + 1], [false, true])
+    func ghosts(age: UInt64, isMain: Bool) {
         let bed = IndexBed()
-        bed.time = (1 << 20) - 3  // The time wraps on the way.
+        // The time wraps on the way.
+        bed.clock = GhostClock(fresh: (1 << 20) - 3, main: (1 << 19) - 3)
         #expect(bed.insert(7))
         let word = bed.index.find(IndexBed.hash(7), at: IndexBed.position(7))
         guard let word else {
             Issue.record("item 7 is lost")
             return
         }
-        bed.index.bury(word, at: bed.time)
+        bed.index.bury(word, isMain: isMain, at: bed.clock)
         #expect(bed.index.itemCount == 0)
         #expect(!bed.finds(7))
         #expect(bed.index.find(IndexBed.hash(7), where: { _ in true }) == nil)
-        bed.time += age
+        // Only the clock of the ghost's own queue counts.
+        bed.clock.fresh += isMain ? 5000 : age
+        bed.clock.main += isMain ? age : 5000
+        let marker = bed.index.takeMarker(IndexBed.hash(7), at: bed.clock)
+        #expect(marker == .evicted(Ghost(isMain: isMain, age: age)))
         let fresh = bed.index.insert(
-            IndexBed.hash(7), IndexBed.position(8), at: bed.time, memory: bed.memory)
+            IndexBed.hash(7), IndexBed.position(8), at: bed.clock)
         #expect(fresh == word, "the ghost's word is used")
-        #expect(fresh.map { Index.frequency($0) } == (age <= 100 ? 1 : 0))
+        #expect(fresh.map { Index.frequency($0) } == (age <= Ghost.longestAge ? 1 : 0))
     }
 
     @Test("ghosts never cost an item its place, and the oldest goes first")
@@ -185,16 +233,19 @@ struct IndexTests {
         // Eight keys of one bucket with tags of their own.
         let hashes = (1...12).map { UInt64($0) << 52 | 5 }
         for (number, hash) in hashes.prefix(8).enumerated() {
-            let word = bed.index.insert(hash, IndexBed.position(number), at: 0, memory: 9)
-            if let word, number < 3 { bed.index.bury(word, at: UInt64(10 + number)) }
+            let word = bed.index.insert(hash, IndexBed.position(number), at: GhostClock())
+            if let word, number < 3 {
+                bed.index.bury(word, isMain: false, at: GhostClock(fresh: UInt64(10 + number)))
+            }
         }
         #expect(bed.index.bytes == (64 + 1) * 64)
         for number in 8..<11 {
-            _ = bed.index.insert(hashes[number], IndexBed.position(number), at: 20, memory: 9)
+            _ = bed.index.insert(
+                hashes[number], IndexBed.position(number), at: GhostClock(fresh: 20))
         }
         #expect(bed.index.bytes == (64 + 1) * 64, "no overflow bucket while there are ghosts")
         #expect(bed.index.itemCount == 8)
-        _ = bed.index.insert(hashes[11], IndexBed.position(11), at: 20, memory: 9)
+        _ = bed.index.insert(hashes[11], IndexBed.position(11), at: GhostClock(fresh: 20))
         #expect(bed.index.bytes == (64 + 2) * 64)
         for number in 3..<12 {
             #expect(bed.index.find(hashes[number], at: IndexBed.position(number)) != nil)

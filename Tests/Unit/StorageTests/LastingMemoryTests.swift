@@ -6,7 +6,8 @@ import Testing
 
 struct LastingMemoryTests {
     private static let shape = LastingShape(
-        limitBytes: 64 << 20, segmentBytes: 32 << 10, slotCount: 4_096, shardCount: 16)
+        limitBytes: 64 << 20, geometry: SegmentGeometry(segmentBytes: 32 << 10), slotCount: 4_096,
+        shardCount: 16)
     private static let second: Int64 = 1_000_000_000
     /// A node that began 100 seconds after its machine, and was seen last at 1,100.
     private static let last = MachineClocks(
@@ -89,7 +90,9 @@ struct LastingMemoryTests {
         #expect(refusal { _, _ in } == nil)
         #expect(refusal { header, _ in header.flushDue = 5 } == nil)
         #expect(refusal { $1[0] = 5 } == .foreign)
-        #expect(refusal { $1[1] = 2 } == .otherLayout(2))
+        #expect(refusal { $1[1] = 1 } == .otherLayout(1))
+        #expect(refusal { $1[1] = 3 } == .otherLayout(3))
+        #expect(refusal { $1[9] = 0 } == .otherShape)
         #expect(refusal { $1[5] ^= 1 } == .damaged)
         // A file on a disk: not all that was written last may be there.
         let later = MachineClocks(
@@ -156,10 +159,11 @@ struct LastingMemoryTests {
 
     @Test("infos have the form that the layout's number stands for")
     func infoLayout() {
-        #expect(LastingHeader.layout == 1)
-        #expect(MemoryLayout<SegmentInfo>.size == 60)
+        #expect(LastingHeader.layout == 2)
+        #expect(MemoryLayout<SegmentInfo>.size == 61)
         #expect(MemoryLayout.offset(of: \SegmentInfo.maxVersion) == 40)
         #expect(MemoryLayout.offset(of: \SegmentInfo.state) == 54)
+        #expect(MemoryLayout.offset(of: \SegmentInfo.lead) == 57)
         #expect(MemoryLayout.offset(of: \SegmentInfo.owner) == 58)
     }
 }

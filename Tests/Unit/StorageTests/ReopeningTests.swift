@@ -91,7 +91,7 @@ import Testing
         }
         var next = 0
         repeat {
-            for _ in 0..<4 where next < 200 {
+            for _ in 0..<16 where next < 200 {
                 do { try change(next) } catch { Issue.record("\(error)") }
                 next += 1
             }
@@ -116,7 +116,11 @@ import Testing
     func limits() throws {
         var bed = StoreBed(limitBytes: 1 << 20, isLasting: true)
         for number in 0..<6_000 { bed.set("key \(number)", 100) }
-        var store = bed.pool.reopen(secret: 42)
+        let copy = bed.pool.another()
+        Snapshot.prepare()
+        Snapshot.ask(from: bed.pool, to: copy)
+        Snapshot.takeNow()
+        var store = copy.reopen(secret: 42)
         let (isReopening, all) = (store.isReopening, bed.store.statistics.items)
         #expect(isReopening && all == 6_000)
         var hash = SeededGenerator(seed: 1)
@@ -127,8 +131,10 @@ import Testing
         }
         let counts = store.statistics
         #expect(count < KeyFilter.bitCount)
-        #expect(counts.items == 0 && counts.evictions == 6_000 && counts.slots < 9)
-        #expect(bed.pool.losses.withLock { $0 } == [.tooManyChanges])
+        #expect(
+            counts.items == 0 && counts.evictions == 6_000
+                && counts.heldBytes <= Store.spareLimit * (32 << 10))
+        #expect(copy.losses.withLock { $0 } == [.tooManyChanges])
     }
 
     @Test("a stop during loading keeps the items that were not changed", arguments: [0, 500])
@@ -230,6 +236,7 @@ import Testing
         var bed = StoreBed(limitBytes: 4 << 20, isLasting: true)
         for number in 0..<6_000 { bed.set("key \(number)", 100) }
         let used = bed.pool.usedSlots
+        let spare = bed.store.spareSlots.count * bed.pool.geometry.segmentSlots
         let copy = bed.pool.another()
         Snapshot.prepare()
         Snapshot.ask(from: bed.pool, to: copy)
@@ -241,7 +248,7 @@ import Testing
             _ = pool.reopen(infos: infos, slotEnd: copy.slotCount + 20)
             return pool.takeDropped()
         }
-        #expect(dropped.reduce(0) { $0 + $1.count } >= copy.slotCount + 19 - used)
+        #expect(dropped.reduce(0) { $0 + $1.count } == copy.slotCount + 20 - 16 - used + spare)
         #expect(dropped.last?.upperBound == copy.slotCount + 20)
     }
 
@@ -249,16 +256,16 @@ import Testing
 
     /// A run that ends with some change, and the complaints about its memory after a fault.
     private func complaintsAfter(
-        _ change: (inout ModelRun, Int) -> Void, _ fault: (inout ModelRun, Int, Item) -> Void
+        _ change: (inout ModelRun, Int) -> Void, _ fault: (inout ModelRun, UInt32, Item) -> Void
     ) -> [String] {
         var run = ModelRun(Self.plans[0], seed: 5)
         for _ in 0..<5_000 { run.step() }
         while !run.uploads.isEmpty { run.finishUpload() }
         let key = run.keys.indices.first { run.expected($0)?.value.count ?? 0 > 8 } ?? 0
         guard let item = run.store.item(run.keys[key], at: run.clock.now) else { return [] }
-        let before = item
+        let slot = Index.position(item.word).slot
         change(&run, key)
-        fault(&run, key, before)
+        fault(&run, slot, item)
         let copy = run.pool.another()
         Snapshot.prepare()
         Snapshot.ask(from: run.pool, to: copy)
@@ -271,9 +278,8 @@ import Testing
     @Test("a deletion that is not marked is noticed")
     func unmarkedDeletion() {
         #expect(complaintsAfter({ $0.remove($1) }, { _, _, _ in }).isEmpty)
-        let found = complaintsAfter({ $0.remove($1) }) { run, _, item in
+        let found = complaintsAfter({ $0.remove($1) }) { run, slot, item in
             item.layout.options.remove(.dead)
-            let slot = run.slot(of: item.layout)
             run.store.info(slot).pointee.liveItems += 1
         }
         #expect(!found.isEmpty)
@@ -281,8 +287,7 @@ import Testing
 
     @Test("half a value is not taken, and one that was taken is noticed")
     func tornValue() {
-        func tear(_ run: inout ModelRun, _ item: Item, isNoted: Bool) {
-            let slot = run.slot(of: item.layout)
+        func tear(_ run: inout ModelRun, _ slot: UInt32, _ item: Item, isNoted: Bool) {
             let version = run.version()
             var attributes = item.attributes
             attributes.version = version
@@ -295,11 +300,11 @@ import Testing
         }
         // The command was never answered: the key may be gone.
         let torn = complaintsAfter(
-            { _, _ in }, { run, _, item in tear(&run, item, isNoted: false) })
+            { _, _ in }, { run, slot, item in tear(&run, slot, item, isNoted: false) })
         let isGone = torn.count == 1 && torn[0].hasSuffix("is gone")
         #expect(isGone, "\(torn)")
         let taken = complaintsAfter(
-            { _, _ in }, { run, _, item in tear(&run, item, isNoted: true) })
+            { _, _ in }, { run, slot, item in tear(&run, slot, item, isNoted: true) })
         let isServed = taken.contains { !$0.hasSuffix("is gone") }
         #expect(isServed, "\(taken)")
     }
@@ -321,11 +326,5 @@ import Testing
             run.store.record?.replaceFlushes(by: [])
         }
         #expect(!all.isEmpty && !some.isEmpty)
-    }
-}
-
-extension ModelRun {
-    func slot(of layout: ItemLayout) -> UInt32 {
-        UInt32((layout.address - store.segments) >> store.segmentShift)
     }
 }

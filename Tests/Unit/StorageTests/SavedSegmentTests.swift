@@ -12,15 +12,12 @@ struct SavedSegmentTests {
         -> [Arrival]
     {
         guard let source = old.lasting, let target = new.lasting else { return [] }
-        let size = old.segmentBytes
+        let size = old.geometry.slotBytes
         var arrivals: [Arrival] = []
-        for slot in 1...old.slotCount {
-            let entry = source.shape.infos + slot * SavedSegment.infoBytes
-            guard let info = UnsafeMutableRawPointer(bitPattern: source.start + UInt(entry)),
-                let segment = SavedSegment(
-                    at: info, shardCount: 1, segmentBytes: size, slotLimit: 8),
-                let first = new.pool.withLock({ $0.acquire(segment.slotCount, shard: 0) })
-            else { continue }
+        let infos = source.start + UInt(source.shape.infos)
+        let saved = SavedSegment.all(infos: infos, shape: source.shape, slotEnd: old.slotCount + 1)
+        for (segment, slot) in saved {
+            guard let first = new.acquire(segment.slotCount, shard: 0) else { continue }
             let place = (
                 from: source.start + UInt(source.shape.segments + slot * size),
                 to: target.start + UInt(target.shape.segments + Int(first) * size)
@@ -44,11 +41,11 @@ struct SavedSegmentTests {
             bed.set("large", 100_000)
             let (copy, now) = (bed.pool.another(), bed.clock.now)
             // Make the slot numbers differ from the saved ones.
-            let spare = copy.pool.withLock { $0.acquire(3, shard: 0) }
+            let spare = copy.pool.withLock { $0.acquire(19, shard: 0) }
             var remains = InheritedSegments()
             let arrivals = bring(bed.pool, to: copy, &remains)
             #expect(arrivals.count > 6)
-            if let spare { copy.pool.withLock { $0.release(spare, count: 3, shard: 0) } }
+            if let spare { copy.pool.withLock { $0.release(spare, count: 19, shard: 0) } }
             var store = copy.makeStore()
             store.reopen(remains)
             // No segment has arrived yet, so the store reports that it has no work.
@@ -83,7 +80,7 @@ struct SavedSegmentTests {
         var remains = InheritedSegments()
         let arrivals = bring(bed.pool, to: copy, &remains)
         // Other shards have the rest.
-        while copy.pool.withLock({ $0.acquire(1, shard: 0) }) != nil {}
+        while copy.acquire(16, shard: 0) != nil {}
         var store = copy.makeStore()
         store.reopen(remains)
         copy.arrivals.withLock { $0 = arrivals }

@@ -1,4 +1,5 @@
 // Shares of the slots, places of runs, and what must be given back to the system.
+import Primitives
 import Storage
 import Testing
 
@@ -8,7 +9,9 @@ final class PoolBox {
 
     init(_ pool: SegmentPool) { self.pool = pool }
 
-    func acquire(_ count: Int, shard: Int) -> UInt32? { pool.acquire(count, shard: shard) }
+    func acquire(_ count: Int, shard: Int, _ request: SlotRequest = .withinLimit) -> UInt32? {
+        pool.acquire(count, shard: shard, request)
+    }
     func release(_ first: UInt32, count: Int, shard: Int) {
         pool.release(first, count: count, shard: shard)
     }
@@ -76,15 +79,15 @@ struct SegmentPoolTests {
         #expect(pool.acquire(1, shard: 0) == nil)
     }
 
-    @Test("a run takes the first gap that is long enough, across words of the map")
+    @Test("a run takes the shortest gap that is long enough")
     func runs() {
         let pool = pool(limit: 150)
         for _ in 0..<100 { _ = pool.acquire(1, shard: 0) }
         for slot in [10, 11, 30, 31, 32, 62, 63, 64, 65] {
             pool.release(UInt32(slot), count: 1, shard: 0)
         }
-        #expect(pool.acquire(4, shard: 0) == 62)
         #expect(pool.acquire(3, shard: 0) == 30)
+        #expect(pool.acquire(4, shard: 0) == 62)
         #expect(pool.acquire(3, shard: 0) == 101)
         #expect(pool.acquire(2, shard: 0) == 10)
         #expect(pool.acquire(60, shard: 0) == nil)  // Above the limit.
@@ -181,6 +184,72 @@ struct SegmentPoolTests {
         box.pool.releaseUnbacked(first, count: 3, shard: 0)
         #expect(box.pool.capacitySlots == 40 && box.takeDropped() == [41..<44])
         #expect(box.acquire(3, shard: 0) == 41)
-        #expect(box.takeDropped() == [37..<38, 33..<34, 29..<30])
+        let dropped = box.takeDropped()
+        #expect(
+            dropped.count == 3 && dropped.allSatisfy { $0.count == 1 && $0.lowerBound % 4 == 1 })
+    }
+
+    @Test("pages are moved only if the shard insists, or if gaps take an eighth of the memory")
+    func movingPages() {
+        let box = pool(limit: 100)
+        for _ in 0..<100 { _ = box.acquire(1, shard: 0) }
+        for slot: UInt32 in [2, 4, 6, 8] { box.release(slot, count: 1, shard: 0) }
+        #expect(box.acquire(2, shard: 0, .ifCheap) == nil && !box.hasDropped)
+        #expect(box.acquire(2, shard: 0) == 101 && box.takeDropped().count == 2)
+        for slot in stride(from: UInt32(20), to: 50, by: 2) {
+            box.release(slot, count: 1, shard: 0)
+        }
+        #expect(box.acquire(3, shard: 0, .ifCheap) == 103)
+    }
+
+    @Test("over the limit, a shard still gets slots in exchange for others")
+    func exchange() {
+        let box = pool(limit: 100)
+        for _ in 0..<100 { _ = box.acquire(1, shard: 0) }
+        box.pool.limitBytes /= 2
+        box.release(1, count: 10, shard: 0)
+        #expect(box.acquire(2, shard: 0) == nil && box.acquire(2, shard: 0, .inExchange) != nil)
+    }
+
+    @Test(
+        "random runs never overlap, have pages, and keep the pages within the limit",
+        arguments: [4096, 65_536])
+    func randomRuns(pageBytes: Int) {
+        let (geometry, limit) = (SegmentGeometry(segmentBytes: 256 << 10), 4 << 20)
+        let (slotCount, pageSlots) = (
+            2 * limit / geometry.slotBytes, pageBytes / geometry.slotBytes
+        )
+        var pool = SegmentPool(
+            limitBytes: limit, geometry: geometry, slotCount: slotCount, shardCount: 1,
+            pageBytes: pageBytes)
+        var random = SeededGenerator(seed: 3)
+        var (runs, pages, moved) = ([Range<Int>](), Set<Int>(), 0)
+        func pagesOf(_ slots: Range<Int>) -> ClosedRange<Int> {
+            slots.lowerBound / pageSlots...(slots.upperBound - 1) / pageSlots
+        }
+        for _ in 0..<4_000 {
+            let count = Int.random(in: 16...300, using: &random)
+            let first = pool.acquire(count, shard: 0)
+            let backed = pool.lastBacked
+            if first == nil {
+                let run = runs.remove(at: Int.random(in: runs.indices, using: &random))
+                pool.release(UInt32(run.lowerBound), count: run.count, shard: 0)
+            }
+            for slots in pool.takeDropped() {
+                let isWhole = slots.lowerBound % pageSlots == 0 && slots.count % pageSlots == 0
+                if !isWhole || runs.contains(where: slots.overlaps) { Issue.record("\(slots)") }
+                pages.subtract(pagesOf(slots))
+                moved += 1
+            }
+            if !backed.isEmpty { pages.formUnion(pagesOf(backed)) }
+            guard let run = first.map({ Int($0)..<Int($0) + count }) else { continue }
+            let isValid =
+                run.upperBound <= slotCount + 1 && !runs.contains(where: run.overlaps)
+                && pagesOf(run).allSatisfy(pages.contains) && pages.count * pageBytes <= limit
+            if !isValid { Issue.record("\(run)") }
+            runs.append(run)
+        }
+        #expect(moved > 0 && pool.usedSlots * geometry.slotBytes > limit / 2)
+        #expect(pool.usedSlots * geometry.slotBytes + pool.gapBytes == pages.count * pageBytes)
     }
 }

@@ -15,12 +15,10 @@ struct SegmentRepackerTests {
         LastingHeader(at: source.start).begin(source.shape, secret: 42, origin: 0, clocks)
         let from = try #require(UnsafeMutableRawPointer(bitPattern: source.start))
         let to = try #require(UnsafeMutableRawPointer(bitPattern: target.start))
-        let saved = (1...old.slotCount).compactMap { slot in
-            SavedSegment(
-                at: from + source.shape.infos + slot * SavedSegment.infoBytes, shardCount: 1,
-                segmentBytes: old.segmentBytes, slotLimit: 8
-            ).map { (segment: $0, start: from + source.shape.segments + slot * old.segmentBytes) }
-        }
+        let saved = SavedSegment.all(
+            infos: source.start + UInt(source.shape.infos), shape: source.shape,
+            slotEnd: old.slotCount + 1
+        ).map { (segment: $0, start: from + source.shape.segments + $1 * old.geometry.slotBytes) }
         let records = SavedRecords(head: source.start, segments: saved.map(\.segment))
         let count = target.shape.shardCount
         records.write(to: target.start, shardCount: count)
@@ -29,7 +27,7 @@ struct SegmentRepackerTests {
             shape: target.shape, shard: { Int($0.value % UInt64(count)) },
             acquire: { slots, shard in
                 new.pool.withLock { $0.acquire(slots, shard: shard) }
-                    .map { ($0, to + target.shape.segments + Int($0) * new.segmentBytes) }
+                    .map { ($0, to + target.shape.segments + Int($0) * new.geometry.slotBytes) }
             },
             deliver: { segment, slot in
                 segment.enter(at: slot, infos: target.start + UInt(target.shape.infos))
@@ -68,7 +66,8 @@ struct SegmentRepackerTests {
         for key in kept { bed.set(key, 100) }
         bed.set("large", 100_000)
         let new = TestPool(
-            limitBytes: 4 << 20, segmentBytes: 32 << 10, shardCount: 2, isLasting: true)
+            limitBytes: 4 << 20, geometry: SegmentGeometry(segmentBytes: 32 << 10), shardCount: 2,
+            isLasting: true)
         let (now, highest) = (bed.clock.now, bed.attributes().version)
         let keys = kept + ["large", "before all", "local:old", "cluster:old"]
         var found: [String] = []

@@ -66,7 +66,7 @@ extension Store {
         }
         for slot in spareSlots {
             check(info(slot).pointee.state == .free, "info(slot).pointee.state == .free", location)
-            seen.slots += 1
+            seen.slots += configuration.geometry.segmentSlots
             seen.spares += 1
         }
         check(seen.items == index.itemCount, "items in segments", location)
@@ -83,8 +83,11 @@ extension Store {
 
     private func checkQueues(_ seen: inout StoreSums, _ location: SourceLocation) {
         var mainSlots = 0
-        for queue in queues.indices {
-            var slot = queues[queue].head
+        var heads: [UInt32] = []
+        queues.forEachHead { heads.append($0) }
+        check(heads == queues.ends.map(\.head).filter { $0 != 0 }, "occupied queues", location)
+        for queue in queues.ends.indices {
+            var slot = queues.ends[queue].head
             var previous: UInt32 = 0
             var sequence: UInt64 = 0
             while slot != 0 {
@@ -102,9 +105,9 @@ extension Store {
                 sequence = known.sequence
                 slot = known.next
             }
-            check(queues[queue].tail == previous, "a queue's tail", location)
+            check(queues.ends[queue].tail == previous, "a queue's tail", location)
         }
-        check(mainSlots == self.mainSlots, "main slots", location)
+        check(mainSlots == queues.mainSlots, "main slots", location)
     }
 
     /// Adds up one segment's items from their bytes and compares with its info.
@@ -129,6 +132,11 @@ extension Store {
             offset += layout.bytes
         }
         check(offset == Int(known.usedBytes), "items end where used", location)
+        let geometry = configuration.geometry
+        check(offset <= Int(known.runCount) * geometry.slotBytes, "items fit", location)
+        check(Int(known.lead) == Int(slot) % geometry.slotsPerInfo, "the first slot", location)
+        let slots = known.isRun ? geometry.slots(for: offset) : geometry.segmentSlots
+        check(Int(known.runCount) == slots, "the length of \(slot)", location)
         check(items == Int(known.liveItems), "live items of \(slot)", location)
         check(bytes == known.liveBytes, "live bytes of \(slot)", location)
         seen.items += items

@@ -12,7 +12,7 @@ struct ModelPlan: Sendable, CustomTestStringConvertible {
     var operations: Int
     var keys: Int
     var limitBytes: Int
-    var segmentBytes = 32 << 10
+    var geometry = SegmentGeometry(segmentBytes: 32 << 10)
     /// Most values are shorter than this.
     var valueLimit = 400
     /// One value in a hundred is up to this long.
@@ -73,8 +73,8 @@ struct ModelRun: ~Copyable {
         self.seed = seed
         random = SeededGenerator(seed: seed)
         pool = TestPool(
-            limitBytes: plan.limitBytes, segmentBytes: plan.segmentBytes,
-            slotCount: plan.isLasting ? plan.limitBytes / plan.segmentBytes + 16 : nil,
+            limitBytes: plan.limitBytes, geometry: plan.geometry,
+            segmentCount: plan.isLasting ? plan.limitBytes / plan.geometry.segmentBytes + 16 : nil,
             isLasting: plan.isLasting)
         store = pool.makeStore(
             itemSizeLimit: plan.itemSizeLimit, evicts: plan.evicts, secret: seed)

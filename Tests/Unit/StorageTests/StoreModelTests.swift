@@ -22,17 +22,28 @@ struct StoreModelTests {
             name: "no eviction", operations: 100_000, keys: 6000, limitBytes: 1 << 20,
             evicts: false, checkEvery: 5000),
         ModelPlan(
-            name: "flushes", operations: 100_000, keys: 8000, limitBytes: 512 << 10, clockShare: 5,
+            name: "flushes", operations: 100_000, keys: 8000, limitBytes: 256 << 10, clockShare: 5,
             flushShare: 1, checkEvery: 5000),
         ModelPlan(
             name: "flushes of prefixes", operations: 100_000, keys: 3000, limitBytes: 64 << 20,
             isAmple: true, prefixFlushShare: 3, checkEvery: 5000),
         ModelPlan(
-            name: "mostly ending", operations: 100_000, keys: 3000, limitBytes: 1 << 20,
+            name: "mostly ending", operations: 100_000, keys: 3000, limitBytes: 320 << 10,
             clockShare: 100, expiryShare: 90, checkEvery: 5000),
         ModelPlan(
             name: "large values", operations: 50_000, keys: 500, limitBytes: 4 << 20,
             valueLimit: 50_000, largeLimit: 1_000_000, checkEvery: 5000),
+        ModelPlan(
+            name: "runs among the largest segments", operations: 30_000, keys: 1000,
+            limitBytes: 4 << 20, geometry: SegmentGeometry(segmentBytes: 256 << 10),
+            valueLimit: 30_000, largeLimit: 300_000, checkEvery: 5000),
+        ModelPlan(
+            name: "whole segments as slots", operations: 30_000, keys: 3000, limitBytes: 1 << 20,
+            geometry: SegmentGeometry(wholeSegments: 32 << 10), largeLimit: 100_000,
+            checkEvery: 5000),
+        ModelPlan(
+            name: "runs without eviction", operations: 30_000, keys: 1000, limitBytes: 2 << 20,
+            valueLimit: 12_000, largeLimit: 100_000, evicts: false, checkEvery: 5000),
     ]
 
     @Test("a store agrees with a dictionary", arguments: plans)

@@ -31,7 +31,7 @@ struct StoreRoomTests {
         var bed = StoreBed(
             limitBytes: 16 << 20, shardCount: 4, itemSizeLimit: 2 << 20, largestItemBytes: 2 << 20)
         for number in 0..<10 { bed.set("small \(number)", 10_000) }
-        while bed.pool.pool.withLock({ $0.acquire(1, shard: 1) }) != nil {}
+        while bed.pool.acquire(16, shard: 1) != nil {}
         for number in 0..<5 {
             let error = bed.set("large \(number)", 2_000_000)
             #expect(error == nil, "value \(number)")

@@ -18,7 +18,8 @@ struct StoreBed: ~Copyable {
         isLasting: Bool = false
     ) {
         pool = TestPool(
-            limitBytes: limitBytes, segmentBytes: segmentBytes, shardCount: shardCount,
+            limitBytes: limitBytes, geometry: SegmentGeometry(segmentBytes: segmentBytes),
+            shardCount: shardCount,
             largestItemBytes: largestItemBytes, isLasting: isLasting)
         store = pool.makeStore(itemSizeLimit: itemSizeLimit, evicts: evicts)
     }
@@ -73,7 +74,7 @@ struct StoreTests {
 
     @Test("values up to 100 MB lie in runs of segments and give everything back")
     func largeValues() {
-        var bed = StoreBed(limitBytes: 256 << 20, segmentBytes: 1 << 20, itemSizeLimit: 128 << 20)
+        var bed = StoreBed(limitBytes: 256 << 20, segmentBytes: 256 << 10, itemSizeLimit: 128 << 20)
         for count in [1 << 20, (1 << 20) - 20, 3 << 20, 50_000_000, 100 << 20] {
             let error = bed.set("large", count)
             #expect(error == nil)
@@ -86,7 +87,7 @@ struct StoreTests {
         }
         bed.store.checkInvariants(pool: bed.pool)
         #expect(bed.store.statistics.items == 0)
-        #expect(bed.pool.usedSlots <= Store.spareLimit + 1)
+        #expect(bed.pool.usedSlots == 0)
     }
 
     @Test("a large value evicts what it needs, other large values included")
@@ -160,7 +161,8 @@ struct StoreTests {
 
     @Test("four shards share one mebibyte, and each keeps serving new items")
     func minimum() {
-        let pool = TestPool(limitBytes: 1 << 20, segmentBytes: 32 << 10, shardCount: 4)
+        let pool = TestPool(
+            limitBytes: 1 << 20, geometry: SegmentGeometry(segmentBytes: 32 << 10), shardCount: 4)
         let clock = TestClock()
         var counter: UInt64 = 0
         var first = pool.makeStore(shard: 0)
@@ -184,12 +186,12 @@ struct StoreTests {
                 if store.value(key, at: clock.now) != key { Issue.record("a fresh key is gone") }
             }
             store.checkInvariants()
-            #expect(store.statistics.slots >= 4)
+            #expect(store.statistics.heldBytes >= 4 * (32 << 10))
         }
         // The first shard took all the memory, and gives back the others' guaranteed shares.
         while first.maintain(at: clock.now) {}
         #expect(!pool.pool.withLock { $0.isOvercommitted })
-        #expect(pool.usedSlots <= 32)
+        #expect(pool.usedSlots <= 32 * pool.geometry.segmentSlots)
         first.checkInvariants()
     }
 
@@ -279,7 +281,7 @@ struct StoreTests {
         #expect(left.items == 2000)
         #expect(left.slots < full.slots / 4)
         #expect(most <= (32 << 10) / ItemLayout.smallestBytes, "one segment a call")
-        #expect(calls >= full.slots * 3 / 4)
+        #expect(calls >= full.heldBytes / (32 << 10) * 3 / 4)
         #expect(left.reclaimed == 20_000 && left.expiredUnfetched == 20_000)
         bed.store.checkInvariants(pool: bed.pool)
     }
@@ -299,7 +301,7 @@ struct StoreTests {
             at: bed.clock.now)
         bed.clock.advance(seconds: 11)
         for _ in 0..<1000 { _ = bed.store.maintain(at: bed.clock.now) }
-        #expect(bed.store.statistics.slots <= Store.spareLimit + 2)
+        #expect(bed.store.statistics.heldBytes <= (Store.spareLimit + 2) * (32 << 10))
         let left = bed.count("key 0")
         #expect(left == 100)
         bed.store.checkInvariants(pool: bed.pool)

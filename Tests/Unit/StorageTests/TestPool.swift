@@ -10,7 +10,7 @@ import Synchronization
 /// that expects zeros, or reads what it has given away, fails its test.
 final class TestPool: Sendable {
     let pool: Mutex<SegmentPool>
-    let segmentBytes: Int
+    let geometry: SegmentGeometry
     let slotCount: Int
     private let segments: UInt
     private let infos: UInt
@@ -20,23 +20,27 @@ final class TestPool: Sendable {
     let arrivals = Mutex<[Arrival]>([])
     /// The number of stores that refused further segments.
     let refusals = Atomic<Int>(0)
+    /// The number of slots whose pages the pool has given up.
+    let droppedSlots = Atomic<Int>(0)
     /// The losses that stores have reported.
     let losses = Mutex<[LoadingLoss]>([])
 
+    /// Creates a pool whose address range has room for `segmentCount` segments.
     init(
-        limitBytes: Int, segmentBytes: Int, slotCount: Int? = nil, shardCount: Int = 1,
+        limitBytes: Int, geometry: SegmentGeometry, segmentCount: Int? = nil, shardCount: Int = 1,
         largestItemBytes: Int = 0, isLasting: Bool = false
     ) {
-        let slotCount = slotCount ?? limitBytes / segmentBytes * 2 + 64
-        self.segmentBytes = segmentBytes
+        let segmentCount = segmentCount ?? limitBytes / geometry.segmentBytes * 2 + 64
+        let slotCount = segmentCount * geometry.segmentSlots
+        self.geometry = geometry
         self.slotCount = slotCount
         pool = Mutex(
             SegmentPool(
-                limitBytes: limitBytes, segmentBytes: segmentBytes, slotCount: slotCount,
+                limitBytes: limitBytes, geometry: geometry, slotCount: slotCount,
                 shardCount: shardCount, largestItemBytes: largestItemBytes))
         guard !isLasting else {
             let shape = LastingShape(
-                limitBytes: limitBytes, segmentBytes: segmentBytes, slotCount: slotCount,
+                limitBytes: limitBytes, geometry: geometry, slotCount: slotCount,
                 shardCount: shardCount)
             let start = Self.zeroed(shape.byteCount)
             lasting = (start, shape)
@@ -45,8 +49,8 @@ final class TestPool: Sendable {
             return
         }
         lasting = nil
-        segments = Self.zeroed((slotCount + 1) * segmentBytes)
-        infos = Self.zeroed((slotCount + 1) * StoreMemory.infoBytes)
+        segments = Self.zeroed((slotCount + 1) * geometry.slotBytes)
+        infos = Self.zeroed(geometry.infoBytes(slotEnd: slotCount + 1))
     }
 
     deinit {
@@ -54,8 +58,9 @@ final class TestPool: Sendable {
             munmap(UnsafeMutableRawPointer(bitPattern: lasting.start), lasting.shape.byteCount)
             return
         }
-        munmap(UnsafeMutableRawPointer(bitPattern: segments), (slotCount + 1) * segmentBytes)
-        munmap(UnsafeMutableRawPointer(bitPattern: infos), (slotCount + 1) * StoreMemory.infoBytes)
+        munmap(UnsafeMutableRawPointer(bitPattern: segments), (slotCount + 1) * geometry.slotBytes)
+        munmap(
+            UnsafeMutableRawPointer(bitPattern: infos), geometry.infoBytes(slotEnd: slotCount + 1))
     }
 
     /// Reserved addresses that read as zero; those of indexes are never given back.
@@ -76,27 +81,22 @@ final class TestPool: Sendable {
             overflowBytes: overflowBytes, geometry: Self.zeroed(4096))
         if let lasting { memory.record = lasting.start + UInt(LastingShape.record(of: shard)) }
         let configuration = StoreConfiguration(
-            segmentBytes: segmentBytes, itemSizeLimit: itemSizeLimit, secret: secret,
+            geometry: geometry, itemSizeLimit: itemSizeLimit, secret: secret,
             evicts: evicts, shard: shard)
         return Store(configuration: configuration, memory: memory, source: source(shard))
     }
 
     private func source(_ shard: Int) -> SegmentSource {
         var source = SegmentSource(
-            acquire: { [self] count in
-                let slot = pool.withLock { pool in
-                    defer { spoil(pool.takeDropped()) }
-                    return pool.acquire(count, shard: shard)
-                }
-                if let slot { spoil([Int(slot)..<Int(slot) + count]) }
-                return slot
-            },
+            acquire: { [self] in acquire($0, shard: shard) },
             release: { [self] first, count in
                 spoil([Int(first)..<Int(first) + count])
-                pool.withLock { $0.release(first, count: count, shard: shard) }
+                change { $0.release(first, count: count, shard: shard) }
             },
-            charge: { [self] bytes in pool.withLock { $0.charge(bytes) } },
+            charge: { [self] bytes in change { $0.charge(bytes) } },
             isOvercommitted: { [self] in pool.withLock { $0.isOvercommitted } })
+        source.request = { [self] in acquire($0, shard: shard, $1) }
+        source.exceedsShare = { [self] in pool.withLock { $0.exceedsShare(shard) } }
         source.nextArrival = { [self] in
             arrivals.withLock { $0.isEmpty ? .later : $0.removeFirst() }
         }
@@ -105,18 +105,33 @@ final class TestPool: Sendable {
         return source
     }
 
+    func acquire(_ count: Int, shard: Int, _ request: SlotRequest = .withinLimit) -> UInt32? {
+        let slot = change { $0.acquire(count, shard: shard, request) }
+        if let slot { spoil([Int(slot)..<Int(slot) + count]) }
+        return slot
+    }
+
+    /// Changes the pool, and poisons the pages that it gives up.
+    private func change<R: Sendable>(_ body: (inout SegmentPool) -> R) -> R {
+        pool.withLock { pool in
+            let result = body(&pool)
+            let dropped = pool.takeDropped()
+            spoil(dropped)
+            droppedSlots.add(dropped.reduce(0) { $0 + $1.count }, ordering: .relaxed)
+            return result
+        }
+    }
+
     /// Poisons ranges, but only both ends of long ones, to keep large tests fast.
     private func spoil(_ ranges: [Range<Int>]) {
         for range in ranges {
             let start = UnsafeMutableRawPointer(
-                bitPattern: segments + UInt(range.lowerBound * segmentBytes))
+                bitPattern: segments + UInt(range.lowerBound * geometry.slotBytes))
             guard let start else { continue }
-            if range.count <= 8 {
-                memset(start, 0xA5, range.count * segmentBytes)
-            } else {
-                memset(start, 0xA5, segmentBytes)
-                memset(start + (range.count - 1) * segmentBytes, 0xA5, segmentBytes)
-            }
+            let bytes = range.count * geometry.slotBytes
+            let part = bytes <= 8 * geometry.segmentBytes ? bytes : geometry.segmentBytes
+            memset(start, 0xA5, part)
+            if part < bytes { memset(start + bytes - part, 0xA5, part) }
         }
     }
 

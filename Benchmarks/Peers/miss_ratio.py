@@ -1,0 +1,177 @@
+#!/usr/bin/env python3
+"""Misses and CPU time at equal `-m` on generated workloads, and how much of `-m` values of one size fill.
+
+Each workload is written to a trace file, which `kiln bench` replays against a new Kiln and a new memcached.
+The first quarter of each workload is a warm-up, and is not counted.
+"""
+
+import argparse
+import itertools
+import math
+import os
+import random
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+from common.report import arguments, finish, progress, table, verdict
+from common.servers import Server
+
+MEMORY_MIB = 64
+FILL_MEMORY_MIB = 256
+FILL_TARGET = 0.85
+FILL_SIZES = (100, 1_000, 15_400, 16_400, 40_000, 140_000, 270_000, 1_000_000)
+# What the manual counts for an item besides its key and value.
+ITEM_OVERHEAD_BYTES = 35
+# Kiln may have this many more misses per read than memcached.
+MISS_TOLERANCE = 0.01
+
+#: An operation, a key, the value's size and its time to live.
+Row = tuple[str, int, int, int]
+Workload = Callable[[random.Random], Iterator[Row]]
+
+
+def zipf(rng: random.Random, keys: int, requests: int) -> list[int]:
+    """Returns keys whose popularity falls with their rank to the power of 0.9."""
+    weights = list(itertools.accumulate(rank**-0.9 for rank in range(1, keys + 1)))
+    return rng.choices(range(keys), cum_weights=weights, k=requests)
+
+
+def spread(key: int, low: int, high: int) -> int:
+    """Returns a number that is fixed for the key, and log-uniform between the bounds over all keys."""
+    return int(low * math.pow(high / low, key * 0.6180339887 % 1))
+
+
+def popular(keys: int, requests: int, low: int, high: int) -> Workload:
+    """Returns reads of a fixed set of keys, with sizes between the bounds."""
+    return lambda rng: (("get", key, spread(key, low, high), 0) for key in zipf(rng, keys, requests))
+
+
+def scans(rng: random.Random) -> Iterator[Row]:
+    """Popular keys, interrupted by reads of keys that never return."""
+    for step, key in enumerate(zipf(rng, 200_000, 600_000)):
+        yield "get", (1_000_000 + step if step % 200_000 >= 150_000 else key), 1000, 0
+
+
+def moving(rng: random.Random) -> Iterator[Row]:
+    """Popularity that keeps moving on to new keys, as with news."""
+    for step in range(600_000):
+        yield "get", 1_000_000 + step // 4 - int(rng.expovariate(1 / 8_000)), 2000, 0
+
+
+def read_later(rng: random.Random) -> Iterator[Row]:
+    """Each key is written, and read once after 16 to 32 MB more were written, as sessions are."""
+    count = 500_000
+    events = [(float(key), "set", key) for key in range(count)]
+    events += [(key + rng.uniform(16_000, 32_000), "get", key) for key in range(count - 32_000)]
+    return ((operation, key, 1000, 0) for _, operation, key in sorted(events))
+
+
+def many_ttls(rng: random.Random) -> Iterator[Row]:
+    """Popular keys with times to live from ten minutes to thirty days."""
+    return (("get", key, 1000, spread(key, 600, 2_592_000)) for key in zipf(rng, 300_000, 600_000))
+
+
+def overwrites(rng: random.Random) -> Iterator[Row]:
+    """Popular keys, of which every second request writes a value of another size."""
+    for key in zipf(rng, 200_000, 600_000):
+        yield rng.choice(("get", "set")), key, rng.randrange(200, 2000), 0
+
+
+def changing_sizes(rng: random.Random) -> Iterator[Row]:
+    """Small values, then other keys with large values."""
+    yield from popular(2_000_000, 700_000, 100, 100)(rng)
+    yield from (("get", 2_000_000 + key, 10_000, 0) for key in zipf(rng, 20_000, 200_000))
+
+
+WORKLOADS: dict[str, Workload] = {
+    "popular": popular(200_000, 600_000, 1000, 1000),
+    "scans": scans,
+    "moving": moving,
+    "read-later": read_later,
+    "many-ttls": many_ttls,
+    "overwrites": overwrites,
+    "changing-sizes": changing_sizes,
+    "100B-to-1MB": popular(10_000, 60_000, 100, 1_000_000),
+    "140kB": popular(2_000, 20_000, 140_000, 140_000),
+    "100kB-to-1MB": popular(600, 10_000, 100_000, 1_000_000),
+}
+
+
+def cpu_seconds(server: Server) -> float:
+    """Returns the CPU time of all of a server's threads."""
+    tasks = Path(f"/proc/{server.pid}/task").iterdir()
+    return sum(int((task / "schedstat").read_text().split()[0]) for task in tasks) / 1e9
+
+
+def replay(program: str, traces: list[Path], options: argparse.Namespace) -> tuple[float, float]:
+    """Replays traces against a new server; returns the misses per read and the CPU seconds of the last."""
+    with Server(program, program, memory_mb=MEMORY_MIB, threads=options.threads) as server:
+        command = [os.environ.get("KILN_BENCH", options.ours), "bench", "--server", f"127.0.0.1:{server.port}"]
+        command += ["--fill", "--clients", "4", "--pipeline", "16", "--trace"]
+        for trace in traces:
+            before, started = server.stats(), cpu_seconds(server)
+            done = subprocess.run([*command, str(trace)], capture_output=True, text=True, check=False)
+            after = server.stats()
+            reads, misses = (int(after[name]) - int(before[name]) for name in ("cmd_get", "get_misses"))
+            if not reads:
+                sys.exit(f"kiln bench failed: {done.stderr}")
+        return misses / reads, cpu_seconds(server) - started
+
+
+def compare(name: str, options: argparse.Namespace) -> dict[str, Any]:
+    """Replays one workload against both servers."""
+    progress(name)
+    rows = [f"{op},key:{key},{size},{ttl}\n" for op, key, size, ttl in WORKLOADS[name](random.Random(options.seed))]
+    with tempfile.TemporaryDirectory() as folder:
+        traces = [Path(folder) / "warm-up.csv", Path(folder) / "counted.csv"]
+        for trace, part in zip(traces, (rows[: len(rows) // 4], rows[len(rows) // 4 :]), strict=True):
+            trace.write_text("op,key,size,ttl\n" + "".join(part))
+        (ours, our_cpu), (peer, peer_cpu) = (replay(one, traces, options) for one in (options.ours, options.peer))
+    passed = ours <= peer + MISS_TOLERANCE
+    return {"name": name, "ours": ours, "peer": peer, "cpu": our_cpu / peer_cpu, "passed": passed}
+
+
+def fill(program: str, value_bytes: int, threads: int) -> float:
+    """Returns the share of the memory limit that values of one size take after more were written than fit."""
+    tail = b" 0 0 %d noreply\r\n%b\r\n" % (value_bytes, b"v" * value_bytes)
+    item_bytes = len("key:00000000") + value_bytes + ITEM_OVERHEAD_BYTES
+    count, step = (FILL_MEMORY_MIB << 20) * 5 // 4 // item_bytes, max(1, (1 << 19) // len(tail))
+    with Server(program, program, memory_mb=FILL_MEMORY_MIB, threads=threads) as server, server.client() as client:
+        for first in range(0, count, step):
+            client.send(b"".join(b"set key:%08d%b" % (number, tail) for number in range(first, first + step)))
+        client.barrier()
+        return int(client.stats()["curr_items"]) * item_bytes / (FILL_MEMORY_MIB << 20)
+
+
+def main() -> None:
+    """Measures, prints both tables, and exits with 1 if a target is missed."""
+    parser = arguments(__doc__.splitlines()[0])
+    parser.add_argument("--workloads", nargs="*", choices=list(WORKLOADS), default=list(WORKLOADS))
+    parser.add_argument("--sizes", nargs="*", type=int, default=FILL_SIZES, help="value sizes that fill the memory")
+    parser.add_argument("--threads", type=int, default=4, help="-t of both servers")
+    parser.add_argument("--seed", type=int, default=1)
+    options = parser.parse_args()
+    misses = [compare(name, options) for name in options.workloads]
+    table(
+        [f"misses at -m {MEMORY_MIB}", "Kiln", "memcached", "CPU, Kiln / memcached", ""],
+        [[r["name"], f"{r['ours']:.1%}", f"{r['peer']:.1%}", f"{r['cpu']:.2f}", verdict(r["passed"])] for r in misses],
+    )
+    fills: list[dict[str, Any]] = []
+    for size in options.sizes:
+        ours, peer = (fill(program, size, options.threads) for program in (options.ours, options.peer))
+        fills.append({"name": f"{size:,} bytes", "ours": ours, "peer": peer, "passed": ours >= FILL_TARGET})
+    print()
+    table(
+        [f"share of -m {FILL_MEMORY_MIB} filled", "Kiln", "memcached", ""],
+        [[r["name"], f"{r['ours']:.0%}", f"{r['peer']:.0%}", verdict(r["passed"])] for r in fills],
+    )
+    finish("miss_ratio", options, misses + fills, all(r["passed"] for r in misses + fills))
+
+
+if __name__ == "__main__":
+    main()
