@@ -1,12 +1,17 @@
 """`kiln migrate` while both sides have clients, and when a server or the command fails."""
 
+import contextlib
+import os
+import re
+import subprocess
+
 import pytest
 
 from blackbox import binary
 from blackbox.cluster import Cluster
-from blackbox.migration import Migration
+from blackbox.migration import Item, Migration
 from blackbox.rollout import PoolClient, Rollout
-from blackbox.servers import Server
+from blackbox.servers import Server, kiln_binary
 from blackbox.waiting import wait_until
 
 QUICK = ("--quiet-time", "1", "--pass-interval", "0.2")
@@ -91,6 +96,42 @@ def test_changes_are_found_without_logs(stack):
     await_safe_again(run, old)
     stale, hits = rollout.stale(new)
     assert stale == [] and hits >= 400
+
+
+def test_a_log_that_drops_lines_leaves_nothing_stale(pool, kiln, stack):
+    old, rollout = filled(pool)
+    new = PoolClient([kiln])
+    run = stack.enter_context(Migration(pool, kiln, *QUICK))
+    run.await_phase("safe")
+    for _ in range(100):
+        rollout.write(new)
+
+    def overflow() -> bool:
+        # An idle memcached buffers about 700 lines.
+        old.write(dict.fromkeys((b"burst%d" % n for n in range(10_000)), Item(b"x")))
+        rollout.fill(old)
+        return "has dropped lines" in run.errors
+
+    wait_until(overflow, "a gap is reported")
+    await_safe_again(run, old)
+    assert rollout.stale(new)[0] == []
+
+
+def test_a_terminal_shows_a_progress_bar(pool, kiln):
+    filled(pool)
+    screen, terminal = os.openpty()
+    command = [kiln_binary(), "migrate", "--from", f"{pool[0].name},{pool[1].name}", "--server", kiln.name]
+    with subprocess.Popen([*command, "--once", "--rate", "500"], stdout=terminal, stderr=terminal) as process:
+        os.close(terminal)
+        shown = b""
+        # Reading fails once the command has closed the terminal.
+        with contextlib.suppress(OSError):
+            while part := os.read(screen, 4_096):
+                shown += part
+    os.close(screen)
+    assert process.returncode == 0
+    assert re.search(rb"\r\x1b\[Kcopying \[#*-+\] [\d.]+ %, \d+ of 600", shown), shown
+    assert re.search(rb"The copy is verified.*copied +600", shown, re.DOTALL), shown
 
 
 @pytest.mark.parametrize("writes_to_kiln", [False, True])
