@@ -26,7 +26,19 @@ final class Link {
     /// memcached can stall if the end of the last record does not fit in its 16 KiB buffer.
     private static let recordBytes = 8 << 10
 
+    /// The seconds that a reply may take before dumps are spooled.
+    private static let spoolAfterSeconds = 0.005
+    /// The maximum bytes that are spooled for one dump.
+    private static let spoolLimit = 64 << 20
+
+    /// The links of the running dumps.
+    final class Dumps {
+        var links: [Link] = []
+    }
+
     let name: String
+    /// The dumps that must keep flowing while this link waits for a reply.
+    var dumps: Dumps?
     /// The commands that have not been sent completely.
     var output = ByteWriter(capacity: 1_024)
     private let channel: ClientChannel
@@ -35,6 +47,9 @@ final class Link {
     private var sent = 0
     private var input: UnsafeMutableRawBufferPointer
     private var unread = 0..<0
+    /// Bytes that were received while another link waited; they follow those of ``input``.
+    private var spool: [UInt8] = []
+    private var spoolStart = 0
 
     init(
         to address: ServerAddress, within milliseconds: Int = 5_000, speaksBinary: Bool = false
@@ -128,7 +143,7 @@ final class Link {
 
     /// Waits until one of `links` is readable, for at most `seconds`.
     static func awaitInput(on links: [Link], seconds: Double) {
-        var requests = links.map { pollfd(fd: $0.descriptor, events: Int16(POLLIN), revents: 0) }
+        var requests = links.map(\.inputRequest)
         _ = poll(&requests, nfds_t(requests.count), Int32(max(0, seconds * 1_000).rounded(.up)))
     }
 
@@ -146,23 +161,66 @@ final class Link {
             input.copyMemory(from: kept)
         }
         unread = 0..<kept.count
+        let room = UnsafeMutableRawBufferPointer(rebasing: input[kept.count...])
+        let count = hasSpooled ? takeSpooled(into: room) : try receive(into: room)
+        unread = 0..<kept.count + count
+        return count > 0
+    }
+
+    /// Returns the number of bytes received, which is 0 if nothing has arrived.
+    private func receive(into room: UnsafeMutableRawBufferPointer) throws(MigrationError) -> Int {
         while true {
-            let count = channel.receive(into: .init(rebasing: input[unread.upperBound...]))
-            if count < 0 && errno == EAGAIN { return false }
+            let count = channel.receive(into: room)
+            if count < 0 && errno == EAGAIN { return 0 }
             if count < 0 && errno == EINTR { continue }
             guard count > 0 else { throw lost(count) }
-            unread = 0..<unread.upperBound + count
-            return true
+            return count
         }
     }
 
+    /// Waits until the socket is ready, and spools the running dumps if that takes a while.
+    ///
+    /// memcached 1.6.18 holds an item lock while its dump waits for the reader. A command that
+    /// needs the lock blocks its thread, which would then never send the reply that is awaited.
     private func wait() throws(MigrationError) {
         try flush()
         let events = output.count > 0 ? POLLIN | POLLOUT : POLLIN
-        var request = pollfd(fd: descriptor, events: Int16(events), revents: 0)
-        guard poll(&request, 1, Int32(Self.timeoutSeconds * 1_000)) != 0 else {
-            throw .timedOut(server: name, seconds: Self.timeoutSeconds)
+        let own = pollfd(fd: descriptor, events: Int16(events), revents: 0)
+        let deadline = now() + Double(Self.timeoutSeconds)
+        var (spooled, seconds) = ([Link](), Self.spoolAfterSeconds)
+        repeat {
+            var requests = [own] + spooled.map(\.inputRequest)
+            _ = poll(&requests, nfds_t(requests.count), Int32((seconds * 1_000).rounded(.up)))
+            if requests[0].revents != 0 { return }
+            for dump in dumps?.links ?? [] { try dump.fillSpool() }
+            spooled = dumps?.links.filter { $0.spool.count < Self.spoolLimit } ?? []
+            seconds = max(0, deadline - now())
+        } while seconds > 0
+        throw .timedOut(server: name, seconds: Self.timeoutSeconds)
+    }
+
+    private var inputRequest: pollfd { pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0) }
+
+    /// True if received bytes wait in the spool.
+    var hasSpooled: Bool { !spool.isEmpty }
+
+    private func fillSpool() throws(MigrationError) {
+        let chunk = UnsafeMutableRawBufferPointer.allocate(
+            byteCount: Self.bufferBytes, alignment: 1)
+        defer { chunk.deallocate() }
+        while spool.count < Self.spoolLimit {
+            let count = try receive(into: chunk)
+            guard count > 0 else { return }
+            spool.append(contentsOf: Bytes(rebasing: chunk[..<count]))
         }
+    }
+
+    private func takeSpooled(into room: UnsafeMutableRawBufferPointer) -> Int {
+        let count = min(room.count, spool.count - spoolStart)
+        spool[spoolStart..<spoolStart + count].withUnsafeBytes { room.copyMemory(from: $0) }
+        spoolStart += count
+        if spoolStart == spool.count { (spool, spoolStart) = ([], 0) }
+        return count
     }
 
     private func lost(_ count: Int) -> MigrationError {

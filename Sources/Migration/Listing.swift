@@ -38,7 +38,9 @@ final class Listing {
             try link.send("lru_crawler metadump hash")
             retryAt = nil
         }
-        for count in 0..<Self.lineLimit {
+        var count = 0
+        while count < Self.lineLimit || link.hasSpooled {
+            defer { count += 1 }
             guard let line = try link.availableLine() else { return false }
             if let item = DumpLine(line, key: &key) {
                 if count == 0 { progressAt = now() }

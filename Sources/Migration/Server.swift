@@ -169,6 +169,7 @@ final class Server {
         // An idle timeout may have closed the previous connection.
         if binary?.isOpen != true { binary = try Link(to: address, speaksBinary: true) }
         guard let binary else { return false }
+        binary.dumps = link.dumps
         var header = BinaryHeader(
             magic: BinaryHeader.requestMagic, code: BinaryOpcode.delete.rawValue)
         header.keyCount = UInt16(key.count)

@@ -37,7 +37,10 @@ final class Session {
     var checks = Checks()
     /// The keys that clients missed in Kiln since the last check.
     var misses: [[UInt8]] = []
-    private(set) var pass: Pass?
+    private(set) var pass: Pass? {
+        didSet { dumps.links = pass?.listings.map(\.link) ?? [] }
+    }
+    private let dumps = Link.Dumps()
     private(set) var hasListed = false
     private var lastPasses = 0
     /// The wall-clock time of the oldest logged change whose deletion has not been confirmed.
@@ -66,6 +69,7 @@ final class Session {
     private func open() throws(MigrationError) {
         let kiln = migration.kiln
         for server in target.servers + source.servers {
+            server.link.dumps = dumps
             let withLookups = server.side == .kiln && ledger.isCopying
             guard let refusal = try server.openLogs(withLookups: withLookups) else { continue }
             migration.display.note(
@@ -93,6 +97,9 @@ final class Session {
         try check()
     }
 
+    // A dump that nobody reads can block memcached.
+    deinit { dumps.links = [] }
+
     /// Runs until the process is told to stop, or `--once` has finished.
     func run() throws(MigrationError) {
         while !migration.shouldStop() {
@@ -114,10 +121,11 @@ final class Session {
     private func wait() {
         // Sleep a little in any case, so that a steady trickle of changes is deleted in batches.
         guard !migration.shouldStop(within: 0.001) else { return }
+        guard !dumps.links.contains(where: \.hasSpooled) else { return }
         let servers = source.servers + target.servers
         let links = servers.compactMap(\.changes) + servers.compactMap(\.lookups)
         let until = ledger.hasWork(at: now()) ? min(checks.dueAt, copier.dueAt) : checks.dueAt
-        Link.awaitInput(on: links + (pass?.listings.map(\.link) ?? []), seconds: until - now())
+        Link.awaitInput(on: links + dumps.links, seconds: until - now())
     }
 
     // MARK: Logs

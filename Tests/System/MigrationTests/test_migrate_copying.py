@@ -1,6 +1,7 @@
 """`kiln migrate --once` and `--dry-run`: what is copied, what is left out, and what is refused."""
 
 import base64
+import contextlib
 import json
 import time
 
@@ -10,6 +11,7 @@ from blackbox import binary
 from blackbox.certificates import tls_options
 from blackbox.cluster import run_kiln
 from blackbox.migration import Item, Migration, read_items, write_items
+from blackbox.pausing import pause, resume
 from blackbox.rollout import PoolClient
 from blackbox.servers import LOGIN, Server
 from blackbox.waiting import wait_until
@@ -111,6 +113,29 @@ def test_keys_that_clients_write_or_delete_in_kiln_are_left_alone(pool, kiln, st
     assert run.wait() == 0, run.errors
     assert time.monotonic() - started > 2, "the rate is not limited"
     assert new.read(keys) == dict.fromkeys(keys[40:], Item(b"old")) | dict.fromkeys(written, Item(b"new")), replies
+
+
+def test_a_dump_that_fills_the_socket_does_not_block_a_busy_memcached(kiln, stack):
+    """memcached 1.6.18 holds an item lock while its dump waits, which can block the thread of the command's link."""
+    old = stack.enter_context(Server("memcached", "-t", "1"))
+    source = old.connect()
+    keys = [b"%d" % n for n in range(250_000)]
+    write_items(source, dict.fromkeys(keys, Item(b"x")))
+    run = stack.enter_context(Migration([old], kiln, "--rate", "1"))
+
+    def has_begun():
+        states = list(source.statistics("conns").values())
+        return states.count("conn_watch") == 2 or run.status.get("phase") == "copying"
+
+    wait_until(has_begun, "the dump begins")
+    pause(run.process)
+    reads = b"".join(b"mg %d q\r\n" % n for n in range(10_000)) + b"mn\r\n"
+    with old.connect(timeout=0.5) as client, contextlib.suppress(TimeoutError):
+        while client.statistics()["lru_crawler_running"] == "1":
+            client.ask(reads, b"MN\r\n")
+    resume(run.process)
+    run.await_phase("copying", "reconnecting")
+    assert (run.status["listed"], run.errors) == (len(keys), "")
 
 
 def test_tls_and_logins_on_both_sides(stack, authority, identity, users, tmp_path):
