@@ -74,6 +74,19 @@ def parse_options() -> argparse.Namespace:
     return parser.parse_args()
 
 
+def stop_on_first_signal() -> None:
+    """Makes a job's process exit on SIGINT or SIGTERM, without letting the pool's own SIGTERM interrupt its cleanup."""
+    signals = (signal.SIGINT, signal.SIGTERM)
+
+    def stop(received: int, frame: object) -> None:
+        for number in signals:
+            signal.signal(number, signal.SIG_IGN)
+        sys.exit(128 + received)
+
+    for number in signals:
+        signal.signal(number, stop)
+
+
 def play_all(options: argparse.Namespace) -> list[Round]:
     jobs = []
     for play, own_rounds in options.plays.items():
@@ -94,9 +107,7 @@ def play_all(options: argparse.Namespace) -> list[Round]:
             for servers in options.servers
         ]
     # Each job needs a process to itself, because network namespaces are named after the process.
-    # After Ctrl-C the pool sends it SIGTERM, and a second signal would interrupt its cleanup.
-    processes = min(options.jobs, len(jobs))
-    with multiprocessing.get_context("fork").Pool(processes, signal.signal, (signal.SIGINT, signal.SIG_IGN)) as pool:
+    with multiprocessing.get_context("fork").Pool(min(options.jobs, len(jobs)), stop_on_first_signal) as pool:
         longest_first = sorted(jobs, key=lambda job: -len(job.rounds))
         played = [one for rounds in pool.imap_unordered(run, longest_first) for one in rounds]
     return sorted(played, key=lambda one: (list(PLAYS).index(one.play), one.number))

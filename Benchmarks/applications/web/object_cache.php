@@ -35,8 +35,9 @@ final class ObjectCache
         $client = new Memcache();
         foreach ($servers as $server) {
             [$host, $port] = explode(':', $server);
-            $onFailure = [$this, 'recordFailure'];
-            $client->addServer($host, (int) $port, true, 1, self::TIMEOUT_SECONDS, self::RETRY_SECONDS, true, $onFailure);
+            $client->addServer(
+                $host, (int) $port, true, 1, self::TIMEOUT_SECONDS, self::RETRY_SECONDS, true, [$this, 'recordFailure']
+            );
         }
         return $client;
     }
