@@ -147,6 +147,8 @@ extension ControlPlaneInstance {
             else { continue }
             member.weight = weight(of: member, topology)
             member.heirOf = heritage(of: member, topology)
+            // An outdated table may lack a member whose release does not support inheritance.
+            if member.heirOf != 0, appliedIndex < leaderState?.inheritedIndex ?? 0 { continue }
             if let index = topology.memberIndex(of: member.id) {
                 let present = topology.members[index]
                 guard present.bootID <= member.bootID, !present.isSame(as: member) else {

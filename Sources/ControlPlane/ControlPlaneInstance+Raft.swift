@@ -161,6 +161,7 @@ extension ControlPlaneInstance {
         if status.role == .leader {
             if leaderState == nil {
                 leaderState = LeaderState(at: now, earlierLeases: settings.leaseOfLeader)
+                leaderState?.inheritedIndex = raft.lastIndex
             }
             if lockClock?.term != status.term { beginLockClock(in: status.term, at: now) }
         } else {

@@ -61,6 +61,8 @@ struct LeaderState: Sendable {
     /// The time of the next check for needed changes; applying a new entry triggers one sooner.
     var nextLook: Instant
     var governedIndex: UInt64 = 0
+    /// The last log index at the election; the table may be outdated until that is applied.
+    var inheritedIndex: UInt64 = 0
     /// The latest remembered prefix flush, and the time at which it was first seen.
     var lastFlush: (number: UInt64, since: Instant)?
     /// The latest flush that a node must know to get a lease, and the next flush to be required,
