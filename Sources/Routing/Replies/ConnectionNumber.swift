@@ -10,7 +10,7 @@ public struct ConnectionNumber: Hashable, Comparable, Sendable {
     let generation: UInt32
 
     /// A number that no open connection has, for a request without a client.
-    static let nobody = ConnectionNumber(place: 0, generation: .max)
+    package static let nobody = ConnectionNumber(place: 0, generation: .max)
 
     /// Orders numbers by index and then by generation.
     public static func < (one: ConnectionNumber, other: ConnectionNumber) -> Bool {

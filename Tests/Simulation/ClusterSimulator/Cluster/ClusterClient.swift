@@ -49,11 +49,10 @@ extension ClusterClient {
         guard !input.isEmpty else { return nil }
         if open.first?.isBinary == true { return try takeResponse() }
         var quiet = open.prefix { $0.isQuiet }
-        // `md` with `q` still reports a miss.
-        if input.starts(with: "NF".utf8),
-            let place = quiet.firstIndex(where: { $0.kind == .metaDelete })
-        {
-            quiet = quiet[..<place]
+        // With `q`, `md` still reports a miss, and `ms` a value that is not stored.
+        for (code, kind) in [("NF", ClusterOperation.Kind.metaDelete), ("NS", .metaSet)]
+        where input.starts(with: code.utf8) {
+            quiet = quiet.prefix { $0.kind != kind }
         }
         guard open.count > quiet.count else {
             throw Finding("replies come in order", "nobody asked: \(text(input))")

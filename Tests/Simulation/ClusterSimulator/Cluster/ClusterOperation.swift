@@ -66,6 +66,10 @@ final class ClusterOperation {
     /// True if this operation wrote ``after``.
     var hasWritten = false
     var isAnswered = false
+    /// True if the client got a soft answer although no node had executed the operation.
+    var isAnsweredSoftly = false
+    /// True for a delete that a node sends because it owes it.
+    var isOwed = false
 
     init(
         number: Int, client: Int = -1, kind: Kind, key: Int, isQuiet: Bool, keysBehind: Int = 0,

@@ -38,6 +38,7 @@ enum ClusterSimulation {
                 try cluster.run(until: cluster.world.now + peace)
                 try cluster.settle(within: tables, "a healed cluster stays whole")
                 try cluster.judgeLocks()
+                try cluster.judgeDebts()
             }
             try cluster.cutOff()
             try cluster.breakNetwork()

@@ -166,9 +166,12 @@ extension WholeCluster {
     ) throws(Finding) {
         let reply = ClusterReply(bytes, to: operation)
         world.note("client \(number) is told \(reply) to #\(operation.number)")
-        try ledger.answered(operation, reply)
-        PromiseLedger.order(later, behind: operation, reply) {
-            keys[$0].starts(with: operation.prefix)
+        guard let connection = clients[number].connection else { return }
+        if try !judgeSoftAnswer(reply, to: operation, over: connection, before: later) {
+            try ledger.answered(operation, reply)
+            PromiseLedger.order(later, behind: operation, reply) {
+                keys[$0].starts(with: operation.prefix)
+            }
         }
         if operation.isBinary { world.coverage.add(.binaryResponses) }
         clients[number].lastReply = reply

@@ -84,7 +84,11 @@ extension WholeCluster {
                 let isReset = connection.isReset ?? delays.chance(permille: 300)
                 connection.isReset = isReset
                 guard isReset else {
-                    if connection.waiting.isEmpty { loop.router.endWait(of: connection.number) }
+                    guard connection.waiting.isEmpty else { continue }
+                    loop.router.endWait(of: connection.number)
+                    if loop.router.hasStalledWrite(connection.number) {
+                        loop.router.giveUpWrites(of: connection.number)
+                    }
                     continue
                 }
                 world.coverage.add(.connectionsReset)

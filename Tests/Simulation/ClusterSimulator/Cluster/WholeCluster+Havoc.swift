@@ -250,6 +250,9 @@ extension WholeCluster {
         case 85..<95:
             // Request a new epoch, as a node does when its version counter runs out.
             try ask(.renew, at: index)
+        case 990..<993:
+            let isSoft = nodes[index].process?.table?.topology.ring.answersSoftly == true
+            try ask(.answer(softly: !isSoft), at: index)
         case 95..<105: try split(at: index)
         case 105..<125: try replicate(at: index)
         case 125..<325: runShort(index)

@@ -189,7 +189,10 @@ extension WholeCluster {
         {
             let left = request.deadline.nanoseconds - clock(of: address.machine).nanoseconds
             givenUpAt += node.machine.clock.trueDuration(ofLocal: max(1, left))
-            operations = try self.operations(in: payload, request.connection, request.slot, loop)
+            operations =
+                request.connection == .nobody
+                ? [try owedDelete(payload)]
+                : try self.operations(in: payload, request.connection, request.slot, loop)
         } else if header.kind == .request {
             world.coverage.add(.timeQuestions)
         }

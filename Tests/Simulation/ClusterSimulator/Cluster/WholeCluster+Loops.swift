@@ -33,7 +33,10 @@ extension WholeCluster {
         let address = LoopAddress(
             machine: connection.machine, bootID: connection.bootID, loop: connection.loop)
         guard process(address) != nil, connection.isOpen else { return closed(connection) }
-        for operation in batch.operations { put(.request(connection, operation), address) }
+        for operation in batch.operations {
+            applyDebts(to: operation, over: connection)
+            put(.request(connection, operation), address)
+        }
     }
 
     mutating func receive(_ frame: ClusterFrame) {

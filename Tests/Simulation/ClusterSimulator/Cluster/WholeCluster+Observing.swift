@@ -102,6 +102,7 @@ extension WholeCluster {
         world.note(
             "\(node.name).\(loop.number) executes \(operation.brief): "
                 + "\(String(describing: before)) -> \(String(describing: after))")
+        try judgeSoftness(ofExecuting: operation, before)
         try judgeTime(operation, before, after, loop)
         countKept(operation.key, before, after, process)
         try judgeFence(operation, before, after, execution.reply, on: node, process)

@@ -47,7 +47,8 @@ extension WholeCluster {
     ) throws(Finding) {
         let end = world.now + Self.takeOver
         while world.now < end, let other = choices.pick(others) {
-            guard case .refused = try carryOut(kind, key, at: other).reply else { return }
+            let reply = try carryOut(kind, key, at: other).reply
+            guard reply == .refused || reply == .unmet else { return }
             try run(until: world.now + 20_000_000)
         }
     }

@@ -37,6 +37,7 @@ struct WholeCluster {
     var world: World<ClusterAction>
     var nodes: [ClusterNode] = []
     var ledger: PromiseLedger
+    var softAnswers = SoftAnswerLedger()
     /// The expiry times of values that have a TTL.
     var ends: [String: ItemEnd] = [:]
     var clients: [ClusterClient] = []
@@ -98,7 +99,11 @@ struct WholeCluster {
         let count = Int(draw.within(4...16))
         keys = (0..<count).map { Array("key-\($0)".utf8) }
         hashes = keys.map { KeyHash(of: $0.span.bytes) }
-        ring = Self.drawRing(&draw, keys: count)
+        var (ring, outages) = (
+            Self.drawRing(&draw, keys: count), SeededGenerator(seed: options.seed, purpose: 60)
+        )
+        ring.answersSoftly = outages.chance(permille: 600)
+        self.ring = ring
         keepsOrder = draw.chance(permille: 500)
         passesWire = draw.chance(permille: 250)
         segmentLimit = Int(draw.within(500...8_000))

@@ -32,6 +32,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case refusedBehind, refusedExpired, refusedWithheld, refusedMoved, timeQuestions
     case cutOffs, framesOfSeveralKeys, controlsStarved
     case readsJoined, forwardsSentAgain, peersHeld, commandsRunPaused
+    case softAnswers, lateAnswers, oldValuesDeleted, newValuesSpared
     case connectionsReset, connectionsCut, binaryResponses, touches, oversizeValues
     case uploads, uploadsBuffered, uploadsRedirected, clientFlushes, flushesAwaited
     // Whole nodes: hot copies.
@@ -112,6 +113,7 @@ extension CoverageEvent {
         .commandsRunPaused, .connectionsReset, .copyMessages, .readLeases, .fetches,
         .fetchesRefused, .copiesKept, .copiesLent, .copyReads, .holderReads, .orders,
         .commandsQueued, .queuedRefused, .roundsSuspended, .recalls, .recallsSpared,
+        .softAnswers, .lateAnswers, .oldValuesDeleted, .newValuesSpared,
         .clocksReadEarly, .connectionsCut, .binaryResponses, .touches, .oversizeValues, .uploads,
         .uploadsBuffered, .uploadsRedirected, .clientFlushes, .flushesAwaited,
         .fillsGranted, .fillsStored, .fillsRefused, .fillsReleased, .fillsHeldBack,

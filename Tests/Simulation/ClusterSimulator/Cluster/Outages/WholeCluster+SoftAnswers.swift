@@ -1,0 +1,174 @@
+// Checks soft answers and owed deletes:
+//
+// - A write that is told that it was not stored is not executed, neither before nor afterwards.
+// - Its key's old value is not read through the same process, and not through any node once that
+//   process no longer owes the delete.
+// - A write that no node executed is acknowledged only after a delete of its key at an owner.
+// - A healed cluster owes nothing.
+
+import Primitives
+import Routing
+
+/// The observer's record of soft answers and of the deletes that they have caused.
+struct SoftAnswerLedger {
+    /// A write whose old value must go.
+    struct Debt {
+        let key: Int
+        /// The time at which the client sent the write.
+        let began: Int64
+        let machine: Int
+        let bootID: UInt64
+    }
+
+    var debts: [Debt] = []
+    /// The time at which an owner last executed an owed delete, by key.
+    var deletedAt: [Int: Int64] = [:]
+    /// The number of soft answers that clients have received, by machine and boot ID.
+    var received: [[UInt64]: UInt64] = [:]
+}
+
+extension WholeCluster {
+    /// Returns the operation for a request that no client sent, which must be an owed delete.
+    mutating func owedDelete(_ payload: [UInt8]) throws(Finding) -> ClusterOperation {
+        let text = String(decoding: payload, as: UTF8.self)
+        let isSparing = text.hasSuffix(" C0\r\n")
+        let ending = isSparing ? " C0\r\n" : "\r\n"
+        guard let key = keys.indices.first(where: { text == "md key-\($0)\(ending)" }) else {
+            throw Finding("frames say what their clients said", text)
+        }
+        operations += 1
+        let delete = ClusterOperation(
+            number: operations, kind: isSparing ? .cas : .metaDelete, key: key, isQuiet: false,
+            text: text, began: world.now, floor: ledger.floor(key))
+        delete.isOwed = true
+        return delete
+    }
+
+    /// Checks that a command may still be executed, and records it if it is an owed delete.
+    mutating func judgeSoftness(
+        ofExecuting operation: ClusterOperation, _ before: StoredValue?
+    ) throws(Finding) {
+        guard !operation.isAnsweredSoftly else {
+            throw Finding(
+                "a write with a soft answer is not executed afterwards", operation.brief)
+        }
+        guard operation.isOwed else { return }
+        softAnswers.deletedAt[operation.key] = world.now
+        guard before != nil else { return }
+        world.coverage.add(operation.deletes ? .oldValuesDeleted : .newValuesSpared)
+    }
+
+    /// Checks the reply to a write, and returns false if ``PromiseLedger`` must check it too.
+    mutating func judgeSoftAnswer(
+        _ reply: ClusterReply, to operation: ClusterOperation, over connection: ClusterConnection,
+        before later: [ClusterOperation]
+    ) throws(Finding) -> Bool {
+        guard operation.hasSoftAnswer, [.done, .miss, .unmet].contains(reply) else { return false }
+        guard operation.executions == 0 else {
+            guard reply != .done && operation.hasWritten else { return false }
+            // Only an `add` is told so, once its item is gone with its owner.
+            guard operation.kind == .add else {
+                throw Finding("what is not stored was not executed", operation.brief)
+            }
+            try requireDelete(after: operation)
+            return false
+        }
+        try count(operation, connection)
+        (operation.isAnswered, operation.isAnsweredSoftly) = (true, true)
+        // A `noreply` write is told nothing either way, whereas a quiet one is told if it fails.
+        let isAcknowledged = operation.deletes || reply == .done && !operation.hasNoReply
+        if operation.kind != .add {
+            for next in later where next.key == operation.key {
+                next.floor.raise(began: operation.began, version: 0)
+            }
+        }
+        guard isAcknowledged else {
+            world.coverage.add(.softAnswers)
+            guard operation.kind != .add else { return true }
+            softAnswers.debts.append(
+                SoftAnswerLedger.Debt(
+                    key: operation.key, began: operation.began, machine: connection.machine,
+                    bootID: connection.bootID))
+            return true
+        }
+        guard operation.isUnconditional else {
+            throw Finding("what is acknowledged is executed", "\(operation.brief) never was")
+        }
+        try requireDelete(after: operation)
+        world.coverage.add(.lateAnswers)
+        ledger.flushed([operation.key], began: operation.began, epoch: 0)
+        return true
+    }
+
+    private func requireDelete(after operation: ClusterOperation) throws(Finding) {
+        guard softAnswers.deletedAt[operation.key] ?? -1 < operation.began else { return }
+        throw Finding(
+            "a late answer follows a delete at an owner",
+            "\(operation.brief) is answered, and no owner has deleted its key")
+    }
+
+    /// Checks that a node has counted as many soft answers as its clients have received.
+    ///
+    /// This keeps a reply that is simply wrong from passing as a soft answer.
+    private mutating func count(
+        _ operation: ClusterOperation, _ connection: ClusterConnection
+    ) throws(Finding) {
+        guard let given = outageLedger(connection.machine, connection.bootID) else { return }
+        let process = [UInt64(connection.machine), connection.bootID]
+        softAnswers.received[process, default: 0] += 1
+        guard softAnswers.received[process, default: 0] > given.earlyAnswers + given.lateAnswers
+        else { return }
+        throw Finding("what is acknowledged is executed", "\(operation.brief) never was")
+    }
+
+    private func outageLedger(_ machine: Int, _ bootID: UInt64) -> OutageLedger? {
+        process(LoopAddress(machine: machine, bootID: bootID, loop: 0))?.loops[0].host.memory
+            .outages
+    }
+
+    /// Forbids a command that reaches a node to see the old values of writes that were not stored.
+    mutating func applyDebts(to operation: ClusterOperation, over connection: ClusterConnection) {
+        guard !softAnswers.debts.isEmpty else { return }
+        var remaining: [SoftAnswerLedger.Debt] = []
+        for debt in softAnswers.debts {
+            // A process that has ended has lost its owed deletes.
+            guard let owed = outageLedger(debt.machine, debt.bootID) else { continue }
+            let isOwed = owed.contains(hashes[debt.key])
+            if isOwed {
+                remaining.append(debt)
+            } else {
+                ledger.flushed([debt.key], began: debt.began, epoch: 0)
+            }
+            let isHome = debt.machine == connection.machine && debt.bootID == connection.bootID
+            if debt.key == operation.key && (isHome || !isOwed) {
+                operation.floor.raise(began: debt.began, version: 0)
+            }
+        }
+        softAnswers.debts = remaining
+    }
+
+    /// Checks that a healed cluster delivers all owed deletes.
+    mutating func judgeDebts() throws(Finding) {
+        func debtor() -> ClusterNode? {
+            nodes.first { $0.process?.loops[0].host.owesDeletes == true }
+        }
+        let end = world.now + 1_000_000_000
+        while debtor() != nil, world.now < end { try run(until: world.now + 10_000_000) }
+        guard let node = debtor() else { return }
+        throw Finding("a healed cluster owes no deletes", "\(node.name) does")
+    }
+}
+
+extension ClusterOperation {
+    /// True for a write that may get a soft answer, except `gat`, which is checked as a read.
+    fileprivate var hasSoftAnswer: Bool {
+        switch kind {
+        case .set, .add, .append, .cas, .delete, .increment, .metaSet, .metaDelete, .touch, .fill:
+            true
+        case .get, .gets, .metaGet, .vivify, .patientRead, .gat, .oversize, .flush, .fenced: false
+        }
+    }
+
+    /// True for a classic command with `noreply`.
+    fileprivate var hasNoReply: Bool { isQuiet && !isBinary && kind != .metaSet }
+}
