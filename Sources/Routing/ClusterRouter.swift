@@ -110,7 +110,7 @@ public struct ClusterRouter: ~Copyable {
     /// Removes and returns the next effect; carrying it out may produce more.
     public mutating func nextEffect() -> RouterEffect? {
         guard effectsDone < forwarder.effects.count else {
-            forwarder.effects.removeAll(keepingCapacity: true)
+            forwarder.effects.clear()
             effectsDone = 0
             return nil
         }

@@ -49,12 +49,6 @@ open class PeerConnection {
     private static let resolvingTime: Duration = .seconds(3)
     /// The time that sent data may stay unacknowledged before a control connection is closed.
     private static let silenceMilliseconds: Int32 = 1_500
-    /// The minimum number of sent bytes worth removing from the front of the output buffer.
-    ///
-    /// They must also make up at least half of the buffer.
-    private static let cuttingBytes = 1 << 20
-    /// An output buffer larger than this is freed when it becomes empty.
-    private static let keptBytes = 4 << 20
 
     /// The connection's state and input buffer, grouped so that other modules can inline access.
     @usableFromInline
@@ -282,19 +276,17 @@ open class PeerConnection {
     /// Sends as much pending output as the kernel accepts.
     package final func transmit() throws(PeerFailure) {
         guard state != .down else { return }
-        let bytes = output.unsafeBytes
-        while sent < bytes.count {
-            let rest = UnsafeRawBufferPointer(rebasing: bytes[sent...])
+        while case let rest = outgoing.unsentBytes, !rest.isEmpty {
             let count =
                 tls?.send(descriptor, rest)
                 ?? send(descriptor, rest.baseAddress, rest.count, Int32(MSG_NOSIGNAL))
             if count < 0 && errno == EINTR { continue }
             if count < 0 && errno == EAGAIN { break }
             guard count >= 0 else { throw failure }
-            sent += count
+            outgoing.markSent(count)
         }
-        let isDone = sent == bytes.count
-        dropSent()
+        let isDone = unsent == 0
+        outgoing.dropSent()
         guard watchesOutput == isDone else { return }
         watchesOutput = !isDone
         _ = kiln_epoll_modify(caller.epoll, descriptor, interest, identifier)
@@ -329,20 +321,6 @@ open class PeerConnection {
         return PeerFailure(tls.explanation(of: stream.failure))
     }
 
-    /// Discards bytes that were already sent, so that a buffer that never empties stays bounded.
-    package final func dropSent() {
-        if sent == output.count { return clearOutput() }
-        guard sent >= Self.cuttingBytes, sent * 2 >= output.count else { return }
-        output.removeFirst(sent)
-        sent = 0
-    }
-
-    private func clearOutput() {
-        output.removeAll()
-        if output.capacity > Self.keptBytes { output = ByteWriter(capacity: 4_096) }
-        sent = 0
-    }
-
     // MARK: Closing
 
     private func hangUp() {
@@ -359,7 +337,7 @@ open class PeerConnection {
         caller.resolver.expireEarly(place.host, port: place.port, state == .open ? nil : target)
         hangUp()
         isPlain = false
-        clearOutput()
+        outgoing.removeAll()
         input.release()
         let wait = min(Self.longestRetry, Self.shortestRetry << Int64(min(failures, 7)))
         failures += 1
@@ -385,13 +363,6 @@ extension PeerConnection {
     package final var output: ByteWriter {
         _read { yield outgoing.bytes }
         _modify { yield &outgoing.bytes }
-    }
-
-    /// The number of output bytes that the kernel has accepted.
-    @inlinable
-    package final var sent: Int {
-        get { outgoing.sent }
-        set { outgoing.sent = newValue }
     }
 
     /// The number of output bytes not yet sent.

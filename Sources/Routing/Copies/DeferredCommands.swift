@@ -160,6 +160,7 @@ struct DeferredCommands: ~Copyable {
         _ reply: DeferredReply, _ result: DeferredResult,
         _ queue: UnsafeMutablePointer<ReplyQueue>, _ forwarder: inout Forwarder
     ) {
+        queue.pointee[echoOf: reply.slot] = reply.command.echo
         let request = PendingRequest(
             reply.command, of: reply.connection, slot: reply.slot, isPart: reply.isPart,
             isUnordered: false, at: forwarder.now)

@@ -75,6 +75,12 @@ public struct FlushBarrier: Sendable {
         waiters.append(Waiter(connection: connection, number: latest.number, end: end))
     }
 
+    /// Returns true if no flush is in flight and ``review(_:_:at:)`` has seen the last one end.
+    func isIdle(_ progress: PendingFlushes.Progress) -> Bool {
+        progress == (latest.number, latest.number) && !isInFlight && prefixes.isEmpty
+            && waiters.isEmpty && released.isEmpty
+    }
+
     /// Updates the flushes in flight, and returns the clients whose wait is over.
     mutating func review(
         _ progress: PendingFlushes.Progress, _ current: () -> [[UInt8]], at now: Instant
@@ -108,6 +114,7 @@ extension ClusterRouter {
     public mutating func reviewFlushes(
         _ progress: PendingFlushes.Progress, prefixes: () -> [[UInt8]]
     ) {
+        guard !barrier.isIdle(progress) else { return }
         for connection in barrier.review(progress, prefixes, at: now.instant)
         where replies.mayResume(connection) {
             forwarder.effects.append(.resume(connection))

@@ -86,7 +86,8 @@ extension Forwarder {
             let none = UnsafeRawBufferPointer(start: nil, count: 0)
             return queue.pointee.complete(request.slot, part: Int(request.part), with: none)
         }
-        let text = request.failure.reply(isKnown: isKnown, repeating: request.echo)
+        let echo = queue.pointee[echoOf: request.slot]
+        let text = request.failure.reply(isKnown: isKnown, repeating: echo)
         for slot in request.slot..<request.slot + Int(request.readCount) {
             text.withUnsafeBytes { queue.pointee.complete(slot, with: $0) }
         }

@@ -104,8 +104,8 @@ extension Forwarder {
                 open.pointee.isStalled = true
             }
             if outages.isEnabled || open.pointee.watch.isSilent {
-                for read in looked.pointee.watch(open, &outages, at: now) {
-                    fail(read, isKnown: false)
+                if looked.pointee.watch(open, &outages, at: now) {
+                    for read in open.pointee.takeReads() { fail(read, isKnown: false) }
                 }
                 if open.pointee.stallIfSilent() { effects.append(.suspect(link: link)) }
             }

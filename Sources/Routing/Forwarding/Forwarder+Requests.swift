@@ -21,8 +21,8 @@ extension Forwarder {
             !command.failure.isOfChange && !queue.pointee.keys.isOrdered(command.hash)
         recordKey(command, queue, isUnordered: isUnordered)
         let request = PendingRequest(
-            command, of: connection, slot: queue.pointee.expect(), isUnordered: isUnordered,
-            at: now)
+            command, of: connection, slot: queue.pointee.expect(echo: command.echo),
+            isUnordered: isUnordered, at: now)
         send(request, text, to: member, queue)
     }
 
@@ -46,10 +46,9 @@ extension Forwarder {
     /// Sends a read that may wait for a fill to the key's owner, using its reserved reply slot.
     mutating func ask(for read: WaitingRead, of connection: ConnectionNumber) {
         guard let queue = replies.connections.find(connection) else { return }
-        var command = read.command
-        command.echo = read.classic == nil ? parser.echo(of: read.text) : nil
+        queue.pointee[echoOf: read.slot] = read.classic == nil ? parser.echo(of: read.text) : nil
         let request = PendingRequest(
-            command, of: connection, slot: read.slot, isUnordered: false, at: now)
+            read.command, of: connection, slot: read.slot, isUnordered: false, at: now)
         guard let link = findLink(toOwnerOf: read.key.span.bytes) else {
             return fail(request, isKnown: true)
         }

@@ -4,11 +4,14 @@ internal import Placement
 public import Primitives
 
 /// The outgoing bytes of a link, which the router appends and the event loop sends.
+///
+/// Other modules pay for an exclusivity check on each access to ``bytes``, so the methods here do
+/// all that sending needs.
 public final class SendBuffer {
     /// The buffered bytes, including those already sent.
     @exclusivity(unchecked) public var bytes = ByteWriter(capacity: 4_096)
     /// The number of bytes already sent.
-    @exclusivity(unchecked) public var sent = 0
+    @exclusivity(unchecked) private(set) var sent = 0
 
     /// Creates an empty buffer.
     public init() {}
@@ -16,8 +19,37 @@ public final class SendBuffer {
     /// The number of bytes not yet sent.
     public var unsent: Int { bytes.count - sent }
 
+    /// The bytes not yet sent; valid until the buffer changes.
+    public var unsentBytes: UnsafeRawBufferPointer {
+        UnsafeRawBufferPointer(rebasing: bytes.unsafeBytes[sent...])
+    }
+
     /// The capacity that an idle buffer keeps, in bytes.
     static let keptBytes = 32 << 10
+    /// A buffer larger than this is freed as soon as it becomes empty.
+    private static let largestEmptyBytes = 4 << 20
+    /// The minimum number of sent bytes worth removing from the front of the buffer.
+    ///
+    /// They must also make up at least half of the buffer.
+    private static let cuttingBytes = 1 << 20
+
+    /// Records that `count` more bytes were sent.
+    public func markSent(_ count: Int) { sent += count }
+
+    /// Discards bytes that were already sent, so that a buffer that never empties stays bounded.
+    public func dropSent() {
+        if sent == bytes.count { return removeAll() }
+        guard sent >= Self.cuttingBytes, sent * 2 >= bytes.count else { return }
+        bytes.removeFirst(sent)
+        sent = 0
+    }
+
+    /// Discards all bytes, sent or not.
+    public func removeAll() {
+        bytes.removeAll()
+        if bytes.capacity > Self.largestEmptyBytes { bytes = ByteWriter(capacity: 4_096) }
+        sent = 0
+    }
 
     /// Shrinks the buffer if it is empty and has grown large.
     func releaseIfIdle() {
@@ -28,6 +60,8 @@ public final class SendBuffer {
 
 /// A link to another node, in any state.
 struct Link: ~Copyable {
+    private let anchor = Anchor()
+
     /// The peer, with the address it had when the link was created.
     let member: Member
     let output = SendBuffer()

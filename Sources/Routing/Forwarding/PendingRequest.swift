@@ -3,6 +3,8 @@ public import MemcacheProtocol
 public import Primitives
 
 /// A request that has been or is about to be sent to another node.
+///
+/// It holds no references, because it is copied several times on its way.
 struct PendingRequest: Sendable {
     /// The time to wait for a reply.
     static let timeoutNanoseconds: Int64 = 1_000_000_000
@@ -22,8 +24,6 @@ struct PendingRequest: Sendable {
     private(set) var deadline: Instant
     /// A 64-bit Bloom filter of the request's keys, with one bit per key.
     var keyBits: UInt64
-    /// The flags that any reply to a meta get must echo.
-    let echo: [UInt8]?
     /// The number of reads batched into this request; their reply slots are consecutive.
     var readCount: Int32 = 1
     /// The number of keys in a multi-key retrieval.
@@ -67,7 +67,6 @@ struct PendingRequest: Sendable {
         hash = command.hash
         deadline = Instant(nanoseconds: now.nanoseconds + Self.timeoutNanoseconds)
         keyBits = 1 &<< command.hash.value
-        echo = command.echo
         self.keyCount = Int32(keyCount)
         self.part = part
         verb = command.verb

@@ -63,10 +63,11 @@ extension Link {
 
     /// Probes a peer that leaves requests waiting, and stops using it after 400 ms of silence.
     ///
-    /// - Returns: The reads that are given up, which the caller must fail.
+    /// - Returns: True if it has just stopped using the peer, so the caller must fail the reads.
+    @inline(__always)
     mutating func watch(
         _ open: UnsafeMutablePointer<OpenLink>, _ outages: inout OutageState, at now: Instant
-    ) -> [PendingRequest] {
+    ) -> Bool {
         open.pointee.watch.check(isAwaited: open.pointee.inFlight > 0, at: now)
         if open.pointee.inFlight > 0 || open.pointee.watch.isSilent { outages.isWatching = true }
         if open.pointee.watch.beginProbe(sightingAfter: outages.sightingWanted, at: now) {
@@ -77,10 +78,10 @@ extension Link {
         let silence = open.pointee.watch.silence
         guard silence >= Outage.waitNanoseconds, !open.pointee.watch.isSilent else {
             if outage?.isIdle(at: now) == true && takesRequests { outage = nil }
-            return []
+            return false
         }
         open.pointee.watch.isSilent = true
         outage = outage ?? Outage(since: Instant(nanoseconds: now.nanoseconds - silence))
-        return open.pointee.takeReads()
+        return true
     }
 }

@@ -155,7 +155,7 @@ public struct ReplyOrder: ~Copyable {
             queue.pointee.isDirty = false
             effects.append(.reply(connection))
         }
-        dirty.removeAll(keepingCapacity: true)
+        dirty.clear()
     }
 
     /// Returns the state of a connection's queue.

@@ -22,6 +22,8 @@ struct ReplyQueue: ~Copyable {
 
         var reply: Reply
         var keyCount = 1
+        /// The flags that the reply to a meta get must echo, even if the request fails.
+        var echo: [UInt8]?
     }
 
     /// The state of reading from the connection: running, or paused for one of several reasons.
@@ -144,8 +146,8 @@ struct ReplyQueue: ~Copyable {
 
     /// Adds a slot for a reply from another node that covers `keyCount` keys, and returns its
     /// number.
-    mutating func expect(_ keyCount: Int = 1) -> Int {
-        slots.append(Slot(reply: .awaited, keyCount: keyCount))
+    mutating func expect(_ keyCount: Int = 1, echo: [UInt8]? = nil) -> Int {
+        slots.append(Slot(reply: .awaited, keyCount: keyCount, echo: echo))
         furtherKeys += keyCount - 1
         return nextNumber - 1
     }
@@ -170,6 +172,12 @@ struct ReplyQueue: ~Copyable {
     /// Sets whether this node or another node will supply a slot's reply.
     mutating func setReserved(_ number: Int, _ isReserved: Bool) {
         slots[position(of: number)].reply = isReserved ? .reserved : .awaited
+    }
+
+    /// The flags that the reply in a pending slot must echo.
+    subscript(echoOf number: Int) -> [UInt8]? {
+        get { slots[position(of: number)].echo }
+        set { slots[position(of: number)].echo = newValue }
     }
 
     /// Stores a reply in slot `number`, or in `count` consecutive slots for a batch of reads.
@@ -236,7 +244,7 @@ struct ReplyQueue: ~Copyable {
             advance()
         }
         if head == slots.count {
-            slots.removeAll(keepingCapacity: true)
+            slots.clear()
             head = 0
             keys.forget()
         } else if head >= Self.slotLimit {

@@ -99,6 +99,16 @@ import Testing
         #expect(frames.map(\.payload) == [[ServeGate.Refusal.moved.rawValue] + set("b").utf8])
     }
 
+    @Test func aMetaGetThatFailsAfterWaitingEchoesItsFlags() {
+        let client = bench.connect()
+        guard case .deferred(let ticket) = put("mg \(key) v N30 O7\r\n", of: client),
+            case .deferred(let later) = put(set("b"), of: client)
+        else { return #expect(Bool(false), "both wait") }
+        let stored = DeferredResult(ticket: later, command: [], reply: Array("STORED\r\n".utf8))
+        bench.router.handleMail(.results([stored, DeferredResult(ticket: ticket, command: [])]))
+        #expect(bench.take(client) == "VA 0 O7 Z\r\n\r\nSTORED\r\n")
+    }
+
     @Test("nothing is run after its time", arguments: [0, 1])
     func isNotRunTooLate(lateness: Int64) throws {
         let node = bench.connect(isPeer: true)

@@ -23,6 +23,16 @@ import Testing
         #expect(bench.take(client) == "VALUE a 0 1\r\n1\r\nEND\r\nEND\r\n")
     }
 
+    @Test func eachFailedMetaGetEchoesItsOwnFlags() {
+        let client = bench.connect()
+        bench.forward("mg a v O1\r\n", of: client, to: 1)
+        bench.forward("mg b v\r\n", of: client, to: 2)
+        bench.forward("mg c v k\r\n", of: client, to: 2)
+        bench.close(2)
+        bench.close(1)
+        #expect(bench.take(client) == "EN O1\r\nEN\r\nEN kc\r\n")
+    }
+
     @Test func aReadBehindAChangeOfItsKeyKeepsItsPlace() {
         let client = bench.connect()
         bench.forward("set a 0 0 1\r\n1\r\n", of: client, to: 1)

@@ -95,6 +95,16 @@ import Testing
         #expect(bench.take(second) == "VA 1\r\nx\r\n" && bench.paused.isEmpty)
     }
 
+    @Test func aWaitingReadThatLosesItsOwnerEchoesItsFlags() throws {
+        let (client, text) = (bench.connect(), "mg \(try bench.key(of: 1)) v N30 P500 O7\r\n")
+        let command = bench.command(text)
+        let waits = bench.router.awaitFill(
+            command, Array(text.utf8), lostFrom: nil, of: client, behind: &bench.reply)
+        #expect(waits && bench.take(client) == "")
+        bench.close(1)
+        #expect(bench.take(client) == "VA 0 O7 Z\r\n\r\n")
+    }
+
     @Test("an owner is asked again when it has told of the lease's end")
     func waitsElsewhere() throws {
         let key = try bench.key(of: 1)
