@@ -1,10 +1,13 @@
 // Checks that every key can be written and read through every node of a healthy cluster.
 
 import Primitives
+import Routing
 
 extension WholeCluster {
     /// The timeout for a command in a drill.
     private static let drillPatience: Int64 = 1_000_000_000
+    /// The 5 s for which a write may wait for its key's next owner, plus clock drift and delays.
+    private static let outagePatience: Int64 = 5_300_000_000
 
     mutating func drill() throws(Finding) {
         isStopped = true
@@ -68,9 +71,14 @@ extension WholeCluster {
         world.schedule(
             .requests(ClusterBatch(connection, [operation])),
             after: delays.within(ClusterClient.delay))
-        let end = world.now + Self.drillPatience
+        var end = world.now + Self.drillPatience
         while clients[driller].lastReply == nil, world.now < end {
             try run(until: world.now + 1_000_000)
+            // A write whose owner was lost waits for the delete that its node then owes.
+            let owed = nodes[index].process?.loops[0].host.memory.outages
+            if !operation.isPlainRead, owed?.contains(hashes[key]) == true {
+                end = operation.began + Self.outagePatience
+            }
         }
         guard let reply = clients[driller].lastReply else {
             throw Finding(
