@@ -1,6 +1,8 @@
 // The table of hot keys. Rows stay in place while their order is unchanged, so that the keyboard focus and expanded
 // rows survive an update.
 const keyRows = new Map();
+/** The number of keys shown at first, which leaves room for the charts on the first screen. */
+const fewKeys = 8;
 
 /** Encodes a key for a URL. The node has already escaped special bytes as %XX. */
 const keyParameter = (name) => name.replace(/[^%\w.~-]/g, encodeURIComponent);
@@ -41,7 +43,7 @@ async function explain(row) {
   try {
     const why = await ask(`why?key=${keyParameter(row.name)}`);
     const facts = [
-      ["Heat", percent(why.heat)], ["Reads/s", short(why.reads_per_s)], ["Writes", percent(why.write_share)],
+      ["Heat", `${percent(why.heat)} of an average node's traffic`], ["Reads/s", short(why.reads_per_s)], ["Writes", percent(why.write_share)],
       ["Bytes/s", bytes(why.bytes_per_s)], ["Owner", nodeName(why.owner)],
       ["Copies", why.holders.length ? why.holders.map((holder) => `${nodeName(holder.node)} (${short(holder.reads_per_s)}/s)`).join(", ") : "none"],
       ["Reads served by copies", percent(why.benefit)],
@@ -81,8 +83,11 @@ function showKeys(answer) {
     row.details?.remove();
     keyRows.delete(row.name);
   }
-  const elements = wanted.flatMap((row) => (row.details ? [row.element, row.details] : [row.element]));
-  if (elements.some((element, at) => body.children[at] !== element)) body.replaceChildren(...elements);
+  const showsAll = byId("more-keys").getAttribute("aria-pressed") === "true";
+  const shown = wanted.filter((row, at) => showsAll || at < fewKeys || row.details);
+  byId("more-keys").hidden = wanted.length <= fewKeys;
+  const elements = shown.flatMap((row) => (row.details ? [row.element, row.details] : [row.element]));
+  if (elements.length !== body.children.length || elements.some((element, at) => body.children[at] !== element)) body.replaceChildren(...elements);
   if (focused !== document.activeElement && body.contains(focused)) focused.focus({ preventScroll: true });
   for (const row of wanted) if (row.details) explain(row);
 
@@ -92,7 +97,7 @@ function showKeys(answer) {
   byId("no-keys").hidden = wanted.length > 0;
   write(byId("no-keys"), "No key is requested often enough to be listed.");
   const sampling = answer.sampling > 1.5 ? `, sampling 1 in ${Math.round(answer.sampling)} requests` : "";
-  write(byId("hotkeys-note"), wanted.length ? `Top ${count(wanted.length, "key", "keys")} by requests, ${hot} hot${sampling}` : "");
+  write(byId("hotkeys-note"), wanted.length ? `Top ${count(shown.length, "key", "keys")} by requests, ${hot} hot${sampling}` : "");
 }
 
 function fillKey(cells, key, highest) {

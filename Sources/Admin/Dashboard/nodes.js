@@ -86,9 +86,45 @@ function nodeLink(member) {
   return link;
 }
 
+/** The longest pause between two hand-off events of one rebalancing, in seconds. */
+const rebalancingGap = 10;
+
+/** Replaces the routine hand-off events of each rebalancing with one event. Failed hand-offs keep their own. */
+function foldHandOffs(events) {
+  const folded = [];
+  const runs = [];
+  for (const event of events) {
+    const begun = event.kind === "move" && event.text.match(/: moving \d+ arcs from (\S+) to (\S+)/);
+    const isRoutine = begun || (event.kind === "move" && /hand-off .*(is complete|have switched owners)$/.test(event.text));
+    if (!isRoutine) {
+      folded.push(event);
+      continue;
+    }
+    if (!runs.length || event.time_unix_s - runs.at(-1).last > rebalancingGap) {
+      runs.push({ time_unix_s: event.time_unix_s, sources: new Set(), targets: new Set(), complete: 0 });
+      folded.push(runs.at(-1));
+    }
+    const run = runs.at(-1);
+    run.last = event.time_unix_s;
+    if (begun) {
+      run.sources.add(begun[1]);
+      run.targets.add(begun[2]);
+    }
+    if (event.text.endsWith("is complete")) run.complete += 1;
+  }
+  const names = (set) => [...set].sort().join(", ");
+  for (const run of runs) {
+    const way = run.sources.size ? ` from ${names(run.sources)} to ${names(run.targets)}` : "";
+    run.text = `rebalancing${way}: ${count(run.complete, "hand-off", "hand-offs")} completed in ${span(Math.max(1, run.last - run.time_unix_s))}`;
+  }
+  return folded;
+}
+
 function showEvents(answer) {
   const which = byId("which-events").value;
-  const events = answer.events.filter((event) => which === "all" || (which === "keys") === (event.hot_key !== undefined));
+  const events = which === "moves"
+    ? answer.events.filter((event) => event.kind === "move")
+    : foldHandOffs(answer.events).filter((event) => which === "all" || (which === "keys") === (event.hot_key !== undefined));
   const shown = events.slice(-100).reverse();
   const list = byId("events");
   const text = shown.map((event) => event.time_unix_s + event.text).join("\n");

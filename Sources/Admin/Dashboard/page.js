@@ -1,7 +1,7 @@
 // Polls the node and summarizes its state in one sentence.
-const state = { members: [], colours: new Map(), cluster: null, node: null, hotCount: 0, isPaused: false, lostSince: null, after: 0, usagePrefix: "" };
-const rates = new Chart("Requests", "per second", [["all nodes", "one"], ["this node", "two"]], (value) => short(value));
-const hits = new Chart("Hit ratio", "share of reads", [["all nodes", "one"], ["this node", "two"]], percent);
+const state = { members: [], colours: new Map(), cluster: null, node: null, hotCount: 0, uncopied: new Map(), isPaused: false, lostSince: null, after: 0, usagePrefix: "" };
+const rates = new Chart("Requests", "served per second", [["all nodes", "one"], ["this node", "two"]], (value) => short(value));
+const hits = new Chart("Hit ratio", "share of reads", [["all nodes, since this page opened", "one"], ["this node", "two"]], percent);
 hits.fixedTop = 1;
 const here = new Chart("Latency", "on this node", [["median", "two"], ["p99", "one"], ["p99.9", "three"]], duration, true);
 const beyond = new Chart("Forwarding", "latency to other nodes", [["median", "two"], ["p99", "one"]], duration, true);
@@ -19,7 +19,7 @@ function showOverview(overview) {
     .map((node) => [node.name, (state.silence?.get(node.name) ?? 0) + 1]));
 }
 
-/** Adds new samples to the charts. The node keeps five minutes of its own history, but only current values for other nodes. */
+/** Adds new samples to the charts. The node keeps five minutes of history, except for the hit ratio of other nodes. */
 function showSeconds(seconds, loads) {
   const sum = (name) => loads.reduce((total, node) => total + (node[name] ?? 0), 0);
   const readers = loads.filter((node) => node.hit_ratio !== null);
@@ -28,16 +28,22 @@ function showSeconds(seconds, loads) {
   const newest = seconds.at(-1)?.time_unix_ms;
   for (const second of seconds) {
     const time = second.time_unix_ms / 1000;
-    let all = loads.length && newest - second.time_unix_ms < 2500 ? [sum("ops_per_s"), ratio] : [null, null];
-    if (!state.cluster) all = [second.keys_per_s, second.hit_ratio];
-    rates.add(time, [all[0], second.keys_per_s]);
-    hits.add(time, [all[1], second.hit_ratio]);
+    const own = second.ops_per_s ?? second.keys_per_s;
+    rates.add(time, [state.cluster ? second.cluster_ops_per_s : own, own]);
+    const allHits = newest - second.time_unix_ms < 2500 ? ratio : null;
+    hits.add(time, [state.cluster ? allHits : second.hit_ratio, second.hit_ratio]);
     here.add(time, [second.latency_ns.p50, second.latency_ns.p99, second.latency_ns.p999]);
     beyond.add(time, [second.forward_ns.p50, second.forward_ns.p99]);
     errors.add(time, [second.forwards_failed_per_s, second.connections_rejected_per_s, second.protocol_errors_per_s]);
     fills.add(time, [second.fill_leases_per_s, second.fill_leases_lost_per_s, second.fills_held_back_per_s]);
   }
-  if (seconds.length) for (const chart of charts) chart.draw();
+  // Take the newest point from the same answer as the table of nodes, so that both show the same numbers.
+  const own = loads.find((node) => node.name === state.node.client);
+  if (own && rates.points.length) {
+    rates.points.at(-1).values = [sum("ops_per_s"), own.ops_per_s];
+    hits.points.at(-1).values = [ratio, own.hit_ratio];
+  }
+  for (const chart of charts) chart.draw();
 }
 
 function span(seconds) {
@@ -71,6 +77,11 @@ function judge() {
     return ["warn", `${present - silent.length} of ${present} nodes are responding.`, `Alive, but not reporting their load: ${silent.join(", ")}.`];
   }
   if (errors.points.slice(-10).some((point) => point.values[1] > 0)) return ["warn", "Clients are being refused.", "The node has reached its connection limit. Raise -c or use fewer connections."];
+  const uncopied = [...state.uncopied].filter(([, rounds]) => rounds > 2).map(([key]) => key);
+  const owners = members.filter((member) => member.in_ring && (member.weight_in_force ?? member.weight) > 0);
+  if (uncopied.length && owners.length > 1 && node.hot_keys === "on") {
+    return ["warn", `${count(uncopied.length, "hot key has", "hot keys have")} no copies.`, "The owner serves all reads. Select the key below to see why."];
+  }
   const hot = state.hotCount === 0 ? "No key is hot." : `${count(state.hotCount, "key is", "keys are")} hot.`;
   if (present === 1) return ["good", "The node is serving.", hot];
   return ["good", present === 2 ? "Both nodes are serving." : `All ${present} nodes are serving.`, `${hot} The leader is ${cluster.leader}.`];
@@ -109,6 +120,10 @@ async function update() {
       byId("no-keys").hidden = false;
       write(byId("no-keys"), sentence(keys.message));
     } else {
+      // Count consecutive polls, because a key that has just been promoted has no copies yet.
+      state.uncopied = new Map(keys.hot_keys.filter((key) => key.state === "hot" && key.copies.length === 0)
+        .map((key) => [key.key, (state.uncopied.get(key.key) ?? 0) + 1]));
+      state.keys = keys;
       showKeys(keys);
     }
     if (state.ring?.members) showShares(state.ring, overview.nodes);
@@ -134,6 +149,10 @@ async function live() {
 byId("pause").addEventListener("click", (event) => {
   state.isPaused = !state.isPaused;
   event.target.setAttribute("aria-pressed", String(state.isPaused));
+});
+byId("more-keys").addEventListener("click", (event) => {
+  event.target.setAttribute("aria-pressed", String(event.target.getAttribute("aria-pressed") !== "true"));
+  if (state.keys) showKeys(state.keys);
 });
 byId("which-events").addEventListener("change", () => state.events && showEvents(state.events));
 live();

@@ -16,7 +16,7 @@ function write(element, text) {
 }
 
 /** Formats a number with three digits and a unit: 12.3 k. */
-function short(value, unit = "") {
+function short(value) {
   if (value === null || value === undefined || !Number.isFinite(value)) return "–";
   const steps = ["", "k", "M", "G", "T"];
   let step = 0;
@@ -25,10 +25,21 @@ function short(value, unit = "") {
     step += 1;
   }
   const digits = Math.abs(value) >= (step === 0 ? 9.95 : 99.95) || (step === 0 && Number.isInteger(value)) ? 0 : 1;
-  return `${value.toFixed(digits)}${steps[step] || unit ? " " : ""}${steps[step]}${unit}`;
+  return `${value.toFixed(digits)}${step ? " " : ""}${steps[step]}`;
 }
 
-const bytes = (value) => short(value, "B");
+/** Formats a number of bytes in binary units, as the command-line tools do: 12.3 KiB. */
+function bytes(value) {
+  if (!Number.isFinite(value)) return "–";
+  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
+  let step = 0;
+  while (value >= 999.5 && step < units.length - 1) {
+    value /= 1024;
+    step += 1;
+  }
+  return `${value.toFixed(step === 0 || value >= 99.95 ? 0 : value >= 9.995 ? 1 : 2)} ${units[step]}`;
+}
+
 const percent = (part) => (part === null || part === undefined ? "–" : `${(100 * part).toFixed(part < 0.9995 ? 1 : 0)} %`);
 
 /** Formats a time in nanoseconds with a suitable unit. */

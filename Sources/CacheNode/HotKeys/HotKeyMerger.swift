@@ -38,12 +38,13 @@ enum HotKeyMerger {
                 } ?? []
             let outcome = shared.hotKeys.merge(
                 at: now, table, loops: shared.inboxes.count, pins: pins(shared), banned: banned)
-            log(outcome.decisions, shared)
+            let reported = outcome.decisions + outcome.shortages
+            log(reported, shared)
             guard let cluster = shared.cluster else { continue }
             let isActedOn = shared.hotKeys.mode == .on
             if !outcome.reports.isEmpty { shared.inboxes[0].post(.send(outcome.reports)) }
             if isActedOn { act(outcome, shared) }
-            publish(outcome.decisions, isActedOn: isActedOn, cluster, shared)
+            publish(reported, isActedOn: isActedOn, cluster, shared)
         }
     }
 

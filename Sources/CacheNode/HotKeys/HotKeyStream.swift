@@ -82,6 +82,7 @@ struct HotKeyStream: ReplyStream {
         } else {
             json.add("time_unix_s", Int(now.unixSeconds))
             json.add("nodes", Self.nodes(of: answer, shared))
+            json.add("down", Self.membersThatAreDown(shared))
             json.add("hot_keys", rows)
             json.add("events", answer.events.map { event($0, shared) })
         }
@@ -179,6 +180,17 @@ extension HotKeyStream {
         let name = shared.hotKeys.name(decision.key)
         json.add("text", "\(decision.action) \(name): \(decision.reason)")
         return json
+    }
+
+    /// Lists the suspect and dead members; a dead one is not in the routing table, and so is not
+    /// asked for its load.
+    private static func membersThatAreDown(_ shared: NodeShared) -> [JSONLine] {
+        (shared.cluster?.metrics.withLock { $0.down } ?? []).map { member in
+            var json = JSONLine()
+            json.add("name", member.name)
+            json.add("state", member.state)
+            return json
+        }
     }
 
     /// Returns the load of all nodes.

@@ -1,6 +1,8 @@
 // A node's recent metrics, so that the dashboard can show how a problem began.
 internal import DataPlane
+internal import HotKeys
 internal import NodeTransport
+internal import NodeViews
 internal import Primitives
 internal import Storage
 internal import Synchronization
@@ -57,6 +59,10 @@ private struct Moment {
     /// The latency histograms for local execution and for forwarded requests.
     private let near: [UInt64]
     private let far: [UInt64]
+    /// The operations per second that this node and all nodes served, estimated from the samples
+    /// for hot-key detection; nil if that is off.
+    private var operations: Double?
+    private var clusterOperations: Double?
 
     init(_ shared: NodeShared) {
         milliseconds = shared.clock.wallMicroseconds / 1000
@@ -64,6 +70,10 @@ private struct Moment {
         totals = NodeTotals(publishedBy: shared)
         near = Self.latencies([.here], shared)
         far = Self.latencies([.owner, .holder], shared)
+        guard shared.hotKeys.isOn else { return }
+        let sampled = shared.hotKeys.current
+        operations = sampled.latest.total.operations
+        clusterOperations = sampled.clusterOperations
     }
 
     private static func latencies(_ paths: [CommandPath], _ shared: NodeShared) -> [UInt64] {
@@ -85,6 +95,8 @@ private struct Moment {
         var json = JSONLine()
         json.add("time_unix_ms", Int(milliseconds))
         json.add("keys_per_s", rate { $0[.keys] })
+        json.add("ops_per_s", optional: operations)
+        json.add("cluster_ops_per_s", optional: clusterOperations)
         json.add("hit_ratio", optional: hits + misses > 0 ? hits / (hits + misses) : nil)
         json.add("latency_ns", Self.quantiles(near, since: former.near))
         json.add("forward_ns", Self.quantiles(far, since: former.far))

@@ -47,7 +47,7 @@ struct BenchHTML: Sendable {
 
     private var verdict: String {
         guard !report.isValid else {
-            return "<p class=\"verdict\">valid: the generator was not the bottleneck</p>"
+            return "<p class=\"verdict\">\(report.validVerdict)</p>"
         }
         let reasons = report.runs.flatMap(\.verdict.reasons)
         return "<p class=\"verdict invalid\">INVALID: \(htmlEscaped(reasons[0]))</p>"

@@ -56,7 +56,8 @@ struct BenchTable: Sendable {
             cells += durations(run.total.latency, at: [50, 99, 99.9]) + ["\(run.errors)"]
             if report.isOfChange { cells += Self.changeCells(run) }
             if hasManyServers { cells.append(decimal(run.imbalance, places: 2)) }
-            cells.append(run.verdict.isValid ? "valid" : "INVALID")
+            let valid = run.errors + run.unanswered > 0 ? "with errors" : "valid"
+            cells.append(run.verdict.isValid ? valid : "INVALID")
             table.append(cells)
         }
         return table.text(styled: styled) + spread() + changes()
@@ -167,11 +168,19 @@ struct BenchTable: Sendable {
             for warning in run.verdict.warnings { text += "note: \(name)\(printable(warning))\n" }
             for reason in run.verdict.reasons { text += "INVALID: \(name)\(printable(reason))\n" }
         }
-        return text + (report.isValid ? "valid: the generator was not the bottleneck\n" : "")
+        return text + (report.isValid ? report.validVerdict + "\n" : "")
     }
 }
 
 extension BenchReport {
+    /// The last line of a valid report, which begins with the failures so as not to read as a pass.
+    var validVerdict: String {
+        let failed = runs.reduce(0) { $0 + $1.errors + $1.unanswered }
+        guard failed > 0 else { return "valid: the generator was not the bottleneck" }
+        return "\(counted(Int(clamping: failed), "operation")) FAILED or got no answer;"
+            + " the measurement itself is valid"
+    }
+
     /// The run that the report shows in detail; nil if there are no runs.
     ///
     /// Depending on the scenario, this is the median run, the hot-spot phase, the first cluster

@@ -18,7 +18,7 @@ struct LiveScreen {
         }
         var drawn = [title(state)]
         if let snapshot = state.snapshot {
-            drawn += nodes(snapshot)
+            drawn += warning(snapshot.down ?? []) + nodes(snapshot)
         }
         drawn.append("")
         let events = eventLines(state)
@@ -42,6 +42,14 @@ struct LiveScreen {
         if !state.filter.isEmpty { text += "  filter \(printable(state.filter))" }
         if state.isPaused { text += "  PAUSED" }
         return style(padded(text), .reversed)
+    }
+
+    /// Returns a line that names the members that are down, or no line if there are none.
+    private func warning(_ down: [LiveSnapshot.DownMember]) -> [String] {
+        guard !down.isEmpty else { return [] }
+        let names = down.map { printable("\($0.name) is \($0.state)") }.joined(separator: ", ")
+        let text = "\(counted(down.count, "node")) DOWN: \(names) (see `kiln members`)"
+        return [style(padded(text), .alarm)]
     }
 
     /// Returns one line per node, with a bar showing the load of its busiest event loop.
@@ -83,9 +91,10 @@ struct LiveScreen {
             return []
         }
         let count = lines >= 30 ? 6 : 3
-        return snapshot.events.prefix(count).map {
-            style(clipped("\(timeOfDay($0.timeUnixS))  \(printable($0.text))"), .dim)
+        let events = snapshot.events.prefix(count).map {
+            "\(timeOfDay($0.timeUnixS))  \(printable($0.text))"
         }
+        return (["Events (heat is \(Self.heat))"] + events).map { style(clipped($0), .dim) }
     }
 
     private func footer(_ state: LiveState) -> String {
@@ -112,6 +121,8 @@ struct LiveScreen {
         }
     }
 
+    private static let heat = "a key's traffic, where 100 % is an average node's"
+
     private static let help = [
         "  o, b, w    sort by operations, bytes or writes per second; s: next order",
         "  /          filter keys by substring; esc: clear the filter",
@@ -122,6 +133,8 @@ struct LiveScreen {
         "",
         "  +-         the error bound of OPS/S",
         "  R/W        reads and writes, in percent of the key's operations",
+        "  COPIES     the number of nodes besides the owner that serve the key",
+        "  heat       \(heat)",
         "  TREND      the last 8 samples, newest on the right",
         "  [###...]   the load of a node's busiest event loop; 100% is saturated",
     ]
@@ -176,6 +189,7 @@ struct LiveScreen {
         case reversed = "7"
         case red = "31"
         case yellow = "33"
+        case alarm = "1;7;31"
     }
 
     private func style(_ text: String, _ style: Style) -> String {

@@ -24,6 +24,12 @@ struct LiveSnapshot: Decodable, Equatable, Sendable {
         var softAnswers, owedDeletes: Int?
     }
 
+    /// A member that the others cannot reach.
+    struct DownMember: Decodable, Equatable, Sendable {
+        /// The member's name and its state, which is `suspect` or `dead`.
+        let name, state: String
+    }
+
     /// The window over which rates are taken, in milliseconds.
     let windowMs: Int
     /// The time of the answer, in seconds since 1970.
@@ -33,4 +39,6 @@ struct LiveSnapshot: Decodable, Equatable, Sendable {
     let hotKeys: [HotKeyRow]
     /// The latest events, the newest first.
     let events: [ClusterEvent]
+    /// The members that are down; nil if the answering node runs an older release.
+    var down: [DownMember]?
 }

@@ -19,23 +19,23 @@ struct LiveTable {
     private static let all: [Column] = [
         Column(title: "#", width: 3, rank: 0) { row, _ in "\(row.rank)" },
         Column(title: "OPS/S", width: 9, rank: 0) { row, _ in count(row.opsPerS) },
-        Column(title: "+-", width: 6, rank: 6) { row, _ in count(row.error) },
+        Column(title: "+-", width: 6, rank: 9) { row, _ in count(row.error) },
         Column(title: "SHARE", width: 7, rank: 1) { row, _ in percentage(row.share) },
-        Column(title: "R/W", width: 7, rank: 4) { row, _ in mix(row) },
+        Column(title: "R/W", width: 7, rank: 6) { row, _ in mix(row) },
         Column(title: "BYTES/S", width: 9, rank: 5) { row, _ in byteText(row.bytesPerS) },
-        Column(title: "SIZE", width: 9, rank: 7) { row, _ in row.sizeText },
-        Column(title: "TTL", width: 7, rank: 8) { row, _ in row.ttlS.map { "\($0)s" } ?? "-" },
+        Column(title: "SIZE", width: 9, rank: 8) { row, _ in row.sizeText },
+        Column(title: "TTL", width: 7, rank: 10) { row, _ in row.ttlS.map { "\($0)s" } ?? "-" },
         Column(title: "STATE", width: 9, isRight: false, rank: 2) { row, _ in
             // Append "+pin" only to short state names, so that the text fits the column.
             row.pinned == true && row.state.count < 6 ? "\(row.state)+pin" : row.state
         },
-        Column(title: "TREND", width: LiveState.trendLength, rank: 3) { _, trend in
+        Column(title: "TREND", width: LiveState.trendLength, rank: 4) { _, trend in
             sparkline(trend)
         },
-        Column(title: "COPIES", width: 6, rank: 10) { row, _ in
-            row.copies.isEmpty ? "-" : "\(row.copies.count)"
+        Column(title: "COPIES", width: 6, rank: 3) { row, _ in
+            row.copies.isEmpty && row.state != "hot" ? "-" : "\(row.copies.count)"
         },
-        Column(title: "OWNER", width: 21, isRight: false, rank: 9) { row, _ in
+        Column(title: "OWNER", width: 21, isRight: false, rank: 7) { row, _ in
             printable(row.owner)
         },
     ]

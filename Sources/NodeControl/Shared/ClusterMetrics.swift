@@ -41,6 +41,8 @@ package struct ClusterMetrics: Sendable {
     package var counters = ControlCounters()
     /// Member counts by state, including this node but excluding near nodes.
     package var members: [(state: String, count: Int)] = []
+    /// The suspect and dead members, excluding near nodes.
+    package var down: [(name: String, state: String)] = []
     package var leader: String?
     package var role = ""
     package var term: UInt64 = 0
@@ -79,6 +81,9 @@ extension ControlThread {
             }
             return (state.text, count)
         }
+        figures.down = swim.members
+            .filter { ($0.status == .suspect || $0.status == .dead) && !$0.metadata.isNear }
+            .map { ($0.metadata.name, "\($0.status)") }
         figures.leader = raft.leader.map { name(of: $0) }
         figures.role = raft.role.kind.rawValue
         figures.term = raft.term

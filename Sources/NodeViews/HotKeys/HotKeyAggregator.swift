@@ -26,6 +26,10 @@ package final class HotKeyAggregator: Sendable {
         /// In a cluster it lists the keys that this node owns, with their cluster-wide traffic. All
         /// other fields are the same as in ``latest``.
         package var shown = HotKeyWindow.Summary()
+        /// The operations per second that all nodes served in the last window; nil if this node is
+        /// not in a cluster's routing table.
+        package var clusterOperations: Double?
+        var shortages = CopyShortages()
         var subWindows = 0
         /// The traffic reported by other nodes.
         package var cluster = ClusterHeat()
@@ -37,6 +41,8 @@ package final class HotKeyAggregator: Sendable {
     /// The decisions and outgoing messages produced by one merge of the traffic reports.
     package struct Outcome {
         package var decisions: [PromotionPolicy.Decision] = []
+        /// Changes of copies that slow nodes caused, which are only reported.
+        package var shortages: [PromotionPolicy.Decision] = []
         /// Load reports to send to the owners of the keys that this node served.
         package var reports: [(receiver: NodeID, bytes: [UInt8])] = []
         /// An announcement of this node's hot keys, to send to all other nodes.
@@ -150,6 +156,7 @@ package final class HotKeyAggregator: Sendable {
             window.loops = Array(window.loops.prefix(loops))
             state.latest = window
             state.shown = window
+            state.clusterOperations = nil
             state.subWindows += 1
             var outcome = Outcome()
             if let table, let index = table.ownIndex {
@@ -168,6 +175,8 @@ package final class HotKeyAggregator: Sendable {
                 if mode == .on {
                     outcome.announcement = state.cluster.announcement(
                         state.policy, table, own: own, banned: banned)
+                    outcome.shortages = Self.shortages(
+                        table, owner: index, banned: banned, at: now, &state)
                 }
             } else {
                 state.policy.step(latest, decisions: &outcome.decisions)
@@ -176,10 +185,25 @@ package final class HotKeyAggregator: Sendable {
                 state.decisions.append(decision)
                 state.decisionCounts[decision.action, default: 0] += 1
             }
+            for shortage in outcome.shortages { state.decisions.append(shortage) }
             if state.subWindows % HotKeyWindow.subWindows == 0 {
                 state.history.append(state.shown)
             }
             return outcome
+        }
+    }
+
+    /// Returns an entry for each hot key that lost copies to a ban, or got them back.
+    private static func shortages(
+        _ table: RoutingTable, owner: Int, banned: [NodeID], at now: Instant, _ state: inout State
+    ) -> [PromotionPolicy.Decision] {
+        let (topology, keys) = (table.topology, state.policy.hotKeys)
+        let slow = topology.members.filter { $0.weight > 0 && banned.contains($0.id) }
+        let others = topology.members.indices.count {
+            $0 != owner && topology.members[$0].weight > 0
+        }
+        return state.shortages.changes(of: keys, slowNodes: slow.map(\.name), at: now.nanoseconds) {
+            (min($0.copies - 1, others - slow.count), min($0.copies - 1, others))
         }
     }
 
@@ -190,6 +214,7 @@ package final class HotKeyAggregator: Sendable {
     ) {
         let (loopReports, heats) = (Self.joined(waiting), state.cluster.reports.map(\.heat))
         var (judged, shown) = state.cluster.merge(waiting, loops: loops + 1, table, at: now)
+        state.clusterOperations = shown.total.operations
         shown.total = state.latest.total
         shown.loops = state.latest.loops
         shown.samplingPeriod = state.latest.samplingPeriod

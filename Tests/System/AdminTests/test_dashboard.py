@@ -3,6 +3,7 @@
 import base64
 import json
 import os
+import re
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -61,9 +62,39 @@ def test_its_address_may_hold_a_login(users: Path, tmp_path: Path) -> None:
         wait_until(lambda: text(page, "#sentence") == "The node is serving.", "the page has asked the node")
 
 
-def test_who_is_there_and_what_happened_stand_above_the_hot_keys(page: Page) -> None:
-    tops = page.run("['#health', '#nodes', '#events', '#hotkeys'].map(part => document.querySelector(part).offsetTop)")
-    assert tops == sorted(tops)
+def test_hot_keys_come_first(page: Page) -> None:
+    parts = ["#health", "#hotkeys", "#charts", "#nodes", "#events"]
+    tops = page.run(f"{parts}.map(part => document.querySelector(part).offsetTop)")
+    assert tops == sorted(tops) and tops[1] < 250
+
+
+def test_the_chart_and_the_table_show_the_same_rate(trio: Cluster, page: Page) -> None:
+    figures = """[document.querySelectorAll('#charts figure b')[1].textContent,
+        [...document.querySelectorAll('#nodes tbody tr')].find(row => !row.querySelector('a')).cells[3].textContent]"""
+    owners = trio.owners([f"rate:{number}" for number in range(50)])
+    with crowd(trio, next(key for key, owner in owners.items() if owner == 0)):
+        chart, table = wait_until(lambda: (both := page.run(figures))[1] not in ("0", "\u2013") and both, "traffic")
+    assert chart == table
+    assert page.run("rates.points.every(({values: [all, own]}) => all === null || all >= 0.999 * own)")
+
+
+def test_bytes_have_the_units_of_the_command_line(page: Page) -> None:
+    assert page.run("[999, 1536, 64 << 20].map(bytes)") == ["999 B", "1.50 KiB", "64.0 MiB"]
+
+
+def test_a_rebalancing_is_one_event(tmp_path: Path) -> None:
+    with Cluster([1, 1]) as cluster, Page(tmp_path / "profile", 1400, 900) as page:
+        node = cluster.nodes[0]
+        page.open(f"http://127.0.0.1:{node.http_port}/")
+        node.verb("drain n1")
+        wait_until(lambda: "rebalancing from" in (text(page, "#events") or ""), "the page shows the rebalancing")
+        wait_until(lambda: any("is complete" in one["text"] for one in node.verb("events")["events"]), "a hand-off ends")
+        wait_until(lambda: re.search(r"[1-9]\d* hand-offs? completed", text(page, "#events")), "the page counts it")
+        assert not re.search("is complete|switched owners|moving", text(page, "#events"))
+
+
+def test_a_hot_key_without_copies_is_a_warning(page: Page) -> None:
+    assert page.run("state.uncopied = new Map([['a', 3]]); judge().slice(0, 2)") == ["warn", "1 hot key has no copies."]
 
 
 def test_it_tells_which_keys_move(trio: Cluster, page: Page) -> None:
@@ -109,10 +140,14 @@ def test_it_updates_live_and_shows_a_hot_key_at_once(trio: Cluster, page: Page, 
 
 def test_it_opens_with_the_time_before(trio: Cluster, page: Page) -> None:
     node = trio.nodes[0]
-    wait_until(lambda: len(api(node, "history")["seconds"]) > 8, "the node has some seconds behind it")
+    wait_until(
+        lambda: sum(second["cluster_ops_per_s"] is not None for second in api(node, "history")["seconds"]) > 8,
+        "the node has some seconds behind it",
+    )
     page.open(f"http://127.0.0.1:{node.http_port}/")
     wait_until(lambda: text(page, "#sentence") == "All 3 nodes are serving.", "the page has asked the node")
-    assert page.run("document.querySelector('#charts .line.two').getAttribute('d').split('L').length") > 7
+    for line in ("one", "two"):
+        assert page.run(f"document.querySelector('#charts .line.{line}').getAttribute('d').split('L').length") > 7
 
 
 def test_a_link_keeps_the_keyboard_while_its_row_goes_on(trio: Cluster, page: Page) -> None:

@@ -105,7 +105,7 @@ def test_follows_the_terminal_s_size(open_top: Callable) -> None:
     terminal.wait_for(shows_hot, "the hot key is shown")
     terminal.resize(120, 40)
     screen = terminal.wait_for(lambda s: len(s) == 40 and s[-1].startswith("q quit"), "40 lines are used")
-    assert any("SIZE" in line for line in screen)
+    assert any("SIZE" in line and "COPIES OWNER" in line for line in screen)
     terminal.resize(60, 12)
     terminal.wait_for(lambda s: len(s) == 12 and s[-1].startswith("q quit") and shows_hot(s), "12 lines are used")
     terminal.resize(30, 6)

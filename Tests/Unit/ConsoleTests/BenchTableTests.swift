@@ -99,6 +99,9 @@ import Testing
             text.contains(
                 "killed vs. before: hit ratio down 40.00 points, p99 10.00 x; 2 errors\n"))
         #expect(text.contains("details of killed\n"))
+        #expect(lines[1].hasSuffix("valid") && lines[2].hasSuffix("with errors"))
+        #expect(
+            lines.last == "2 operations FAILED or got no answer; the measurement itself is valid")
     }
 
     @Test func repeatedRunsEndInMedianAndSpread() {

@@ -52,18 +52,19 @@ struct LiveScreenTests {
             var line = line
             while line.last == " " { line.removeLast() }
             // The full block of a trend, in a line of this file's width.
-            return line.last == "\u{2588}" ? line.dropLast() + "#" : line
+            return String(line.map { $0 == "\u{2588}" ? "#" : $0 })
         }
         let expected = [
             "kiln top  127.0.0.1:11211  12:34:56  window 1.0 s  by ops",
             "n1 [######.....] 50.0 % busy  1000/s  hits 50.0 %  1.00 MiB of 64.0 MiB  7 conns",
             "",
-            "  # KEY                       OPS/S   SHARE     R/W   BYTES/S STATE        TREND",
-            "  1 key:1                       999  25.0 %   90/10  0.98 KiB hot              #",
-            "  2 key:2                       998  25.0 %   90/10     999 B hot              #",
-            "  3 key:3                       997  25.0 %   90/10     998 B hot              #",
+            "  # KEY                        OPS/S   SHARE   BYTES/S STATE        TREND COPIES",
+            "  1 key:1                        999  25.0 %  0.98 KiB hot              #      1",
+            "  2 key:2                        998  25.0 %     999 B hot              #      1",
+            "  3 key:3                        997  25.0 %     998 B hot              #      1",
         ]
         #expect(Array(shown.prefix(7)) == expected)
+        #expect(shown[21] == "Events (heat is a key's traffic, where 100 % is an average node's)")
         #expect(shown[22] == "01:01:01  promote key:1: heat")
         #expect(shown[23] == "q quit  s/o/b/w sort  / filter  p pause  enter detail  ? help")
     }
@@ -90,6 +91,21 @@ struct LiveScreenTests {
         for word in ["+-", "SIZE", "TTL", "OWNER", "BYTES/S"] {
             #expect(wide.contains { $0.contains(word) }, "\(word)")
         }
+    }
+
+    @Test func ownerAndCopiesFitIn120Columns() throws {
+        let drawn = LiveScreen(columns: 120, lines: 24, styled: false).draw(try state())
+        #expect(drawn[3].contains("COPIES OWNER"))
+    }
+
+    @Test func membersThatAreDownAreNamedFirst() throws {
+        var snapshot = try liveAnswer([])
+        snapshot.down = [.init(name: "n2", state: "dead"), .init(name: "n3", state: "suspect")]
+        var state = LiveState(server: "s")
+        state.update(snapshot)
+        let drawn = LiveScreen(columns: 80, lines: 8, styled: false).draw(state)
+        #expect(drawn[1].hasPrefix("2 nodes DOWN: n2 is dead, n3 is suspect"))
+        #expect(drawn[2].hasPrefix("n1 ["))
     }
 
     @Test("colours are used where they are wanted, and only there")
