@@ -77,6 +77,13 @@ class Network:
             self.close()
             raise
 
+    def add_node(self) -> int:
+        """Connects one more namespace, and returns its number."""
+        number = len(self.names)
+        self.names.append(f"kiln{os.getpid()}n{number}")
+        self._connect(number, self.names[number])
+        return number
+
     def _connect(self, number: int, name: str) -> None:
         self._make(name)
         port = f"node{number}"

@@ -1,4 +1,4 @@
-"""The container image and the manifests."""
+"""The container image and the Compose file."""
 
 import json
 import os
@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import compose_spec
-import kubernetes_validate
 import pytest
 import yaml
 
@@ -145,37 +144,3 @@ def test_the_compose_files_secrets_let_in_its_clients_and_prometheus(secrets: di
         with Connection(server.address) as connection:
             assert connection.set(b"x", login.replace(":", " ", 1).encode()) == b"STORED"
             assert connection.ask_line(b"get a\r\n") == b"CLIENT_ERROR this user may not do that"
-
-
-def manifests() -> list[dict]:
-    files = sorted((DOCKER / "kubernetes").glob("*.yaml"))
-    return [document for file in files for document in yaml.safe_load_all(file.read_text())]
-
-
-def test_the_kubernetes_manifests_are_valid() -> None:
-    kinds = set()
-    for manifest in manifests():
-        kinds.add(manifest["kind"])
-        # A resource of the Prometheus operator, which Kubernetes' own schemas do not have.
-        if manifest["kind"] != "ServiceMonitor":
-            kubernetes_validate.validate(manifest, "1.34", strict=True)
-    assert kinds == {"StatefulSet", "Service", "PodDisruptionBudget", "ServiceMonitor"}
-
-
-def test_the_pods_nodes_have_good_settings_and_names_that_exist() -> None:
-    by_kind = {manifest["kind"]: manifest for manifest in manifests() if manifest["metadata"]["name"] == "kiln"}
-    pods = by_kind["StatefulSet"]["spec"]
-    labels = pods["template"]["metadata"]["labels"]
-    for kind in ("Service", "PodDisruptionBudget", "ServiceMonitor"):
-        selector = by_kind[kind]["spec"]["selector"]
-        assert selector.get("matchLabels", selector) == labels
-    container = pods["template"]["spec"]["containers"][0]
-    variables = {one["name"]: one.get("value", "kiln-0") for one in container["env"]}
-    settings_are_good(variables)
-    service = pods["serviceName"]
-    expected = [f"kiln-{number}.{service}:21211" for number in range(pods["replicas"])]
-    assert variables["KILN_JOIN"].split(",") == expected
-    assert int(variables["KILN_BOOTSTRAP_EXPECT"]) == pods["replicas"]
-    mounts = {mount["mountPath"] for mount in container["volumeMounts"]}
-    assert variables["KILN_DATA_DIR"] in mounts
-    assert str(Path(variables["KILN_CLUSTER_KEY_FILE"]).parent) in mounts

@@ -1,0 +1,105 @@
+"""Renders the chart with Helm, against a stand-in for Kubernetes' API that stores only Secrets."""
+
+import json
+import os
+import shutil
+import subprocess
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import pytest
+import yaml
+
+from blackbox.servers import REPOSITORY
+
+CHART = REPOSITORY / "docker/helm/kiln"
+NAMESPACE = "shop"
+HELM = shutil.which("helm", path=f"{REPOSITORY}/.build-helm/bin:{os.environ['PATH']}")
+needs_helm = pytest.mark.skipif(HELM is None, reason="no Helm: install helm, or micromamba and run `make setup`")
+
+KINDS = {
+    "v1": ["Secret", "ConfigMap", "Service", "Pod"],
+    "apps/v1": ["StatefulSet", "DaemonSet"],
+    "policy/v1": ["PodDisruptionBudget"],
+    "networking.k8s.io/v1": ["NetworkPolicy"],
+    "monitoring.coreos.com/v1": ["ServiceMonitor", "PrometheusRule"],
+}
+
+
+def discovery():
+    """Returns the answers from which Helm learns the API's version and kinds, by path."""
+    groups = [
+        {"name": version.split("/")[0], "versions": [{"groupVersion": version, "version": "v1"}]}
+        for version in KINDS
+        if version != "v1"
+    ]
+    answers = {
+        "/version": {"major": "1", "minor": "34", "gitVersion": "v1.34.0"},
+        "/api": {"kind": "APIVersions", "versions": ["v1"]},
+        "/apis": {"kind": "APIGroupList", "apiVersion": "v1", "groups": groups},
+    }
+    for version, kinds in KINDS.items():
+        resources = [{"name": f"{kind.lower()}s", "namespaced": True, "kind": kind, "verbs": ["get"]} for kind in kinds]
+        path = "/api/v1" if version == "v1" else f"/apis/{version}"
+        answers[path] = {"kind": "APIResourceList", "groupVersion": version, "resources": resources}
+    return answers
+
+
+def find(objects, kind, name=None):
+    (found,) = (one for one in objects if one["kind"] == kind and name in (None, one["metadata"]["name"]))
+    return found
+
+
+class Helm:
+    """Runs Helm with its own home, so that it never sees the user's clusters."""
+
+    def __init__(self, folder: Path):
+        self.folder = folder
+        #: The Secrets that the chart's `lookup` finds, by name.
+        self.secrets = {}
+
+    def run(self, *words):
+        environment = {"HOME": str(self.folder), "KUBECONFIG": str(self.folder / "kubeconfig")}
+        return subprocess.run([HELM, *words], env=environment, capture_output=True, text=True, timeout=120, check=False)
+
+    def attempt(self, values, release="kiln"):
+        file = self.folder / "values.json"
+        file.write_text(json.dumps(values))
+        options = ("--dry-run=server", "--disable-openapi-validation", "--is-upgrade")
+        with self._api() as api:
+            threading.Thread(target=api.serve_forever, args=(0.01,), daemon=True).start()
+            try:
+                return self.run("template", release, CHART, "-n", NAMESPACE, "-f", file, *options)
+            finally:
+                api.shutdown()
+
+    def render(self, values, release="kiln"):
+        done = self.attempt(values, release=release)
+        assert done.returncode == 0, done.stderr
+        return [one for one in yaml.safe_load_all(done.stdout) if one]
+
+    def _api(self):
+        answers = discovery() | {f"/api/v1/namespaces/{NAMESPACE}/secrets/{n}": s for n, s in self.secrets.items()}
+
+        class Handler(BaseHTTPRequestHandler):
+            def do_GET(self):
+                missing = {"kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": "NotFound", "code": 404}
+                answer = answers.get(self.path.partition("?")[0], missing)
+                self.send_response(answer.get("code", 200))
+                self.send_header("Content-Type", "application/json")
+                self.end_headers()
+                self.wfile.write(json.dumps(answer).encode())
+
+            def log_message(self, *_):
+                pass
+
+        api = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        settings = {
+            "clusters": [{"name": "test", "cluster": {"server": f"http://127.0.0.1:{api.server_port}"}}],
+            "contexts": [{"name": "test", "context": {"cluster": "test"}}],
+            "current-context": "test",
+        }
+        (self.folder / "kubeconfig").write_text(json.dumps(settings))
+        (self.folder / "kubeconfig").chmod(0o600)
+        return api

@@ -1,0 +1,88 @@
+"""A sample of the chart's pods as real processes. It holds on a busy machine; `make chart` runs the strict plays."""
+
+from contextlib import closing
+
+import pytest
+
+from blackbox.waiting import wait_until
+from chart_fixtures import near_client, read_from_shared_memory, secret, write
+from helm import needs_helm
+from one_machine import DEADLINE_SECONDS
+from pod_network import APPLICATION, SERVICE, STRANGER
+from traffic import Traffic
+
+pytestmark = needs_helm
+
+
+def eventually(step):
+    """Repeats a step that fails if a busy machine makes a node miss its heartbeats."""
+    errors = []
+
+    def succeeds():
+        try:
+            return step()
+        except (AssertionError, OSError) as error:
+            errors.append(error)
+            return None
+
+    return wait_until(succeeds, lambda: f"the step succeeds: {errors[-1:]}", DEADLINE_SECONDS)
+
+
+def test_the_default_values_give_a_guarded_cluster_that_grows(kubernetes):
+    kubernetes.upgrade({})
+    kubernetes.wait_until_balanced()
+    eventually(lambda: "hello" in kubernetes.run(kubernetes.objects["Pod", "kiln-test"]))
+    first = kubernetes.pods["kiln-0"]
+    eventually(lambda: first.answers("livenessProbe"))
+    for source, port in [(STRANGER, 11211), (STRANGER, 31211), (APPLICATION, 21211)]:
+        with pytest.raises(TimeoutError):
+            kubernetes.connect((first.address, port), source, timeout=0.3)
+
+    with Traffic(kubernetes) as traffic:
+        kubernetes.upgrade({"replicas": 4, "near": {"enabled": True}})
+        kubernetes.wait_until_balanced()
+    assert kubernetes.pods["kiln-0"] is first
+    assert traffic.stale == [] and traffic.counts["requests"] > len(traffic.failures)
+
+    with near_client(kubernetes) as client, closing(client.region()) as region:
+
+        def write_and_read():
+            write(kubernetes, b"banner", b"sale")
+            return read_from_shared_memory(client, region, "banner")
+
+        assert eventually(write_and_read) == b"sale"
+
+
+def test_logins_tls_zones_and_a_memory_file(kubernetes, authority):
+    certificate, key = authority.sign("service", f"IP:{SERVICE}")
+    files = {"tls.crt": certificate, "tls.key": key, "ca.crt": authority.certificate}
+    kubernetes.apply([secret("tls", {name: file.read_bytes() for name, file in files.items()})])
+    kubernetes.upgrade(
+        {
+            "replicas": 1,
+            "auth": {"users": ["app:secret"]},
+            "tls": {"existingSecret": "tls", "requireClientCertificates": True},
+            "podLabels": {"topology.kubernetes.io/zone": "west"},
+            "persistence": {"enabled": False},
+            "memoryFile": True,
+        }
+    )
+    eventually(lambda: kubernetes.run(kubernetes.objects["Pod", "kiln-test"]) is not None)
+    context = authority.context(authority.sign("client"))
+
+    def log_in():
+        connection = kubernetes.connect(context=context)
+        assert connection.set(b"login", b"app secret") == b"STORED"
+        return connection
+
+    with eventually(lambda: kubernetes.connect(context=context)) as connection:
+        assert connection.ask_line(b"get a\r\n").startswith(b"CLIENT_ERROR")
+    (member,) = eventually(lambda: kubernetes.ask("members", log_in))["members"]
+    assert member["zone"] == "west"
+    with eventually(log_in) as connection:
+        eventually(lambda: connection.set(b"a", b"kept") == b"STORED")
+    kubernetes.crash("kiln-0")
+    kubernetes.pods["kiln-0"].start()
+    kubernetes.wait_until_ready()
+    with eventually(log_in) as connection:
+        eventually(lambda: connection.get(b"a") == b"kept")

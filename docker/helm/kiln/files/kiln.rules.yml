@@ -1,0 +1,169 @@
+# Alerts on Kiln nodes that Prometheus scrapes under job "kiln". Each says in "runbook" what to do first.
+# Checked by `promtool check rules` and `promtool test rules`: kiln.rules.test.yml.
+groups:
+  - name: kiln-figures
+    rules:
+      - record: job:kiln_hits:ratio_rate5m
+        expr: >-
+          sum by (job) (rate(memcached_commands_total{command="get",status="hit"}[5m]))
+          / sum by (job) (rate(memcached_commands_total{command="get"}[5m]))
+      - record: instance:kiln_forward_failures:ratio_rate5m
+        expr: >-
+          sum by (job, instance) (rate(kiln_forwards_total{result!="answered"}[5m]))
+          / sum by (job, instance) (rate(kiln_forwards_total[5m]))
+      - record: instance:kiln_command_duration_seconds:p99_rate5m
+        expr: >-
+          histogram_quantile(0.99, sum by (job, instance, le) (rate(kiln_command_duration_seconds_bucket[5m])))
+
+  - name: kiln-nodes
+    rules:
+      - alert: KilnNodeDown
+        expr: up{job="kiln"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer"
+          runbook: >-
+            Other nodes take over its keys within 3 s, after misses. Check that the process is running (the end of its
+            log says why it exited) and restart it. If the machine is gone, remove the node with `kiln forget NAME`.
+      - alert: KilnNodeNotReady
+        expr: kiln_ready == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is not serving its keys"
+          runbook: >-
+            `curl NODE/readyz` gives the reason. A node without a serve lease cannot reach a majority of the voters:
+            check the network between nodes, and run `kiln members` on another node.
+      - alert: KilnNodeRestarts
+        expr: changes(process_start_time_seconds{job="kiln"}[15m]) > 2
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has started {{ $value }} times in 15 minutes"
+          runbook: >-
+            The node exits soon after each start, and its keys miss each time. Check the last log lines before each
+            start. "Killed" in the kernel log, or OOMKilled, means that the machine or container has less memory than
+            -m plus at most 16 MiB.
+      - alert: KilnLoopBusy
+        expr: max by (job, instance) (kiln_loop_busy_ratio) > 0.9
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "An event loop of {{ $labels.instance }} is at its limit"
+          runbook: >-
+            `kiln top` shows whether one key or one client is behind it. If not, give the node more loops (-t), or
+            the cluster another node.
+      - alert: KilnConnectionsRefused
+        expr: increase(memcached_connections_rejected_total[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is rejecting connections"
+          runbook: >-
+            The node is at its connection limit. `stats conns` lists the clients. Raise -c, or have clients share
+            connections.
+      - alert: KilnEvictsYoungItems
+        expr: >-
+          rate(memcached_items_evicted_total[5m]) > 1
+          and on (job, instance) memcached_slab_items_evicted_time_seconds < 300
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} evicts items used within the last 5 minutes"
+          runbook: "The cache is too small for the working set: raise -m, or add a node."
+
+  - name: kiln-cluster
+    rules:
+      - alert: KilnNobodyLeads
+        expr: max by (job) (kiln_raft_leader_known) == 0
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of {{ $labels.job }} knows a leader"
+          runbook: >-
+            More than half of the voters are gone or can't reach each other; nodes stop serving within 2 s. Bring
+            voters back with their data directories: `kiln raft` names them.
+      - alert: KilnLeaderChangesOften
+        expr: max by (job) (increase(kiln_raft_leader_changes_total[10m])) > 6
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader of {{ $labels.job }} changes frequently"
+          runbook: >-
+            Voters are short of CPU, their disks are slow to sync, or the network drops packets. Compare
+            kiln_gossip_health_multiplier across nodes: a high value indicates a slow machine.
+      - alert: KilnMembersMissing
+        expr: max by (job) (kiln_members{state=~"suspect|dead"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} members of {{ $labels.job }} do not answer the others"
+          runbook: "`kiln members` names them; see KilnNodeDown."
+      - alert: KilnTablesDiffer
+        expr: max by (job) (kiln_epoch offset 1m) - min by (job) (kiln_epoch) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Nodes of {{ $labels.job }} use different tables"
+          runbook: >-
+            The node with the lowest kiln_epoch cannot keep up with the leader. Check its log and its network path to
+            the leader.
+      - alert: KilnFewVoters
+        expr: >-
+          max by (job) (kiln_raft_voters) < 3
+          and max by (job) (kiln_members{state="alive"}) >= 3
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has {{ $value }} voters and may not survive the loss of one"
+          runbook: >-
+            A node without --data-dir never votes, and a node with a full disk gives up its vote and logs that. Free
+            disk space and restart it; `kiln raft` lists the voters. With --voters 1 this alert is expected.
+      - alert: KilnVersionsDiffer
+        expr: count by (job) (count by (job, version) (kiln_build_info)) > 1
+        for: 3h
+        labels: {severity: warning}
+        annotations:
+          summary: "Nodes of {{ $labels.job }} run {{ $value }} different versions"
+          runbook: "An upgrade is incomplete; kiln_build_info shows the versions. Finish it or roll it back."
+      - alert: KilnForwardsFail
+        expr: instance:kiln_forward_failures:ratio_rate5m > 0.01
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of its requests to other nodes fail"
+          runbook: >-
+            Check kiln_forwards_total. result="refused" means that other nodes are not ready (see KilnNodeNotReady);
+            "unanswered" means a network fault or a hung node. The log names the unavailable peer.
+      - alert: KilnWritesNotStored
+        expr: sum by (job, instance) (increase(kiln_soft_answers_total[5m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has answered writes without storing them"
+          runbook: >-
+            Some keys had no owner, and clients got NOT_STORED or NOT_FOUND and no error. A few seconds of this are
+            normal after a node fails; `kiln events` names the node. If it continues, check the network between nodes.
+      - alert: KilnDeletesOwed
+        expr: kiln_owed_deletes > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot deliver {{ $value }} deletes"
+          runbook: >-
+            The node cannot reach the owners of keys whose writes it did not store, so other nodes may serve their old
+            values. Its log names the unavailable peer. If you must stop the node first, send flush_all afterwards.
+      - alert: KilnHandOffsFail
+        expr: max by (job) (increase(kiln_handoff_total{outcome=~"aborted|lost"}[15m])) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "Keys of {{ $labels.job }} can't move between its nodes"
+          runbook: >-
+            `kiln events` lists the aborted hand-offs with source and target. Either their link is failing or one of
+            them is restarting. Run `kiln rebalance pause` until that is fixed. See docs/rebalancing.md.
+      - alert: KilnForeignDatagrams
+        expr: rate(kiln_gossip_refused_total[5m]) > 0.2
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} gets datagrams that it can't read"
+          runbook: >-
+            A sender uses a different cluster key, or none: either a node with an old --cluster-key-file, or a host
+            outside the cluster.

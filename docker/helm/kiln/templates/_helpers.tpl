@@ -1,0 +1,134 @@
+{{/* The name of the StatefulSet, and the start of all other names. */}}
+{{- define "kiln.name" -}}
+{{- $default := ternary .Release.Name (printf "%s-kiln" .Release.Name) (contains "kiln" .Release.Name) -}}
+{{- .Values.fullnameOverride | default $default | trunc 50 | trimSuffix "-" -}}
+{{- end -}}
+
+{{/* Pods are selected by app.kubernetes.io/name alone, as in the manifests before the chart: selectors cannot change. */}}
+{{- define "kiln.labels" -}}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+app.kubernetes.io/part-of: kiln
+{{- end -}}
+
+{{- define "kiln.clientAddress" -}}
+{{ include "kiln.name" . }}-client.{{ .Release.Namespace }}.svc:11211
+{{- end -}}
+
+{{- define "kiln.nearPath" -}}
+{{ .Values.near.hostPath | default (printf "/run/kiln/%s/%s" .Release.Namespace (include "kiln.name" .)) }}
+{{- end -}}
+
+{{/* The Secret with the accounts; empty if clients do not log in. */}}
+{{- define "kiln.usersSecret" -}}
+{{- if and .Values.auth.users .Values.auth.existingSecret -}}
+{{- fail "set either auth.users or auth.existingSecret, not both" -}}
+{{- else if .Values.auth.users -}}
+{{ include "kiln.name" . }}-users
+{{- else -}}
+{{ .Values.auth.existingSecret }}
+{{- end -}}
+{{- end -}}
+
+{{/* The MiB for items. The rest of the container's limit is for the process and its connections. */}}
+{{- define "kiln.itemMemory" -}}
+{{- $limit := include "kiln.text" .Values.resources.limits.memory -}}
+{{- $number := regexFind "^[0-9.]+" $limit -}}
+{{- $units := dict "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
+{{- $mebibytes := divf (mulf $number (get $units (trimPrefix $number $limit))) 1048576 | int64 -}}
+{{- if lt $mebibytes 128 -}}
+{{- fail (printf "resources.limits.memory is %s, but a node needs at least 128Mi" $limit) -}}
+{{- end -}}
+{{- sub $mebibytes (max 64 (div $mebibytes 5)) -}}
+{{- end -}}
+
+{{/* A value as text. Helm reads numbers as floats, and would print a large one as 2e+06. */}}
+{{- define "kiln.text" -}}
+{{- if kindIs "float64" . }}{{ int64 . }}{{ else }}{{ . }}{{ end -}}
+{{- end -}}
+
+{{/* The environment of a node. Takes the root context, the chart's settings for this kind of node, and the user's. */}}
+{{- define "kiln.environment" -}}
+{{- $settings := dict "cluster-key-file" "/run/secrets/kiln/cluster.key" -}}
+{{- if include "kiln.usersSecret" .root -}}
+{{- $_ := set $settings "auth-file" "/run/secrets/kiln-users/users" -}}
+{{- else -}}
+{{- $_ := set $settings "insecure" true -}}
+{{- end -}}
+{{- range $more := list .chart .user -}}
+{{- range $name, $value := $more }}{{ $_ := set $settings $name $value }}{{ end -}}
+{{- end -}}
+{{- range $name := list "port" "peer-listen" "http-listen" "node-name" "advertise" "join" "bootstrap-expect" "drain-timeout" -}}
+{{- if hasKey $.user $name }}{{ fail (printf "the chart sets %s itself: remove it from settings" $name) }}{{ end -}}
+{{- end -}}
+- name: KILN_JOIN
+  valueFrom: {configMapKeyRef: {name: {{ include "kiln.name" .root }}, key: join}}
+# An address, unlike a DNS name, is never out of date in another pod's cache.
+- name: KILN_ADVERTISE
+  valueFrom: {fieldRef: {fieldPath: status.podIP}}
+{{- if and .root.Values.zones.podLabel (not (hasKey $settings "zone")) }}
+- name: KILN_ZONE
+  valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ .root.Values.zones.podLabel }}']"}}
+{{- end }}
+{{- range $name, $value := $settings }}
+- {name: KILN_{{ $name | upper | replace "-" "_" }}, value: {{ include "kiln.text" $value | quote }}}
+{{- end }}
+{{- end -}}
+
+{{/* The part of a pod's specification that all pods share. */}}
+{{- define "kiln.pod" -}}
+# Otherwise a service called kiln would set variables such as KILN_PORT.
+enableServiceLinks: false
+automountServiceAccountToken: false
+{{- with .Values.imagePullSecrets }}
+imagePullSecrets: {{ toJson . }}
+{{- end }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
+{{- end -}}
+
+{{- define "kiln.container" -}}
+image: {{ quote .Values.image }}
+imagePullPolicy: {{ .Values.imagePullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+{{- end -}}
+
+{{/* The user's annotations, and one that restarts the pods when auth.users changes. */}}
+{{- define "kiln.podAnnotations" -}}
+{{- $annotations := deepCopy .Values.podAnnotations -}}
+{{- with .Values.auth.users }}{{ $_ := set $annotations "checksum/users" (toJson . | sha256sum) }}{{ end -}}
+{{- toJson $annotations -}}
+{{- end -}}
+
+{{- define "kiln.probes" -}}
+readinessProbe:
+  httpGet: {path: /readyz, port: http}
+  periodSeconds: 2
+livenessProbe:
+  httpGet: {path: /healthz, port: http}
+  periodSeconds: 10
+  failureThreshold: 6
+{{- end -}}
+
+{{- define "kiln.secretMounts" -}}
+- {name: cluster-key, mountPath: /run/secrets/kiln, readOnly: true}
+{{- if include "kiln.usersSecret" . }}
+- {name: users, mountPath: /run/secrets/kiln-users, readOnly: true}
+{{- end }}
+{{- end -}}
+
+{{/* Only root may read the files (mode 0400). Kubernetes adds the pod's fsGroup, if it has one. */}}
+{{- define "kiln.secretVolumes" -}}
+- name: cluster-key
+  secret:
+    secretName: {{ .Values.clusterKey.existingSecret | default (printf "%s-cluster-key" (include "kiln.name" .)) | quote }}
+    defaultMode: 256
+{{- with include "kiln.usersSecret" . }}
+- name: users
+  secret: {secretName: {{ quote . }}, defaultMode: 256}
+{{- end }}
+{{- end -}}

@@ -1,0 +1,103 @@
+# docs/kubernetes.md explains these values.
+
+# Built with `docker build -f docker/Dockerfile`.
+image: kiln:latest
+imagePullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# The name of the objects. The default is the release's name, with "-kiln" added if it does not contain "kiln".
+fullnameOverride: ""
+
+# Three or more survive the loss of a pod. A change restarts no pod.
+replicas: 3
+
+# Items get the memory limit less a fifth, or less 64 MiB if that is more.
+resources:
+  requests: {cpu: 100m}
+  limits: {memory: 320Mi}
+
+# Options of `kiln serve` by their long names, such as {max-item-size: 4m, conn-limit: 4096}.
+settings: {}
+
+# The time that a stopping pod has to hand its items to the others.
+drainSeconds: 180
+# The time that a restarted pod has to get its items back before an upgrade stops the next pod.
+minReadySeconds: 30
+
+clusterKey:
+  # A Secret with the entry cluster.key. Without one, the chart generates a key and keeps it over upgrades.
+  existingSecret: ""
+
+# Clients must log in if either of these is set.
+auth:
+  # Lines of the accounts file: user:password, or the output of `kiln auth hash`.
+  users: []
+  # A Secret with the accounts file in the entry users.
+  existingSecret: ""
+
+tls:
+  # A Secret with tls.crt and tls.key. Clients must use TLS if it is set.
+  existingSecret: ""
+  # Admit only clients with a certificate from the authority in the Secret's ca.crt.
+  requireClientCertificates: false
+
+peerTLS:
+  # A Secret with ca.pem, and POD.pem with each pod's certificate and key. Links are encrypted without it, too.
+  existingSecret: ""
+
+networkPolicy:
+  enabled: true
+  # The pods that may use the cache, as NetworkPolicy peers. The default is all pods in the namespace.
+  clients:
+    - podSelector: {}
+  # The pods that may read the metrics and the dashboard, which shows the names of hot keys.
+  monitoring:
+    - podSelector: {}
+
+# A volume for each pod's votes, and for its items while all pods are down.
+persistence:
+  enabled: true
+  size: 1Gi
+  storageClass: ""
+  # The saved items are not encrypted.
+  saveItems: true
+# Keep items in a memory volume, where they survive a crash of the container.
+memoryFile: false
+
+# preferred: use different machines if there are enough; required: never put two pods on one machine.
+antiAffinity: preferred
+zones:
+  # preferred or required: spread the pods evenly over zones.
+  spread: preferred
+  # The pod label that tells a node its zone. Kubernetes 1.35 and later copy this one from the machine.
+  podLabel: topology.kubernetes.io/zone
+
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+
+# Both objects need the Prometheus operator.
+metrics:
+  serviceMonitor: false
+  alerts: false
+  # Labels by which your Prometheus selects them.
+  labels: {}
+  interval: 15s
+  # Required with logins: a Secret with the entries user and password, for an account with the stats right.
+  loginSecret: ""
+
+# A near node on every machine. Pods reach it by mounting hostPath.
+near:
+  enabled: false
+  # The directory of near.sock on the machine. The default is /run/kiln/NAMESPACE/NAME.
+  hostPath: ""
+  # The group that may use the socket.
+  group: 11211
+  resources:
+    requests: {cpu: 50m}
+    limits: {memory: 256Mi}
+  settings: {}
+  nodeSelector: {}
+  tolerations: []
