@@ -80,6 +80,9 @@ final class Display {
     {
         let (source, target) = (status.source.name, status.source.other.name)
         switch status.phase {
+        case .listing where previous == .starting && settings.mode == .follow:
+            return "While this command runs, a write to either side deletes that key on the other,"
+                + " and a flush of either side empties both."
         case .following where previous == .safe:
             return "A client has used \(source) again, so keep this command running."
         case .following where settings.mode == .follow && !hasSaidReady:

@@ -38,7 +38,7 @@ struct MigrationPlan: Report {
             ["larger than Kiln's -I", "\(tooLarge)"],
             ["binary keys over 186 bytes", "\(longBinaryKeys)"],
             ["on several servers (copied only if equal)", "\(onSeveralServers)"],
-            ["items in Kiln now (kept only if equal to the pool's)", "\(kilnItems)"],
+            ["items in Kiln now (deleted unless equal to the pool's)", "\(kilnItems)"],
         ]
         return Table(["DRY RUN", ">"], of: rows) { $0 }.text(styled: styled)
             + Client.table(clients, of: .memcached, styled: styled)
@@ -109,14 +109,17 @@ extension Migration {
         var ledger = makeLedger(start: 0)
         for (index, server) in memcached.servers.enumerated() {
             let listing = try Listing(of: server, index: index)
-            while !listing.isFinished {
-                if try !listing.advance(into: &ledger) && !listing.isFinished {
-                    Link.awaitInput(on: [listing.link], seconds: 0.1)
-                }
-                guard !shouldStop() else { throw .unfinished("interrupted") }
-            }
+            while !listing.isFinished { try advance(listing, into: &ledger) }
         }
         while !ledger.check(PassRules(), at: 0, keyLimit: 1 << 30, deletionLimit: .max) {}
         return ledger
+    }
+
+    /// Reads more of a dump, or waits briefly for more.
+    func advance(_ listing: Listing, into ledger: inout Ledger) throws(MigrationError) {
+        if try !listing.advance(into: &ledger) && !listing.isFinished {
+            Link.awaitInput(on: [listing.link], seconds: 0.1)
+        }
+        guard !shouldStop() else { throw .unfinished("interrupted") }
     }
 }

@@ -45,7 +45,9 @@ public final class Migration {
     public func run() throws(MigrationError) {
         defer { display.clearProgress() }
         try connect(isFirst: true)
+        try checkForAliases()
         guard settings.mode != .dryRun else { return try display.finish(try plan()) }
+        try checkForExistingItems()
         var failure: MigrationError?
         do throws(MigrationError) { try runSessions() } catch {
             guard kiln.keepsJournal else { throw error }

@@ -29,6 +29,8 @@ public struct MigrationSettings: Sendable {
     public var quietSeconds = 10.0
     /// The minimum rest between two passes.
     public var intervalSeconds = 5.0
+    /// True to start although the target holds items that no earlier run accounts for.
+    public var deletesExisting = false
     /// True to print JSON instead of text.
     public var printsJSON = false
 

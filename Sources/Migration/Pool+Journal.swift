@@ -12,14 +12,28 @@ extension Pool {
     static let heartbeatSeconds = 0.25
     /// The TTL of the journal: 30 days, the longest relative one.
     private static let journalSeconds: UInt64 = 2_592_000
-    /// The number of markers in a cluster, which show that a move had begun even if the node with
-    /// the journal was lost.
+    /// The number of markers in a cluster, which show that a move had begun, and from which
+    /// servers, even if the node with the journal was lost.
     private static let markerCount = 12
 
     static func isJournal(_ key: [UInt8]) -> Bool { key.starts(with: journalKey) }
 
     private var markers: [[UInt8]] {
-        servers.count > 1 ? (1...Self.markerCount).map { Self.journalKey + ":\($0)".utf8 } : []
+        (1...(servers.count > 1 ? Self.markerCount : 1)).map { Self.journalKey + ":\($0)".utf8 }
+    }
+
+    /// Returns a short word for a server's address.
+    static func tag(of server: Server) -> String {
+        let hash = Array(server.name.utf8).withUnsafeBytes { KeyHash(of: $0.bytes) }
+        return String(hash.value >> 32, radix: 36)
+    }
+
+    /// Returns the tags of the memcached servers of the previous run.
+    func readPoolTags() throws(MigrationError) -> Set<String> {
+        let words = try read(markers.map { ($0[...], nil) }).joined().flatMap {
+            $0.value.split(separator: UInt8(ascii: " "))
+        }
+        return Set(words.map { String(decoding: $0, as: UTF8.self) })
     }
 
     /// Takes over the journal of an earlier run or starts one; returns true if there was one.
@@ -59,14 +73,14 @@ extension Pool {
 
     /// Writes the journal and its markers.
     func writeJournal() throws(MigrationError) {
-        let markers = markers
+        let (markers, tags) = (markers, Array(poolTags.joined(separator: " ").utf8))
         meter.own.stores += markers.count
         append(Self.journalKey)
         meter.own.misses += markers.count
         for marker in markers {
-            servers[0].link.begin("ms ", marker[...], .text, length: 0)
+            servers[0].link.begin("ms ", marker[...], .text, length: tags.count)
             servers[0].link.append(" T", Self.journalSeconds)
-            servers[0].link.end(value: [])
+            servers[0].link.end(value: tags)
         }
         for _ in 0...markers.count { _ = try awaitStore() }
     }

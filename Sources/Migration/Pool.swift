@@ -17,6 +17,8 @@ final class Pool {
     var echoes = EchoFilter()
     /// True once the meter is stored in Kiln before each batch of writes.
     var keepsJournal = false
+    /// The tags of the memcached servers, which Kiln stores in the journal's markers.
+    var poolTags: [String] = []
     /// True if a log has dropped lines since the last check.
     var hasGap = false
 

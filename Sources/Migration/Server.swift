@@ -37,7 +37,7 @@ final class Server {
     private(set) var settings = Statistics()
     /// The latest reply to `stats`.
     private(set) var statistics = Statistics()
-    private(set) var clock = ServerClock()
+    private(set) var clock: ServerClock
     /// The log of writes; nil if the server refuses `watch`.
     private(set) var changes: Link?
     /// The log of lookups, while copies are made.
@@ -52,6 +52,7 @@ final class Server {
     init(_ address: ServerAddress, _ side: Side, within milliseconds: Int) throws(MigrationError) {
         self.address = address
         self.side = side
+        clock = ServerClock(followsTimer: side == .memcached)
         link = try Link(to: address, within: milliseconds)
         try refresh(sent: requestStatistics())
         settings = try ask("stats settings")

@@ -9,11 +9,15 @@ struct Copier {
     /// The number of batches per second at a low rate.
     static let batchesPerSecond = 20
     /// The uncertainty of memcached's clocks, in seconds, below which copying starts.
-    private static let clockUncertainty = 0.3
+    private static let clockUncertainty = 0.2
     /// The seconds after which copying starts however uncertain the clocks are.
     private static let clockSeconds = 3.0
     /// The seconds that a batch is expected to take to reach Kiln.
-    private static let usualAllowance = 0.25
+    private static let usualAllowance = 0.1
+    /// The number of batches in a row that may miss their window before windows are ignored.
+    private static let missedWindowLimit = 3
+    /// The share of Kiln's memory for items that wait for their window; half of what copies leave.
+    private static let waitingShare = 20
 
     /// The time at which the rate allows the next batch.
     private(set) var dueAt = 0.0
@@ -26,14 +30,30 @@ struct Copier {
     private var knowsClocks = false
     /// The durations of the last three batches of writes.
     private var durations = [0.0, 0.0, 0.0]
+    /// The number of batches in a row whose items took so long to read that their window closed.
+    var missedWindows = 0
+
+    /// False if reads are always so slow that waiting for the next window would not help.
+    var awaitsWindows: Bool { missedWindows < Self.missedWindowLimit }
 
     var needsCheck: Bool { uncheckedBytes <= 0 }
 
     /// The seconds that are taken off each TTL for the way to Kiln; more if that is always slow.
     var allowance: Double { max(Self.usualAllowance, (durations.min() ?? 0) * 1.5) }
 
-    mutating func isDue(_ ledger: borrowing Ledger, _ memcached: Pool) -> Bool {
+    /// Returns the most keys and bytes that may wait for their window.
+    static func waitingLimit(of migration: Migration) -> (keys: Int, bytes: Int) {
+        let memory = migration.kiln.servers.reduce(0) { $0 + $1.statistics.sum("limit_maxbytes") }
+        return (migration.settings.itemsPerSecond, max(1, memory / waitingShare))
+    }
+
+    func updateWindows(_ ledger: inout Ledger, _ memcached: Pool) {
+        ledger.windows.update(memcached.servers.map(\.clock), at: now() + allowance)
+    }
+
+    mutating func isDue(_ ledger: inout Ledger, _ memcached: Pool) -> Bool {
         let time = now()
+        updateWindows(&ledger, memcached)
         guard time >= dueAt, ledger.hasWork(at: time) else { return false }
         knowsClocks =
             knowsClocks || time - start >= Self.clockSeconds
@@ -66,6 +86,7 @@ extension Session {
         let start = now()
         let itemLimit = settings.itemsPerSecond / Copier.batchesPerSecond + 1
         let byteLimit = settings.bytesPerSecond / Copier.batchesPerSecond + 1
+        copier.updateWindows(&ledger, migration.memcached)
         var jobs = ledger.takeBatch(
             at: start, limit: min(Pool.batchLimit, itemLimit),
             bytes: min(Copier.batchBytes, byteLimit, max(1, copier.uncheckedBytes)),
@@ -98,18 +119,35 @@ extension Session {
         try delete()
     }
 
-    /// Adds items to Kiln, each with a TTL that ends before its original's.
-    private func write(_ copies: [(job: Job, item: Reading)]) throws(MigrationError) {
-        let (kiln, start, allowance) = (migration.kiln, now(), copier.allowance)
+    /// Returns the items to write now, each with a TTL that ends shortly before its original's.
+    private func assignTTLs(_ copies: [(job: Job, item: Reading)], from time: Double)
+        -> [(job: Job, item: Reading, seconds: Int?)]
+    {
         var writes: [(job: Job, item: Reading, seconds: Int?)] = []
+        var (hasTTLs, missedWindow) = (false, false)
         for (job, item) in copies {
-            let seconds = item.deadline.map { Int(min($0 - start - allowance, 4e9)) }
-            if seconds ?? 1 > 0 {
-                writes.append((job, item, seconds))
-            } else {
+            guard let left = item.deadline.map({ min($0 - time, 4e9) }) else {
+                writes.append((job, item, nil))
+                continue
+            }
+            let isUntimely = left >= 1 && job.server != nil && !CopyWindows.isTimely(left)
+            (hasTTLs, missedWindow) = (true, missedWindow || isUntimely)
+            if left < 1 {
                 ledger.recordOmission(job, .gone)
+            } else if isUntimely && copier.awaitsWindows {
+                ledger.postpone(job, untilWindowOf: item.server)
+            } else {
+                writes.append((job, item, Int(left)))
             }
         }
+        if hasTTLs { copier.missedWindows = missedWindow ? copier.missedWindows + 1 : 0 }
+        return writes
+    }
+
+    /// Adds items to Kiln.
+    private func write(_ copies: [(job: Job, item: Reading)]) throws(MigrationError) {
+        let (kiln, start) = (migration.kiln, now())
+        let writes = assignTTLs(copies, from: start + copier.allowance)
         guard !writes.isEmpty else { return }
         kiln.meter.own.stores += writes.count
         kiln.appendJournal()

@@ -60,6 +60,7 @@ final class Session {
         let start = now()
         ledger = migration.makeLedger(start: start)
         ledger.counts = migration.status.counts
+        ledger.windows.limit = Copier.waitingLimit(of: migration)
         schedule = PassSchedule(
             source: settings.source, start: start, quietSeconds: settings.quietSeconds,
             intervalSeconds: settings.intervalSeconds, isOnce: settings.mode == .once)
@@ -90,9 +91,10 @@ final class Session {
         if kiln.meter.hasClientWrites && ledger.isCopying {
             stopCopying(withdraws: false)
             migration.display.note(
-                "clients may have written to Kiln while nothing was watching, so no more keys are"
-                    + " copied: a copy could revive a deleted key. To copy anyway, stop the command"
-                    + " and run `kiln flush 'kiln:migrate*'` first")
+                "clients may have written to Kiln while nothing was watching, so those items are"
+                    + " deleted and no more keys are copied: a copy could revive a deleted key. To"
+                    + " copy anyway, stop the command, run `kiln flush 'kiln:migrate*'`, and start"
+                    + " it with --delete-existing")
         }
         try check()
     }
@@ -104,7 +106,7 @@ final class Session {
     func run() throws(MigrationError) {
         while !migration.shouldStop() {
             var isBusy = try readLogs()
-            let copies = copier.isDue(ledger, migration.memcached)
+            let copies = copier.isDue(&ledger, migration.memcached)
             if now() >= checks.dueAt || copies && (!misses.isEmpty || copier.needsCheck) {
                 try check()
             }
@@ -114,7 +116,7 @@ final class Session {
             try delete()
             try report()
             if migration.status.phase == .done { return try migration.kiln.writeJournal() }
-            if !isBusy && !copier.isDue(ledger, migration.memcached) { wait() }
+            if !isBusy && !copier.isDue(&ledger, migration.memcached) { wait() }
         }
     }
 

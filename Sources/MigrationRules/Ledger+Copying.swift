@@ -36,7 +36,7 @@ public struct Job: Equatable, Sendable {
 }
 
 extension Ledger {
-    /// The seconds by which a memcached item may outlive its match in Kiln: copies expire up to
+    /// The seconds by which a memcached item may outlive its match in Kiln: copies expire about
     /// 2 s early, and both servers round.
     static let matchingExpiry = -1.0...4.0
     /// The maximum bytes of keys in a batch, which keeps its log lines within a watcher's buffer.
@@ -45,16 +45,20 @@ extension Ledger {
     static let inspectionLimit = 50_000
 
     /// The number of listed keys that wait to be copied or compared.
-    public var backlog: Int { queue.listedCount }
+    public var backlog: Int { queue.listedCount + windows.listedCount }
 
     /// True if no key waits and all copies are confirmed.
-    public var isAtRest: Bool { backlog == 0 && queue.refreshCount == 0 && !hasUnconfirmedCopies }
+    public var isAtRest: Bool {
+        backlog + queue.refreshCount + windows.refreshCount == 0 && !hasUnconfirmedCopies
+    }
 
     /// True if ``confirmCopies()`` has not been called twice since the latest copy.
     public var hasUnconfirmedCopies: Bool { !unconfirmed.new.isEmpty || !unconfirmed.old.isEmpty }
 
     /// Returns true if ``takeBatch(at:limit:bytes:hasRoom:)`` has keys to inspect.
-    public func hasWork(at now: Double) -> Bool { queue.hasDue(at: now) }
+    public func hasWork(at now: Double) -> Bool {
+        windows.hasDue || !windows.isFull && queue.hasDue(at: now)
+    }
 
     /// Takes up to `limit` keys, and stops once their items reach `bytes`.
     ///
@@ -62,20 +66,28 @@ extension Ledger {
     public mutating func takeBatch(at now: Double, limit: Int, bytes: Int, hasRoom: Bool) -> [Job] {
         var jobs: [Job] = []
         var (itemBytes, keyBytes) = (0, 0)
+        var hasSpace: Bool {
+            jobs.count < limit && itemBytes < bytes && keyBytes < Self.batchKeyBytes
+        }
+        func add(_ job: Job?, of ledger: Ledger) {
+            guard let job else { return }
+            jobs.append(job)
+            itemBytes += ledger.size(of: job)
+            keyBytes += ledger.key(of: job).count
+        }
+        // These keys had room when their turn came, and keep it.
+        while hasSpace, let key = windows.pop() {
+            let job = start(Int(key.number), isRefresh: key.isRefresh, hasRoom: true)
+            add(job, of: self)
+        }
         for turn in 0..<Self.inspectionLimit {
-            guard jobs.count < limit, itemBytes < bytes, keyBytes < Self.batchKeyBytes else {
-                break
-            }
+            guard hasSpace, !windows.isFull else { break }
             // Alternate, so that neither a long listing nor many writes can starve the other.
             let listed = turn % 2 == 0 ? queue.popListed() : nil
             let refresh = listed == nil ? queue.popRefresh(at: now) : nil
             guard let number = listed ?? refresh ?? queue.popListed() else { break }
-            guard let job = start(number, isRefresh: refresh != nil, hasRoom: hasRoom) else {
-                continue
-            }
-            jobs.append(job)
-            itemBytes += Int(entries[number].size)
-            keyBytes += keys.key(number).count
+            let job = start(number, isRefresh: refresh != nil, hasRoom: hasRoom)
+            add(job, of: self)
         }
         return jobs
     }
@@ -87,12 +99,25 @@ extension Ledger {
             omit(number, reason)
             return nil
         }
-        entries[number].state = .idle
-        entries[number].isRecent = true
-        return Job(
+        let job = Job(
             number: number, isRefresh: isRefresh,
             server: entry.server < Entry.severalServers ? Int(entry.server) : nil,
             isComparison: entry.needsComparison)
+        if entry.mayExpire, !job.isComparison, let server = job.server, !windows.isOpen(server) {
+            postpone(job, untilWindowOf: server)
+            return nil
+        }
+        entries[number].state = .idle
+        entries[number].isRecent = true
+        return job
+    }
+
+    /// Repeats a job when the window of its server is open.
+    public mutating func postpone(_ job: Job, untilWindowOf server: Int) {
+        entries[job.number].state = .queued
+        let size = entries[job.number].size
+        let key = CopyWindows.Key(number: UInt32(job.number), size: size, isRefresh: job.isRefresh)
+        windows.add(key, server: server)
     }
 
     private func obstacle(_ number: Int, hasRoom: Bool) -> Omission? {

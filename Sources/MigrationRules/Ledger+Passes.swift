@@ -47,6 +47,7 @@ extension Ledger {
         }
         entry.listedFingerprint &+= Self.fingerprint(server: server, cas: cas, expiry: expiry)
         entry.isOnMemcached = true
+        entry.mayExpire = expiry >= 0
         entry.addServer(server)
         entries[number] = entry
     }

@@ -110,6 +110,8 @@ public struct Ledger: Sendable {
         /// True if a client of the target may have written the key, so it must never be copied.
         var isBlocked = false
         var needsComparison = false
+        /// False only if memcached's item is known to have no TTL.
+        var mayExpire = true
 
         func isListed(on side: Side) -> Bool { side == .kiln ? isOnKiln : isOnMemcached }
 
@@ -138,6 +140,8 @@ public struct Ledger: Sendable {
     public internal(set) var isCopying: Bool
     /// True if an item that a client writes on the source is copied again.
     public var refreshesChanges = true
+    /// The times at which items with a TTL may be copied, which the caller keeps up to date.
+    public var windows = CopyWindows()
     /// The totals.
     public var counts = Counts()
     /// The progress of the current or latest pass.
@@ -199,6 +203,7 @@ public struct Ledger: Sendable {
         guard side == source else { return recordOnTarget(change, number) }
         entries[number].size = UInt32(clamping: size)
         entries[number].needsComparison = false
+        entries[number].mayExpire = true
         guard entries[number].state != .queued else { return }
         entries[number].state = .idle
         guard change != .removed, isCopying, refreshesChanges, !entries[number].isBlocked else {

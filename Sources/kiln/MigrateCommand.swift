@@ -10,12 +10,13 @@ struct MigrateCommand: ParsableCommand {
         abstract: "Move from a memcached pool to Kiln without losing the cached items.",
         discussion: """
             Copies the pool's items, most recently used first. Then, while you move the clients, \
-            a change on either side deletes that key on the other, and so does a flush. The \
+            a change on either side deletes that key on the other, and a flush empties both. The \
             command says when it is safe to stop it with Ctrl-C. If it is interrupted, run it again.
 
             Kiln keeps only verified copies and keys written after the last client left the pool. \
-            Anything else that it holds is deleted. While both sides have clients, a value can be \
-            stale, and locks and counters are not shared. See docs/migrating.md.
+            Anything else that it holds is deleted, so a first run requires an empty Kiln or \
+            --delete-existing. While both sides have clients, a value can be stale, and locks and \
+            counters are not shared. See docs/migrating.md.
             """)
 
     @Option(
@@ -33,6 +34,9 @@ struct MigrateCommand: ParsableCommand {
 
     @Flag(help: "Move the clients back from Kiln to the pool. Copies nothing.")
     var back = false
+
+    @Flag(help: "Start although Kiln already holds items (with --back: the pool), and delete them.")
+    var deleteExisting = false
 
     @Option(help: ArgumentHelp("Items to copy per second, at most.", valueName: "items"))
     var rate = 50_000
@@ -90,6 +94,7 @@ struct MigrateCommand: ParsableCommand {
         }
         settings.mode = dryRun ? .dryRun : once ? .once : .follow
         if back { settings.reverse() }
+        settings.deletesExisting = deleteExisting
         settings.itemsPerSecond = rate
         settings.bytesPerSecond = bandwidth << 20
         settings.quietSeconds = quietTime

@@ -41,14 +41,60 @@ def test_items_arrive_with_their_flags_and_never_a_longer_ttl(pool, kiln):
     before, copies, after = old.read(list(items)), new.read(list(items)), old.read(list(items))
     assert {key: item[:2] for key, item in copies.items()} == {key: item[:2] for key, item in items.items()}
     for key, copy in copies.items():
-        # memcached's clock can skip or repeat a second between the copy and this comparison.
-        assert after[key].ttl - 3 <= copy.ttl <= before[key].ttl + 1, key
+        # A TTL of over 30 days is sent as a date, which can cost a third second.
+        assert after[key].ttl - 3 <= copy.ttl <= before[key].ttl, key
         assert (copy.ttl == -1) == (items[key].ttl == -1)
     assert (new.get(b"equal"), new.get(b"different")) == (b"x", None)
     assert [server.statistics()["delete_hits"] for server in pool] == ["0", "0"]
 
     again, _ = once(pool, kiln)
     assert (again["copied"], again["matched"]) == (0, 1_001)
+
+
+def delay_ticks(server, fraction):
+    """Makes memcached's clock tick this late in each second: its timer starts anew when it is overdue."""
+    pause(server.process)
+    time.sleep(1 + (fraction - time.monotonic()) % 1)
+    resume(server.process)
+
+
+def test_no_copy_outlives_its_original_when_memcacheds_clock_catches_up(pool, kiln):
+    old, new = PoolClient(pool[:1]), PoolClient([kiln])
+    keys = [b"k%d" % n for n in range(200)]
+    old.write(dict.fromkeys(keys, Item(b"x", 0, 600)))
+    delay_ticks(pool[0], 0.85)
+    once(pool[:1], kiln, "--rate", "200")
+    delay_ticks(pool[0], 0.01)
+    for _ in range(20):
+        originals, copies = old.read(keys), new.read(keys)
+        assert [key for key in keys if copies[key].ttl > originals[key].ttl] == []
+        time.sleep(0.05)
+
+
+def test_a_wrong_address_deletes_nothing(pool, kiln):
+    ours, other, new = pool[0].connect(), pool[1].connect(), kiln.connect()
+    for connection, key in ((ours, b"ours"), (other, b"other"), (new, b"new")):
+        assert connection.set(key, b"1") == b"STORED"
+
+    def assert_refused(servers, holder, *options):
+        done = migrate(servers, kiln, "--once", *options)
+        assert done.returncode == 78 and f"{holder.name} already holds items" in done.stderr, done.stderr
+
+    assert_refused(pool[:1], kiln)
+    assert new.get(b"new") == b"1"
+    once(pool[:1], kiln, "--delete-existing")
+    assert_refused(pool[1:], kiln)
+    assert_refused(pool, pool[1], "--back")
+    assert (new.get(b"new"), new.get(b"ours"), other.get(b"other")) == (None, b"1", b"1")
+
+    assert new.ask_line(b"flush_all\r\n") == b"OK"
+    assert once(pool, kiln)[0]["copied"] == 2
+    # A server may be left out, and listed again.
+    once(pool[:1], kiln)
+    assert once(pool, kiln)[0]["copied"] == 1
+
+    done = run_kiln("migrate", "--from", f"{pool[0].name},localhost:{pool[0].port}", "--server", kiln.name)
+    assert done.returncode == 78 and f"is the same server as {pool[0].name}" in done.stderr
 
 
 def test_large_values_binary_keys_and_stale_items(stack):
@@ -70,7 +116,7 @@ def test_large_values_binary_keys_and_stale_items(stack):
     assert target.get(b"large") == b"stale"
 
     assert target.ask_line(b"delete large\r\n") == b"DELETED"
-    report, errors = once([old], kiln)
+    report, errors = once([old], kiln, "--delete-existing")
     assert "larger than Kiln's -I" in errors and "binary keys over 186 bytes" in errors
     assert report["left_out"]["too_large"] == 1
     with kiln.connect() as connection:
@@ -105,7 +151,7 @@ def test_keys_that_clients_write_or_delete_in_kiln_are_left_alone(pool, kiln, st
     old.write(dict.fromkeys(keys, Item(b"old")))
     started = time.monotonic()
     run = stack.enter_context(Migration(pool, kiln, "--once", "--rate", "100"))
-    wait_until(lambda: int(kiln.statistics()["curr_items"]) > 1, "the first copies")
+    wait_until(lambda: int(kiln.statistics()["curr_items"]) > 2, "the first copies")
     written, deleted = keys[:20], keys[20:40]
     for key in written:
         new.set(key, b"new")

@@ -35,6 +35,7 @@ def test_every_kind_of_change_reaches_the_other_side(pool, kiln, stack):
     new = PoolClient([kiln])
     run = stack.enter_context(Migration(pool, kiln, *QUICK, output="table"))
     run.await_message("It is safe to stop")
+    assert "a flush of either side empties both" in run.output
     assert "Still connected: 127.0.0.1." in run.output
     keys = iter(KEYS)
     for writer, reader in ((old, new), (new, old)):
@@ -173,6 +174,27 @@ def test_a_killed_memcached_costs_its_items_and_keeps_the_move_open(pool, kiln, 
     pool[0].process.kill()
     assert last.wait() == 0
     assert rollout.stale(new) == ([], len(survivors))
+
+
+def test_writes_to_the_keys_of_a_killed_kiln_node_are_not_undone(pool, stack):
+    cluster = stack.enter_context(Cluster([1, 1, 1]))
+    old, rollout = filled(pool)
+    new = PoolClient(cluster.nodes[:1])
+    run = stack.enter_context(Migration(pool, cluster.nodes[0], "--quiet-time", "5"))
+    wait_until(lambda: old.get(b"none") or run.status.get("phase") == "following", "the copy", 60)
+    cluster.nodes[2].kill()
+    for key in KEYS[:60]:
+        reply = new.connection(key).set(key, b"new", ttl=Rollout.TTL)
+        # After a soft answer, the application expects the previous value to be gone.
+        if not reply.startswith(b"SERVER_ERROR"):
+            rollout.latest[key] = (b"new", float("inf"))
+        else:
+            rollout.latest.pop(key)
+            wait_until(lambda key=key: new.ask(b"delete", key) in (b"DELETED", b"NOT_FOUND"), "a delete")
+    run.await_message(f"lost the connection to {cluster.nodes[2].name}")
+    run.await_phase("safe")
+    stale, hits = rollout.stale(new)
+    assert stale == [] and hits > 0
 
 
 def test_a_killed_kiln_node_is_refilled(pool, stack):

@@ -58,12 +58,12 @@ import Testing
         #expect(!isExpected)
     }
 
-    @Test(arguments: UInt64(0)..<20) func theClockIsNeverLateAndSoonClose(seed: UInt64) {
+    @Test(arguments: UInt64(0)..<20) func anExactClockIsNeverLateAndSoonClose(seed: UInt64) {
         var random = SeededGenerator(seed: seed)
         var origin = Double.random(in: -9..<0, using: &random)
-        var (clock, time) = (ServerClock(), 0.0)
+        var (clock, time) = (ServerClock(followsTimer: false), 0.0)
         for step in 0..<200 {
-            // memcached's clock skips a second now and then.
+            // The server's clock is set forward.
             if step == 100 { origin -= 1 }
             let (sent, answered) = (time, time + Double.random(in: 0..<0.02, using: &random))
             clock.record(
@@ -75,6 +75,25 @@ import Testing
             let (second, actual) = (Double(clock.second(at: time)), time - origin)
             #expect(second <= actual)
             if step % 100 > 24 { #expect(error < 0.15) }
+        }
+    }
+
+    @Test(arguments: UInt64(0)..<20) func aTimerThatDriftsAndStallsIsNeverLate(seed: UInt64) {
+        var random = SeededGenerator(seed: seed)
+        let origin = Double.random(in: -9..<0, using: &random)
+        var clock = ServerClock(followsTimer: true)
+        var (second, nextTick) = (Int64(0), 0.0)
+        for step in 0..<2_000 {
+            let time = Double(step) / 10
+            if nextTick <= time {
+                second = Int64((nextTick - origin).rounded(.down))
+                let stall: Double = step % 170 > 159 ? 2.5 : 0.02
+                nextTick += 1 + Double.random(in: 0..<stall, using: &random)
+            }
+            clock.record(second, sent: time, received: time + 0.01)
+            let error: Double = origin - clock.earliestTime(of: 0)
+            #expect(error >= 0)
+            if step > 12 { #expect(error < 1.11) }
         }
     }
 

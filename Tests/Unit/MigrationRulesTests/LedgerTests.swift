@@ -36,6 +36,29 @@ import Testing
         #expect(ledger.counts.omitted[Omission.noRoom.rawValue] == 1)
     }
 
+    @Test mutating func anItemWithATTLWaitsForItsWindowAndKeepsItsRoom() {
+        var clock = ServerClock(followsTimer: false)
+        clock.record(0, sent: 1, received: 1)
+        for (idle, name) in ["a", "b", "c", "d", "e"].enumerated() {
+            list(name, expiry: name == "a" || name == "c" ? 100 : -1, idle: idle)
+        }
+        endPass()
+        ledger.windows.limit.keys = 2
+        // Rounding would cost 0.8 s.
+        ledger.windows.update([clock], at: 0.2)
+        let early = take()
+        let (hasWork, backlog) = (ledger.hasWork(at: 0), ledger.backlog)
+        #expect(names(early) == ["b"])
+        #expect(!hasWork && backlog == 4)
+        ledger.windows.update([clock], at: 0.7)
+        let timely = take(hasRoom: false)
+        #expect(names(timely) == ["a", "c"])
+        #expect(ledger.isAtRest)
+        ledger.postpone(timely[0], untilWindowOf: 0)
+        let again = take()
+        #expect(names(again) == ["a"])
+    }
+
     @Test mutating func aBatchHasALimitedNumberOfKeyBytes() {
         for number in 1_000..<1_400 { list(String(repeating: "k", count: 246) + "\(number)") }
         endPass()
