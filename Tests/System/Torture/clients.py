@@ -161,7 +161,11 @@ class Client(threading.Thread):
             self.note(key, "set", short(value), start, end, UNKNOWN)
             raise
         end = time.monotonic()
-        self.note(key, "set", short(value), start, end, QUIET)
+        if found is None:
+            # A write that got a soft answer is dropped silently, and its key is a miss on that node.
+            self.note(key, "set", short(value), start, end + SLACK_SECONDS, UNKNOWN)
+        else:
+            self.note(key, "set", short(value), start, end, QUIET)
         self.note(key, "get", "", start + 1e-7, end, short(found))
 
     def swap(self, connection: Connection, key: str) -> None:

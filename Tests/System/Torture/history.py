@@ -8,7 +8,7 @@ A line of a file is ``client key verb argument start end answer``, times in seco
 - ``cas OLD>NEW``: ``ok`` where NEW took the place of OLD; a refusal tells nothing and is no entry.
 - ``incr``: the answer is the number, ``BASE:N``; each counter is set to a BASE of its own, and N rises from 0.
 
-A write without an answer (``noreply``) whose connection has answered a later request on the same key has ``quiet`` for
+A write without an answer (``noreply``) whose connection has got a hit for a later read of the same key has ``quiet`` for
 an answer; ``end`` is then that of the later answer.
 """
 
