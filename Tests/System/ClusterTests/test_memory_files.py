@@ -40,8 +40,10 @@ class LastingCluster(Cluster):
         return node
 
     def end_all(self, by: signal.Signals) -> None:
-        for node in self.nodes:
-            node.process.send_signal(by)
+        # All nodes are paused meanwhile. Otherwise the first one starts a hand-off, which the next signal interrupts.
+        for sent in (signal.SIGSTOP, by, signal.SIGCONT):
+            for node in self.nodes:
+                node.process.send_signal(sent)
         for node in self.nodes:
             node.process.wait(30)
 

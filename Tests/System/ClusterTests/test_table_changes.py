@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from blackbox.cluster import Cluster, Node
+from blackbox.cluster import ERRORS, Cluster, Node
 from blackbox.timing import Timing
 from blackbox.waiting import wait_until
 
@@ -96,7 +96,8 @@ def test_writes_go_on_while_nodes_join_and_leave() -> None:
 
 @pytest.mark.parametrize("leads", [True, False])
 def test_keys_of_the_living_are_not_touched_by_a_death(leads: bool, timing: Timing) -> None:
-    with Cluster([1, 1, 1, 1]) as cluster:
+    # With soft answers a set in flight waits for the next owner, so no writer need notice the death.
+    with Cluster([1, 1, 1, 1], *ERRORS) as cluster:
         leader = cluster.leader()
         victim = leader if leads else (leader + 1) % 4
         rest = [node for number, node in enumerate(cluster.nodes) if number != victim]
