@@ -81,6 +81,16 @@ def test_scaling_restarts_no_pod_and_new_accounts_do(helm):
     assert template({"auth": {"users": ["a:b"]}}) != template({"auth": {"users": ["a:c"]}})
 
 
+@pytest.mark.parametrize(("replicas", "expected"), [(1, "1"), (64, "64"), (65, "64")])
+def test_a_new_cluster_waits_for_no_more_nodes_than_the_option_allows(helm, replicas, expected):
+    assert find(helm.render({"replicas": replicas}), "ConfigMap")["data"]["bootstrap-expect"] == expected
+
+
+def test_the_chart_test_retries_until_a_deadline_within_the_timeout_of_helm(helm):
+    pod = find(helm.render({}), "Pod")["spec"]
+    assert pod["restartPolicy"] == "OnFailure" and pod["activeDeadlineSeconds"] < 300
+
+
 @pytest.mark.parametrize(
     ("limit", "items"), [("128Mi", 64), ("1280Mi", 1024), ("2.5Gi", 2048), ("1G", 763), (1342177280, 1024)]
 )

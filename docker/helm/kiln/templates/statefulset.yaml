@@ -74,7 +74,7 @@ spec:
             - name: KILN_NODE_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: KILN_BOOTSTRAP_EXPECT
-              valueFrom: {configMapKeyRef: {name: {{ $name }}, key: replicas}}
+              valueFrom: {configMapKeyRef: {name: {{ $name }}, key: bootstrap-expect}}
             {{- include "kiln.environment" (dict "root" . "chart" $settings "user" .Values.settings) | nindent 12 }}
           ports:
             - {name: memcached, containerPort: 11211}
@@ -139,7 +139,8 @@ metadata:
   labels:
     {{- include "kiln.labels" . | nindent 4 }}
 data:
-  replicas: {{ quote .Values.replicas }}
+  # A node refuses to start with more than 64.
+  bootstrap-expect: {{ min 64 .Values.replicas | quote }}
   join: "{{ range $at := until (int (min 3 .Values.replicas)) }}{{ if $at }},{{ end }}{{ $name }}-{{ $at }}.{{ $name }}:21211{{ end }}"
 ---
 # Evict one pod at a time, because the others need a majority.

@@ -11,7 +11,9 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
 spec:
   {{- include "kiln.pod" . | nindent 2 }}
-  restartPolicy: Never
+  # Retry, because a network plugin can take seconds to admit a new pod.
+  restartPolicy: OnFailure
+  activeDeadlineSeconds: 120
   securityContext:
     runAsNonRoot: true
     runAsUser: 11211
