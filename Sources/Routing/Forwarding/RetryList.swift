@@ -115,6 +115,11 @@ struct RetryList {
         waiting.contains { request.follows($0.request) }
     }
 
+    /// Returns true if a later request from the same client, possibly on the same key, is listed.
+    func holds(after request: PendingRequest) -> Bool {
+        waiting.contains { $0.request.follows(request) }
+    }
+
     /// Removes the requests that can be resent now and those that have waited too long.
     ///
     /// - Parameters:

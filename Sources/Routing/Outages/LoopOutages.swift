@@ -62,8 +62,36 @@ struct LoopOutages {
     /// Resends the retries that are due, unless they get a soft answer or must wait for a delete.
     mutating func resend(_ forwarder: inout Forwarder) {
         for retry in forwarder.takeDueRetries() where !intercept(retry, &forwarder) {
+            noteResending(retry.request, &forwarder)
             forwarder.resend(retry)
         }
+    }
+
+    /// Keeps the writes that wait behind `request` from taking its item for a newer one.
+    private func noteResending(_ request: PendingRequest, _ forwarder: inout Forwarder) {
+        guard request.failure.isOfChange,
+            let queue = forwarder.replies.connections.find(request.connection),
+            queue.pointee.waitingCount > 1, forwarder.retries.holds(after: request)
+        else { return }
+        let time = forwarder.now.advanced(by: .nanoseconds(1))
+        queue.pointee.writesFollow = time
+        forwarder.outages.sightingWanted = time
+    }
+
+    /// Returns the time after which an item must have been stored to be newer than a write.
+    ///
+    /// This is the write's arrival, unless an earlier write of its client was sent later than that.
+    private func start(of request: PendingRequest, _ forwarder: borrowing Forwarder) -> Instant {
+        let queue = forwarder.replies.connections.find(request.connection)
+        return max(request.beganAt, queue?.pointee.writesFollow ?? forwarder.now)
+    }
+
+    /// Records a write's delete, or returns false if there is no room for it.
+    private mutating func owe(
+        _ answer: SoftAnswer, of request: PendingRequest, _ forwarder: inout Forwarder
+    ) -> Bool {
+        let began = start(of: request, forwarder)
+        return deletes.owe(answer, began: began, &forwarder)
     }
 
     private mutating func intercept(_ retry: Retry, _ forwarder: inout Forwarder) -> Bool {
@@ -83,7 +111,7 @@ struct LoopOutages {
         }
         // A delete that has waited must not remove what other clients have stored at a new owner.
         guard let answer = retry.answer, answer.early == nil, answer.late != nil,
-            OwedDeletes.isNewer(answer.key, than: request.beganAt, forwarder)
+            OwedDeletes.isNewer(answer.key, than: start(of: request, forwarder), forwarder)
         else { return false }
         forwarder.outages.doubtful.append(
             DoubtfulWrite(request: request, answer: answer, sent: nil))
@@ -94,7 +122,7 @@ struct LoopOutages {
     private mutating func answerEarly(
         _ request: PendingRequest, _ answer: SoftAnswer, _ forwarder: inout Forwarder
     ) {
-        guard answer.isAdd || deletes.owe(answer, began: request.beganAt, &forwarder),
+        guard answer.isAdd || owe(answer, of: request, &forwarder),
             let text = answer.early
         else { return forwarder.fail(request, isKnown: true) }
         host.useOutageLedger { $0.earlyAnswers += 1 }
@@ -115,7 +143,7 @@ struct LoopOutages {
         for retry in forwarder.retries.take(of: connection) {
             guard let answer = retry.answer, !answer.isAdd else { continue }
             // The ledger counts an overflow; there is no client left to tell.
-            _ = deletes.owe(answer, began: retry.request.beganAt, &forwarder)
+            _ = owe(answer, of: retry.request, &forwarder)
         }
     }
 
@@ -137,7 +165,7 @@ struct LoopOutages {
         -> DoubtfulWrite?
     {
         guard write.stage == .new else { return write }
-        guard deletes.owe(write.answer, began: write.request.beganAt, &forwarder),
+        guard owe(write.answer, of: write.request, &forwarder),
             write.request.failure != .silent
         else {
             forwarder.fail(write.request, isKnown: write.sent == nil)

@@ -70,6 +70,8 @@ struct ReplyQueue: ~Copyable {
     private(set) var tableDeadline: Instant?
     /// The commands waiting on this node for their keys' copies to be invalidated.
     var deferred: [DeferredCommand] = []
+    /// The time just after a write was last resent ahead of another command on its key.
+    var writesFollow = Instant(nanoseconds: .min)
 
     private var reads = Reads.going
     /// The keys with pending commands.

@@ -170,6 +170,39 @@ import Testing
         #expect(bench.take(client) == "NOT_FOUND\r\n")
     }
 
+    /// Has a pipelined set stored at a new, empty owner, while `command` waits behind it.
+    private func storeSet(before command: String) throws {
+        bench.close(1)
+        bench.forward(set, of: client, to: 1)
+        bench.forward(command, of: client, to: 1)
+        pass(200)
+        try bench.install(members: [0, 2])
+        let request = try next(2)
+        try #require(request.text == set)
+        pass(200)
+        reply(2, request, "STORED\r\n")
+    }
+
+    @Test func aDeleteDoesNotSpareWhatItsOwnClientStoredBeforeIt() throws {
+        try storeSet(before: "delete \(key)\r\n")
+        let request = try next(2)
+        #expect(request.text == "delete \(key)\r\n")
+        reply(2, request, "DELETED\r\n")
+        #expect(bench.take(client) == "STORED\r\nDELETED\r\n")
+    }
+
+    @Test(arguments: [false, true])
+    func anOwedDeleteDoesNotSpareWhatItsOwnClientStoredBeforeIt(isReset: Bool) throws {
+        try storeSet(before: "set \(key) 0 0 1\r\ny\r\n")
+        if isReset {
+            _ = bench.router.disconnect(client)
+        } else {
+            bench.refuse(2, try next(2), .withheld)
+        }
+        #expect(try next(2).text == "md \(key)\r\n")
+        #expect(isReset || bench.take(client) == "STORED\r\nNOT_STORED\r\n")
+    }
+
     @Test(arguments: [false, true])
     func aWriteWhoseClientHasHungUpBecomesADelete(isReset: Bool) throws {
         bench.close(1)
