@@ -175,6 +175,8 @@ import Testing
         bench.close(1)
         bench.forward(set, of: client, to: 1)
         bench.forward(command, of: client, to: 1)
+        // Any other client's waiting delete would have the next owner's epoch sighted, too.
+        bench.router.forwarder.outages.sightingWanted = bench.now
         pass(200)
         try bench.install(members: [0, 2])
         let request = try next(2)
