@@ -68,8 +68,14 @@ extension Link {
     mutating func watch(
         _ open: UnsafeMutablePointer<OpenLink>, _ outages: inout OutageState, at now: Instant
     ) -> Bool {
+        // A node that is cut off must find its idle links dead before it sends writes into them.
+        if outages.hasLostLease { open.pointee.watch.isDoubted = true }
+        outages.isChecked = true
         open.pointee.watch.check(isAwaited: open.pointee.inFlight > 0, at: now)
-        if open.pointee.inFlight > 0 || open.pointee.watch.isSilent { outages.isWatching = true }
+        if open.pointee.inFlight > 0 || open.pointee.watch.isSilent || open.pointee.watch.isDoubted
+        {
+            outages.isWatching = true
+        }
         if open.pointee.watch.beginProbe(sightingAfter: outages.sightingWanted, at: now) {
             // Epoch 0 keeps the peer from waiting for this node's table.
             PeerFrame(.request, identifier: LinkWatch.probeNumber, epoch: 0)

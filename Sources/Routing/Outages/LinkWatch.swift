@@ -19,6 +19,8 @@ struct LinkWatch: Sendable {
     private(set) var silence: Int64 = 0
     /// True if the peer gets no requests until it is heard again.
     var isSilent = false
+    /// True if a reply is awaited even without requests, because the link may be dead.
+    var isDoubted = false
     /// The routing tables that the peer had when it answered probes.
     private(set) var sightings = EpochSightings()
     private var lastCheck: Instant?
@@ -26,11 +28,11 @@ struct LinkWatch: Sendable {
     private var isProbing = false
 
     /// Records that bytes have arrived.
-    mutating func hear() { (silence, isSilent, lastCheck) = (0, false, nil) }
+    mutating func hear() { (silence, isSilent, isDoubted, lastCheck) = (0, false, false, nil) }
 
     /// Updates the silence; `isAwaited` is true if requests are in flight.
     mutating func check(isAwaited: Bool, at now: Instant) {
-        guard isAwaited || isSilent else { return hear() }
+        guard isAwaited || isSilent || isDoubted else { return hear() }
         if let lastCheck {
             silence += min(now.nanoseconds - lastCheck.nanoseconds, Self.stepNanoseconds)
         }

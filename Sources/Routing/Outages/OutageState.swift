@@ -41,8 +41,12 @@ struct OutageState {
     private(set) var ownSightings = EpochSightings()
     /// True if a link has to be checked for silence soon.
     var isWatching = false
+    /// True if the serve lease has run out since the links were last checked.
+    private(set) var hasLostLease = false
     private var firstWrite: Instant?
     private var hasLease = true
+    /// True once the links have been checked after the lease was last read.
+    var isChecked = false
     /// The time for which this node has had no serve lease.
     private var leaseless: Outage?
 
@@ -61,7 +65,8 @@ struct OutageState {
 
     /// Records whether this node has a serve lease.
     mutating func noteLease(isHeld: Bool) {
-        hasLease = isHeld
+        hasLostLease = hasLease && !isHeld || hasLostLease && !isChecked
+        (hasLease, isChecked) = (isHeld, false)
         if isHeld { leaseless = nil }
     }
 

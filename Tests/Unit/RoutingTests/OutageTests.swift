@@ -316,6 +316,14 @@ import Testing
         #expect(bench.hungUp == [bench.link(1)])
     }
 
+    @Test func aNodeThatLosesItsLeaseClosesTheIdleLinksThatAreDead() {
+        pass(2_000)
+        #expect(bench.hungUp.isEmpty)
+        bench.host.lease.end = bench.now
+        pass(1_100)
+        #expect(bench.hungUp == [bench.link(1)])
+    }
+
     @Test func neitherASlowCommandNorAStallOfThisLoopIsSilence() {
         bench.forward("get \(key)\r\n", of: client, to: 1)
         pass(450, awake: [1])
