@@ -65,6 +65,9 @@ struct MergeChoice {
         }
     }
 
+    /// True if the items that are worth keeping exceed the budget.
+    var isFull: Bool { cutoff > 0 }
+
     /// Returns true if an item survives; call it exactly once per item.
     mutating func keeps(rank: Int, bytes: Int) -> Bool {
         guard limit >= bytes else { return false }

@@ -49,6 +49,9 @@ struct SegmentInfo {
     /// True if the segment is the run of one large item.
     var isRun: Bool { sizeClass != 0 }
 
+    /// The mean size of the live items.
+    var meanBytes: Int { liveBytes / max(1, Int(liveItems)) }
+
     /// The number of the segment's queue.
     ///
     /// Segments of small items have a queue per TTL class, and runs have one per size class and

@@ -3,12 +3,12 @@
 // Evicting a segment of new items copies those that were read to main segments and drops the rest
 // (S3-FIFO: Yang et al., SOSP 2023). Evicting a main segment copies its most-read items to the end
 // of the queue and halves their frequency (Segcache: Yang et al., NSDI 2021, section 4.4). A run is
-// requeued instead of copied. An item stored again soon after its eviction finds its ghost in the
-// index, and starts with one read.
+// requeued instead of copied, and so is a main segment of larger items that mostly survive. An
+// item stored again soon after its eviction finds its ghost in the index, and starts with one read.
 //
 // The next segment is the one with the highest age, weighted by ``EvictionBalance``. Each round
-// ranks ("weighs") one segment's items and drops about a quarter of the segment or more, so no put
-// waits for more than a few rounds.
+// ranks ("weighs") one segment's items and drops about a quarter of the segment or more. Only a few
+// rounds in a row may requeue instead, so no put waits for long.
 internal import Primitives
 
 extension Store {
@@ -37,8 +37,7 @@ extension Store {
             guard known.sequence < end else { return }
             let urgency = balance.urgency(
                 age: Int(end - known.sequence), isMain: known.isMain,
-                itemBytes: known.liveBytes / max(1, Int(known.liveItems)), meanBytes: meanBytes,
-                memoryBytes: heldBytes)
+                itemBytes: known.meanBytes, meanBytes: meanBytes, memoryBytes: heldBytes)
             if urgency > highest { (best, highest) = (slot, urgency) }
         }
         return best
@@ -81,10 +80,7 @@ extension Store {
             store.recordPass(known, read: min(1, frequency))
             if frequency > 0 && store.spared < Self.spareLimitInARow {
                 Index.setFrequency(item.word, known.isMain ? frequency / 2 : 0)
-                store.spared += 1
-                store.dequeue(slot)
-                store.info(slot).pointee.isMain = true
-                return store.enqueue(slot)
+                return store.spare(slot)
             }
             store.spared = 0
             store.counts.merges &+= 1
@@ -104,10 +100,13 @@ extension Store {
         counts.merges &+= 1
         let known = info(slot).pointee
         let ranking = ItemRanking(
-            meanBytes: known.liveBytes / max(1, Int(known.liveItems)),
-            sizeWeight: balance.sizeWeight, pass: counts.merges)
+            meanBytes: known.meanBytes, sizeWeight: balance.sizeWeight, pass: counts.merges)
         var choice = MergeChoice(
             histogram(of: slot, ranking, at: now), budget: configuration.segmentBytes / 4 * 3)
+        // Do not renew new items, because those that are read only once would displace unread ones.
+        let isRenewable = known.isMain && known.meanBytes >= Self.renewedItemBytes
+        if isRenewable && choice.isFull && spared < Self.renewalsInARow { return renew(slot) }
+        spared = 0
         var (read, dropped, droppedBytes) = (0, 0, 0)
         walk(slot) { store, item in
             let (frequency, bytes) = (Index.frequency(item.word), item.layout.bytes)
@@ -131,6 +130,32 @@ extension Store {
             dropped, bytes: droppedBytes, isMain: known.isMain, memoryBytes: heldBytes)
         assert(info(slot).pointee.liveItems == 0, "an evicted segment still has live items")
         freeSegment(slot)
+    }
+
+    /// The mean item size from which copying a segment costs more than visiting its index entries.
+    private static let renewedItemBytes = 512
+    /// The maximum number of segments that eviction may renew in a row while a put is waiting.
+    static let renewalsInARow = 4
+
+    /// Halves the read counts of a main segment's items, and leaves all of them in place.
+    private mutating func renew(_ slot: UInt32) {
+        let known = info(slot).pointee
+        var read = 0
+        walk(slot) { _, item in
+            let frequency = Index.frequency(item.word)
+            read &+= min(1, frequency)
+            Index.setFrequency(item.word, frequency / 2)
+        }
+        recordPass(known, read: read)
+        spare(slot)
+    }
+
+    /// Moves a segment or run to the end of its main queue.
+    private mutating func spare(_ slot: UInt32) {
+        spared += 1
+        dequeue(slot)
+        info(slot).pointee.isMain = true
+        enqueue(slot)
     }
 
     /// Reports how many items of a main segment were read; new items count while main is tiny.

@@ -15,6 +15,12 @@ struct WalkedItem {
 struct WalkBatch {
     /// The batch size: large enough to overlap cache misses, and small enough for the L1 cache.
     static let limit = 32
+    /// The distance at which a walk prefetches a segment's bytes.
+    ///
+    /// Each header locates the next one, so the walk would otherwise wait for memory once per item.
+    static let prefetchBytes = 2048
+    /// The mean item size above which that wait is shorter than fetching all of an item's bytes.
+    static let prefetchedItemBytes = 1024
 
     var items = InlineArray<32, (offset: Int, mixed: UInt64)>(repeating: (0, 0))
     var count = 0
@@ -40,10 +46,16 @@ extension Store {
         let end = bytes < used - start ? start + bytes : used
         var offset = start
         var skipped = 0
+        var prefetched =
+            info(slot).pointee.meanBytes <= WalkBatch.prefetchedItemBytes ? start : used
         while offset < end {
             var batch = WalkBatch()
             while offset < end && batch.count < WalkBatch.limit {
                 let layout = layout(at: ItemPosition(slot: slot, offset: offset))
+                while prefetched < min(used, offset &+ WalkBatch.prefetchBytes) {
+                    kiln_prefetch(layout.address + (prefetched &- offset))
+                    prefetched &+= 64
+                }
                 skipped += 1
                 if skipped >= stride && layout.isLive {
                     skipped = 0

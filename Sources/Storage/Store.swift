@@ -65,7 +65,7 @@ public struct Store: ~Copyable {
     /// The progress of the search for expired items in live segments.
     var clearing = Clearing()
     var compaction = Compaction()
-    /// The number of large items that eviction has skipped in a row.
+    /// The number of runs and segments that eviction has skipped in a row.
     var spared = 0
     var spareSlots: [UInt32] = []
     /// The clock that segments age by: the bytes allocated for new items, plus one per queuing.

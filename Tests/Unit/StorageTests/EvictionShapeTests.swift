@@ -93,6 +93,29 @@ struct EvictionShapeTests {
         #expect(found == 200)
     }
 
+    @Test(
+        "main segments of larger items that were all read are requeued without copying",
+        arguments: [100, 1000], [false, true])
+    func renewing(bytes: Int, isMain: Bool) {
+        let bed = WorkloadBed()
+        for key in 0..<bed.limitBytes / 2 / (bytes + 40) {
+            bed.set(key, bytes: bytes)
+            bed.get(key)
+        }
+        let shard = bed.shards[0]
+        while isMain, case let slot = shard.store.queues.ends[0].head, slot != 0 {
+            shard.store.dequeue(slot)
+            shard.store.info(slot).pointee.isMain = true
+            shard.store.enqueue(slot)
+        }
+        for _ in 0..<Store.renewalsInARow { _ = shard.store.evict(at: bed.clock.now) }
+        let renewed = bed.statistics
+        #expect((renewed.copiedBytes == 0 && renewed.evictions == 0) == (isMain && bytes == 1000))
+        _ = shard.store.evict(at: bed.clock.now)
+        #expect(bed.statistics.evictions > renewed.evictions, "a put must not wait any longer")
+        shard.store.checkInvariants(pool: bed.pool)
+    }
+
     @Test("misses move the level towards the queue that evicted the key, within its limits")
     func levels() {
         var balance = EvictionBalance()
