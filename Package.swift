@@ -20,8 +20,9 @@ let sanitized: [SwiftSetting] =
 let switched: [SwiftSetting] =
     Context.environment["KILN_TEST_SWITCHES"] == nil ? [] : [.define("KILN_TEST_SWITCHES")]
 
-/// Tests, the command line and the admin pages are not optimised, even in a release build: it takes
-/// longer than it saves. None of them runs while a node serves a request.
+/// Tests, the command line and the admin pages are not optimised, even in a release build.
+///
+/// Optimising them takes longer than it saves, as no cache request passes through them.
 let unoptimised = strict + [.unsafeFlags(["-Onone"])]
 
 /// Binary searches and the like.
