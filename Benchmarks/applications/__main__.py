@@ -18,7 +18,8 @@ from .tables import result_page, rule_table, summarise, table
 from .verdicts import IN_FLIGHT_SECONDS, RULES
 
 #: More rounds than this are split between sets of servers, which can run side by side.
-ROUNDS_PER_JOB = 10
+#: In four rounds a node dies at most three times. A fourth death would put it on probation for 80 seconds.
+ROUNDS_PER_JOB = 4
 #: The most violations of one rule that are printed. The JSON has all of them.
 SHOWN_VIOLATIONS = 10
 
