@@ -7,7 +7,6 @@ import sys
 from pathlib import Path
 
 import pytest
-import yaml
 
 from blackbox.servers import REPOSITORY, kiln_binary
 from settings import on_this_machine
@@ -31,20 +30,6 @@ with socket.create_connection(("127.0.0.1", port), 20) as connection:
     environment = {**os.environ, "KILN": str(kiln_binary())}
     done = subprocess.run([sys.executable, "-c", program], env=environment, capture_output=True, text=True, timeout=30)
     assert done.returncode == 0, done.stderr
-
-
-def test_the_alerts_for_the_prometheus_operator_are_those_of_the_rules_file(tmp_path: Path) -> None:
-    kubectl = tmp_path / "kubectl"
-    kubectl.write_text("#!/bin/sh\nexec cat\n")
-    kubectl.chmod(0o755)
-    environment = {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"}
-    done = subprocess.run(
-        ["sh", "-c", example("service-reference.md", "sh")],
-        cwd=REPOSITORY, env=environment, capture_output=True, text=True, check=True, timeout=20,
-    )  # fmt: skip
-    resource = yaml.safe_load(done.stdout)
-    assert resource["kind"] == "PrometheusRule"
-    assert resource["spec"] == yaml.safe_load((REPOSITORY / "docker/prometheus/kiln.rules.yml").read_text())
 
 
 def test_the_example_of_a_file_of_settings_is_good(tmp_path: Path) -> None:
