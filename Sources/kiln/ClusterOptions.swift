@@ -205,7 +205,7 @@ struct ClusterOptions: ParsableArguments {
         help: ArgumentHelp(
             "What writes get while their key has no owner. soft: NOT_STORED or NOT_FOUND;"
                 + " errors: SERVER_ERROR. Applies when the cluster is created;"
-                + " `kiln outage-answers` changes it. (default: soft)",
+                + " `kiln outage-answers` changes it. (default: soft for a new cluster)",
             valueName: "kind"))
     var outageAnswers: OutageAnswers?
 
