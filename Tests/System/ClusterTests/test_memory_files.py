@@ -13,6 +13,7 @@ import pylibmc
 import pytest
 
 from blackbox.cluster import Cluster, Node
+from blackbox.pausing import pause, resume
 from blackbox.servers import kiln_binary
 from blackbox.waiting import wait_until
 
@@ -40,10 +41,18 @@ class LastingCluster(Cluster):
         return node
 
     def end_all(self, by: signal.Signals) -> None:
-        # All nodes are paused meanwhile. Otherwise the first one starts a hand-off, which the next signal interrupts.
-        for sent in (signal.SIGSTOP, by, signal.SIGCONT):
-            for node in self.nodes:
-                node.process.send_signal(sent)
+        # Each node handles its signal while the others are paused. Otherwise the first one starts a hand-off, whose
+        # items can be lost when the target stops.
+        for node in self.nodes:
+            pause(node.process)
+        for node in self.nodes:
+            node.process.send_signal(by)
+            if by != signal.SIGKILL:
+                resume(node.process)
+                wait_until(lambda n=node: "stopping on signal" in n.log(), "the node has handled the signal")
+                pause(node.process)
+        for node in self.nodes:
+            node.process.send_signal(signal.SIGCONT)
         for node in self.nodes:
             node.process.wait(30)
 
