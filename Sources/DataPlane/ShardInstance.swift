@@ -240,6 +240,8 @@ extension ShardInstance {
     mutating func drop(_ key: RawSpan, _ hash: KeyHash, _ now: Moment) {
         if let item = store.find(key, hash: hash, at: now.instant, notBefore: now.notBefore) {
             store.remove(item)
+        } else {
+            removeOutdated(key, hash, now)
         }
     }
 

@@ -16,4 +16,14 @@ import Testing
         harness.notBefore = .lowest
         #expect(harness.run("get k\r\n") == "END\r\n")
     }
+
+    @Test func aFailedSetUnderTheNewerTableRemovesTheOldValueUnderTheOlder() {
+        let harness = ShardHarness(itemSizeLimit: 1_000)
+        _ = harness.run("set k 0 0 1\r\nx\r\n")
+        harness.notBefore = Version(epoch: harness.shard.epoch + 1, counter: 0)
+        let reply = harness.run("set k 0 0 999\r\n\(String(repeating: "x", count: 999))\r\n")
+        #expect(reply == "SERVER_ERROR object too large for cache\r\n")
+        harness.notBefore = .lowest
+        #expect(harness.run("get k\r\n") == "END\r\n")
+    }
 }
