@@ -26,8 +26,14 @@ public enum PeerVersions {
     public static let heritage: UInt16 = 10
     /// Adds the cluster's setting for soft answers, and the refusal `overtaken`.
     public static let outageAnswers: UInt16 = 11
+    /// Adds placement by the clients' hash: samples, position functions, homes and crossings.
+    public static let clientHashing: UInt16 = 12
+    /// Lets a node announce a restart in place, and the leader admit its successor at once.
+    public static let restartsInPlace: UInt16 = 13
+    /// Lets near nodes fetch any key, and owners keep a directory of the holders.
+    public static let holderDirectory: UInt16 = 14
     /// The newest version that this release supports.
-    public static let latest = outageAnswers
+    public static let latest = holderDirectory
 
     /// Negotiates the version to use with the sender of `hello`.
     ///
