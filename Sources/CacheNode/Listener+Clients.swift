@@ -44,7 +44,9 @@ extension Listener {
             try checkFolder(of: path)
             return Listener(descriptor: -1, name: path, port: 0, isUnix: true, isLocal: true)
         }
-        var listener = try openUnix(path, mask: configuration.unixSocketMask, backlog: backlog)
+        // A near node refuses connections until it can serve, so that clients use their fallback.
+        var listener = try openUnix(
+            path, mask: configuration.unixSocketMask, backlog: configuration.isNear ? nil : backlog)
         listener.spoken = configuration.clientProtocol
         return listener
     }

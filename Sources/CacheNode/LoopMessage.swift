@@ -12,6 +12,8 @@ enum LoopMessage: Sendable {
     case adopt(descriptor: Int32, listener: Int, peer: PeerAddress)
     /// Close unauthenticated connections, because the node is at its connection limit.
     case makeRoom
+    /// Accept clients, because the node has its first serve lease.
+    case beginServing
     /// Close all connections and exit.
     case stop
     /// List the loop's connections.

@@ -63,6 +63,18 @@ extension NodeShared: ControlledNode {
         return coherence?.sessions.withLock { $0.isRecallDone(at: time) } ?? true
     }
 
+    func beginServing() {
+        for listener in listeners where listener.isUnix {
+            do throws(NodeError) { try listener.listen(backlog: configuration.backlog) } catch {
+                logger.error("\(error)")
+                return askToStop()
+            }
+        }
+        inboxes[0].post(.beginServing)
+        announce("serving on")
+    }
+
+    /// Logs `words` followed by the address, for each client listener.
     func announce(_ words: String) {
         var told = ""
         for listener in listeners {

@@ -39,8 +39,8 @@ package protocol ControlledNode: Sendable {
     func cancelFlush()
     /// Stops the node as SIGTERM does.
     func askToStop()
-    /// Logs `words` followed by the address, for each client listener.
-    func announce(_ words: String)
+    /// Opens the node to all clients and logs that; called when it gets its first serve lease.
+    func beginServing()
 }
 
 /// The combined status of a node's event loops.

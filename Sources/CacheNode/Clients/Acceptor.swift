@@ -10,6 +10,10 @@ internal import Synchronization
 struct Acceptor {
     /// The maximum number of connections accepted per listener in one event loop iteration.
     private static let limitPerTurn = 64
+    /// The longest time for which a starting near node leaves TCP clients in the backlog.
+    ///
+    /// After that they are accepted, so that an operator can ask why the node is not serving.
+    private static let startTimeout: Duration = .seconds(3)
 
     private let shared: NodeShared
     private let epoll: Int32
@@ -17,19 +21,50 @@ struct Acceptor {
     private var nextLoop = 0
     /// The time when the node ran out of file descriptors and paused accepting; nil if not paused.
     private var pausedAt: Instant?
+    /// The end of ``startTimeout``; nil once the TCP listeners are watched.
+    private var startDeadline: Instant?
 
     init(_ shared: NodeShared, epoll: Int32) {
         self.shared = shared
         self.epoll = epoll
         counters = shared.counters[0]
+        if shared.configuration.isNear {
+            startDeadline = shared.clock.now.advanced(by: Self.startTimeout)
+        }
     }
 
-    /// Registers the listeners with epoll.
+    /// Registers the listeners with epoll; a near node does that later, in ``beginServing()``.
     static func listen(_ shared: NodeShared, _ epoll: Int32) throws(NodeError) {
-        for (position, listener) in shared.listeners.enumerated() {
+        if !shared.configuration.isNear { try watch(shared, epoll, includesUnix: true) }
+    }
+
+    /// Starts to accept a near node's clients, now that it can serve them.
+    mutating func beginServing() {
+        if shared.configuration.isNear { open(includesUnix: true) }
+    }
+
+    /// Starts to accept TCP clients if a near node has not begun to serve in time.
+    mutating func checkStart(at now: Instant) {
+        if let startDeadline, now >= startDeadline { open(includesUnix: false) }
+    }
+
+    private mutating func open(includesUnix: Bool) {
+        startDeadline = nil
+        guard !shared.isStopping.load(ordering: .relaxed) else { return }
+        do throws(NodeError) { try Self.watch(shared, epoll, includesUnix: includesUnix) } catch {
+            shared.logger.error("cannot accept clients: \(error)")
+            shared.askToStop()
+        }
+    }
+
+    private static func watch(
+        _ shared: NodeShared, _ epoll: Int32, includesUnix: Bool
+    ) throws(NodeError) {
+        for (position, listener) in shared.listeners.enumerated()
+        where includesUnix || !listener.isUnix {
             guard
                 kiln_epoll_add(epoll, listener.descriptor, EPOLLIN.rawValue, UInt64(position + 1))
-                    == 0
+                    == 0 || errno == EEXIST
             else { throw .system(call: "epoll_ctl", code: errno) }
         }
     }

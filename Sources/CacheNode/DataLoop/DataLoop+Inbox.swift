@@ -17,6 +17,7 @@ extension DataLoop {
             case .adopt(let descriptor, let listener, let peer):
                 clients.adopt(descriptor, listener: listener, peer: peer)
             case .makeRoom: clients.makeRoom(&router)
+            case .beginServing: acceptor.beginServing()
             case .stop: beginStop()
             case .describe(let survey): clients.describe(for: survey)
             case .resetMaxima: counters.resetMaxima()

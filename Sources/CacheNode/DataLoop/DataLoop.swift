@@ -56,7 +56,7 @@ struct DataLoop: ~Copyable {
     /// Requests, answers and messages between this loop and other nodes.
     var traffic: PeerTraffic
     var sampling: LoopSampling
-    private var acceptor: Acceptor
+    var acceptor: Acceptor
 
     /// The size of the receive buffer that all connections share.
     ///
@@ -255,6 +255,7 @@ struct DataLoop: ~Copyable {
             nextTick = time.instant.advanced(by: .milliseconds(Self.tickMilliseconds))
             clients.maintainBuffers(&router)
             acceptor.resume()
+            if number == 0 { acceptor.checkStart(at: time.instant) }
             counters.set(.lastTurn, to: UInt64(bitPattern: time.instant.nanoseconds))
             clients.closeIdle(&router)
             clients.reviewAccounts(&router)

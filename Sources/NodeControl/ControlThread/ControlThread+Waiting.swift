@@ -50,7 +50,7 @@ extension ControlThread {
         guard !start.isOver, cluster.isAnnounced.load(ordering: .acquiring) else { return }
         guard now >= instance.lease.end else {
             start.isOver = true
-            return node.announce("serving on")
+            return node.beginServing()
         }
         guard start.mayTell(at: now), !isEnding else { return }
         let cause = waitingCause

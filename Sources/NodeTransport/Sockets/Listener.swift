@@ -155,10 +155,20 @@ extension Listener {
 
     /// Returns true if a program is listening on a Unix socket, even if its backlog is full.
     private static func isServed(_ address: sockaddr_un) -> Bool {
+        [0, EAGAIN, EACCES].contains(connectionError(address, SOCK_STREAM))
+    }
+
+    /// Returns true if a program has bound a Unix socket, even if it is not listening yet.
+    private static func isBound(_ address: sockaddr_un) -> Bool {
+        // A socket of another type fails with EPROTOTYPE, and a leftover file with ECONNREFUSED.
+        connectionError(address, SOCK_DGRAM) == EPROTOTYPE
+    }
+
+    /// Returns the `errno` of an attempt to connect to a Unix socket, or 0 if it succeeds.
+    private static func connectionError(_ address: sockaddr_un, _ type: __socket_type) -> Int32 {
         let caller = socket(
-            AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue), 0
-        )
-        guard caller >= 0 else { return false }
+            AF_UNIX, Int32(type.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue), 0)
+        guard caller >= 0 else { return errno }
         defer { close(caller) }
         var address = address
         let failure = withUnsafePointer(to: &address) { pointer in
@@ -166,12 +176,21 @@ extension Listener {
                 connect(caller, $0, socklen_t(MemoryLayout<sockaddr_un>.size))
             }
         }
-        return failure == 0 || errno == EAGAIN || errno == EACCES
+        return failure == 0 ? 0 : errno
+    }
+
+    /// Makes a socket accept connections; does nothing if it already does.
+    package func listen(backlog: Int) throws(NodeError) {
+        guard Glibc.listen(descriptor, Int32(backlog)) == 0 else {
+            throw .cannotListen(address: name, code: errno)
+        }
     }
 
     /// Opens a Unix socket whose file has the mode `mask`.
+    ///
+    /// If `backlog` is nil, the socket refuses connections until ``listen(backlog:)`` is called.
     package static func openUnix(
-        _ path: String, mask: Int, backlog: Int
+        _ path: String, mask: Int, backlog: Int?
     ) throws(NodeError) -> Listener {
         let descriptor = socket(
             AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue), 0
@@ -184,7 +203,7 @@ extension Listener {
         // Replace a stale socket from an earlier run. Never remove a socket that is in use, or a
         // file that is not a socket.
         if lstat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFSOCK {
-            guard !isServed(address) else {
+            guard !isServed(address), !isBound(address) else {
                 close(descriptor)
                 throw .cannotListen(address: path, code: EADDRINUSE)
             }
@@ -198,7 +217,7 @@ extension Listener {
             }
         }
         umask(oldMask)
-        guard bound == 0, Glibc.listen(descriptor, Int32(backlog)) == 0 else {
+        guard bound == 0, backlog.map({ Glibc.listen(descriptor, Int32($0)) == 0 }) ?? true else {
             let code = errno
             close(descriptor)
             throw .cannotListen(address: path, code: code)

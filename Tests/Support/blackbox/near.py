@@ -1,6 +1,7 @@
 """A node beside programs, as `kiln near` starts it."""
 
 import signal
+import socket
 import subprocess
 import tempfile
 from pathlib import Path
@@ -9,15 +10,22 @@ from .servers import kiln_binary
 from .waiting import wait_until
 
 
+def accepts(path: Path) -> bool:
+    """Returns true if a unix socket accepts a connection. A near node's does once the node can serve."""
+    with socket.socket(socket.AF_UNIX) as probe:
+        return probe.connect_ex(str(path)) == 0
+
+
 class NearNode:
     """Joins the cluster of ``peer`` and shares its memory at ``path``."""
 
-    def __init__(self, peer: str, path: Path, *flags: str | Path):
+    def __init__(self, peer: str, path: Path, *flags: str | Path, awaits_serving: bool = True):
+        is_ready = accepts if awaits_serving else Path.is_socket
         self._output = tempfile.NamedTemporaryFile(prefix="kiln-near-")
         words = [kiln_binary(), "near", "--join", peer, "-s", path, *flags]
         self.process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=self._output, stderr=self._output)
         try:
-            wait_until(lambda: path.is_socket() or self.process.poll() is not None, "it listens or ends")
+            wait_until(lambda: is_ready(path) or self.process.poll() is not None, self.log, 60)
             assert self.process.poll() is None, self.log()
         except BaseException:
             self.stop()

@@ -12,6 +12,8 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
+from .waiting import wait_until
+
 _HEADER = Path(__file__).resolve().parents[3] / "Sources/CNear/include/near_layout.h"
 _XXHASH = ctypes.CDLL("libxxhash.so.0")
 _XXHASH.XXH3_64bits.restype = ctypes.c_uint64
@@ -45,9 +47,17 @@ class Client:
     def __init__(self, path: Path, login: bytes = b""):
         self.socket = socket.socket(socket.AF_UNIX)
         self.socket.settimeout(20)
-        self.socket.connect(str(path))
+        # A near node refuses connections until it can serve.
+        wait_until(lambda: self._connect(path), f"{path} accepts connections", 30)
         if login:
             assert self.ask(b"set login 0 0 %d\r\n%s\r\n" % (len(login), login)) == b"STORED\r\n"
+
+    def _connect(self, path: Path) -> bool:
+        try:
+            self.socket.connect(str(path))
+        except ConnectionRefusedError:
+            return False
+        return True
 
     def ask(self, request: bytes, end: bytes = b"\r\n") -> bytes:
         self.socket.sendall(request)

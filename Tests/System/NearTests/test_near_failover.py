@@ -126,13 +126,16 @@ def test_the_pause_after_timeouts_grows_to_a_limit(package, monkeypatch):
 
 def test_a_node_that_has_not_joined_is_bypassed(client_class, owner, tmp_path, caplog):
     path = tmp_path / "near.sock"
-    with socket.create_server(("127.0.0.1", 0)) as silent, NearNode(f"127.0.0.1:{silent.getsockname()[1]}", path):
+    with (
+        socket.create_server(("127.0.0.1", 0)) as silent,
+        NearNode(f"127.0.0.1:{silent.getsockname()[1]}", path, awaits_serving=False),
+    ):
         with owner.connect() as connection:
             assert connection.set(b"k", b"stored") == b"STORED"
         client = client_class(path, [owner.address], timeout=20)
         assert client.get("k") == b"stored"
         assert client.set("k", b"new") and client.set_many({"l": b"1"}) == [] and client.delete("k")
-        assert len(warnings_about(caplog, path)) == 1 and "starting" in caplog.text
+        assert len(warnings_about(caplog, path)) == 1 and "Connection refused" in caplog.text
 
 
 def test_only_the_refused_writes_of_a_batch_go_to_another_server(client_class, clean_server, tmp_path):

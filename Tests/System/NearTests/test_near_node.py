@@ -13,8 +13,10 @@ from typing import Any
 
 import pytest
 
-from blackbox.cluster import Cluster
-from blackbox.near import NearNode
+from blackbox.cluster import Cluster, run_kiln
+from blackbox.near import NearNode, accepts
+from blackbox.pausing import pause, resume
+from blackbox.region import Client as SocketClient
 from blackbox.servers import kiln_binary
 from blackbox.waiting import wait_until
 from near_tools import NO_NODE, in_time_namespace
@@ -90,6 +92,25 @@ def test_the_line_that_it_prints_can_be_typed(cluster: Cluster, path: Path) -> N
             return "found" in subprocess.run(command, capture_output=True, text=True, check=False, timeout=20).stdout
 
         wait_until(is_found, f"{typed} finds the key", 30)
+
+
+def test_it_refuses_clients_until_it_can_serve(path: Path, tmp_path: Path) -> None:
+    ports, settings = tmp_path / "ports", tmp_path / "near.conf"
+    settings.write_text(f"ports-file = {ports}\n")
+    with Cluster([1]) as cluster:
+        (owner,) = cluster.nodes
+        pause(owner.process)
+        with NearNode(owner.peer, path, "--config", settings, awaits_serving=False):
+            wait_until(ports.exists, "the node has started")
+            # An operator can still ask over TCP why it does not serve.
+            address = f"127.0.0.1:{re.search(r'client ([0-9]+)', ports.read_text())[1]}"
+            wait_until(lambda: run_kiln("stats", "cluster", "--server", address).returncode == 0, "it answers", 30)
+            assert not accepts(path)
+            second = run_kiln("near", "--join", owner.peer, "-s", str(path), "--node-name", "second")
+            assert second.returncode == 75 and str(path) in second.stderr, second
+            resume(owner.process)
+            with SocketClient(path) as client:
+                assert client.ask(b"set first 0 0 1\r\n1\r\n") == b"STORED\r\n"
 
 
 def test_a_killed_node_is_missed_for_a_moment(package: None, cluster: Cluster, path: Path) -> None:
