@@ -46,6 +46,9 @@ public struct Member: Hashable, Sendable {
     /// The boot ID of the previous process whose items this process inherited, or 0 if there is
     /// none.
     public var heirOf: UInt64 = 0
+    /// True if this process took over its predecessor's connections in time, so that its address
+    /// never closed.
+    public var restartedInPlace = false
     /// The member's share of the keys relative to other members; with weight 0 it owns nothing.
     public var weight: Int
     /// The member's failure domain; replicas and hot-key copies go to other zones first.
@@ -85,14 +88,15 @@ public struct Member: Hashable, Sendable {
 }
 
 extension Member {
-    /// Returns true if the two members are equal, ignoring ``isNear``, ``heirOf`` and
-    /// ``protocolVersion``.
+    /// Returns true if the two members are equal, ignoring ``isNear``, ``heirOf``,
+    /// ``restartedInPlace`` and ``protocolVersion``.
     ///
     /// Older releases do not know those fields. A change in them alone must not create a new
     /// routing table, because old and new nodes must derive the same epochs from the Raft log.
     public func isSame(as other: Member) -> Bool {
         var other = other
         (other.isNear, other.heirOf, other.protocolVersion) = (isNear, heirOf, protocolVersion)
+        other.restartedInPlace = restartedInPlace
         return self == other
     }
 

@@ -103,6 +103,7 @@ extension Member: ProtobufMessage {
         try fields.bool(9, &isNear)
         try fields.varint(10, &heirOf)
         try fields.int(11, &protocolVersion, limit: Int(UInt16.max))
+        try fields.bool(40, &restartedInPlace)
     }
 }
 

@@ -22,6 +22,7 @@ import Testing
         near.isNear = true
         (near.heirOf, near.protocolVersion) = (5, 10)
         var ring = RingSettings(virtualNodes: 3)
+        near.restartedInPlace = true
         (ring.servesStale, ring.answersSoftly) = (true, true)
         samples.append(try Topology(founding: members(1) + [near], ring: ring))
         for topology in samples {
@@ -46,7 +47,7 @@ import Testing
             members {
               id: 5 name: "a" boot_id: 2 weight: 3 zone: "z"
               client { host: "c" port: 1 } peer { host: "p" port: 2 } http { host: "h" port: 3 }
-              near: true heir_of: 1 protocol_version: 10
+              near: true heir_of: 1 protocol_version: 10 restarted_in_place: true
             }
             overrides { mark { boundary: "q" } owner: 5 replicas: 6 }
             records { mark { boundary: "" } epoch: 8 min_version: 4 }
@@ -57,7 +58,7 @@ import Testing
             name: "a", id: NodeID(5), bootID: 2, weight: 3, zone: "z",
             client: NodeAddress(host: "c", port: 1), peer: NodeAddress(host: "p", port: 2),
             http: NodeAddress(host: "h", port: 3))
-        only.isNear = true
+        (only.isNear, only.restartedInPlace) = (true, true)
         (only.heirOf, only.protocolVersion) = (1, 10)
         let expected = try Topology(
             epoch: 9, ring: RingSettings(.range, virtualNodes: 7, splits: [Array("m".utf8)]),
