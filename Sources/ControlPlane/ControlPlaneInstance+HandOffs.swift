@@ -115,7 +115,6 @@ extension ControlPlaneInstance {
 
     /// Returns the next hand-off that brings the cluster closer to balance.
     mutating func nextHandOff(_ topology: Topology, at now: Instant) -> Command? {
-        handOffs.measure(topology.handOffs, at: now)
         guard settings.movesItems, !state.operatorOverrides.isPaused else { return nil }
         let rebalancing = handOffs.rebalancing(
             topology, state.operatorOverrides, ranges.latest(at: now))

@@ -12,8 +12,7 @@ public struct HandOffPace: Sendable {
     private static let guess = (bytes: 64e6, seconds: 0.5)
     /// The initial estimate of the seconds between a hand-off's change of owner and its completion.
     private static let gapSeconds = 0.1
-    /// The typical share of the ring that one hand-off moves, given that the leader aims for about
-    /// a second each.
+    /// The typical share of the ring that one hand-off moves.
     private static let part = 0.2
     /// The number of recent hand-offs used for the estimate.
     private static let memory = 16

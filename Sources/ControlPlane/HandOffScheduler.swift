@@ -38,7 +38,6 @@ struct HandOffScheduler: Sendable {
     private(set) var part = Self.parts.first
     /// Rebalancing waits until this time, because a lost member may come back.
     private(set) var returnEnd = Instant(nanoseconds: .min)
-    private var running: [(id: UInt64, since: Instant)] = []
     private var news: [(report: HandOffReport, at: Instant)] = []
     private var paused: [Pause] = []
     /// The source and target pairs whose last hand-off failed, oldest failure first.
@@ -47,12 +46,11 @@ struct HandOffScheduler: Sendable {
 
     /// The initial, minimum and maximum share of the ring that one hand-off moves.
     ///
-    /// A hand-off should take about a second or more: short enough to make a failure cheap, and
-    /// long enough to amortize the fixed cost. Each hand-off scans all items of its source, so on a
-    /// full node smaller ones are hardly faster.
+    /// The first is small, so that a node that must stop soon completes some. Each hand-off scans
+    /// all items of its source twice and of its target once, so on a full node small ones are
+    /// hardly faster than large ones. Only a failure, which wastes the work, therefore shrinks the
+    /// next.
     private static let parts = (first: 0.1, least: 0.05, most: 0.25)
-    private static let quick: Duration = .seconds(1)
-    private static let slow: Duration = .seconds(10)
 
     /// Starts or ends the wait for a lost member when membership changes.
     mutating func note(_ command: Command, patience: Duration, at now: Instant) {
@@ -77,19 +75,6 @@ struct HandOffScheduler: Sendable {
         return needed
     }
 
-    /// Adjusts the size of future hand-offs to the duration of finished ones.
-    mutating func measure(_ present: [HandOff], at now: Instant) {
-        for item in running where !present.contains(where: { $0.id == item.id }) {
-            let took = item.since.duration(to: now)
-            if took < Self.quick { part = min(part * 2, Self.parts.most) }
-            if took > Self.slow { part = max(part / 2, Self.parts.least) }
-        }
-        running.removeAll { item in !present.contains { $0.id == item.id } }
-        for item in present where !running.contains(where: { $0.id == item.id }) {
-            running.append((item.id, now))
-        }
-    }
-
     mutating func note(_ report: HandOffReport, at now: Instant) {
         news.removeAll { $0.report.id == report.id }
         news.append((report, now))
@@ -112,6 +97,7 @@ struct HandOffScheduler: Sendable {
         failures.removeAll { $0 == pair }
         if failures.count >= Self.failureLimit { failures.removeFirst() }
         failures.append(pair)
+        part = max(part / 2, Self.parts.least)
         let id = handOff.target
         let last = paused.first { $0.id == id }?.milliseconds
         let next = min(last.map { $0 * 2 } ?? Self.firstPause, limit)
@@ -122,6 +108,7 @@ struct HandOffScheduler: Sendable {
 
     /// Records a successful hand-off, clearing its backoff.
     mutating func noteSuccess(of handOff: HandOff) {
+        part = min(part * 2, Self.parts.most)
         paused.removeAll { $0.id == handOff.target }
         failures.removeAll { $0 == Pair(source: handOff.source, target: handOff.target) }
     }

@@ -78,30 +78,23 @@ struct Purge {
     mutating func step(_ store: inout Store, at now: Instant) {
         guard !isDone else { return }
         let last = min(store.scanEnd, bucket + Self.bucketsPerStep)
-        var keys: [[UInt8]] = []
+        var leaving: [Item] = []
         var staying: [(key: [UInt8], version: Version)] = []
-        while bucket < last {
-            store.prefetch(bucket: bucket + 2)
-            store.visit(bucket: bucket, at: now) { item in
-                let key = item.keyBytes
-                let hash = KeyHash(of: key.bytes)
-                guard arcs.contains(key.bytes, hash) else { return }
-                if let bound, item.attributes.version >= bound { return }
-                if let version = kept?.version(of: item, key.bytes, hash) {
-                    staying.append((Array(key), version))
-                } else {
-                    keys.append(Array(key))
-                }
+        let (arcs, bound, kept) = (arcs, bound, kept)
+        bucket = store.visit(buckets: min(bucket, last)..<last, at: now) { item in
+            let key = item.keyBytes
+            let hash = KeyHash(of: key.bytes)
+            guard arcs.contains(key.bytes, hash) else { return true }
+            if let bound, item.attributes.version >= bound { return true }
+            if let version = kept?.version(of: item, key.bytes, hash) {
+                staying.append((Array(key), version))
+            } else {
+                leaving.append(item)
             }
-            bucket += 1
+            return true
         }
-        for key in keys {
-            let hash = KeyHash(of: key.span.bytes)
-            guard let item = store.find(key.span.bytes, hash: hash, at: now, notBefore: .lowest)
-            else { continue }
-            store.remove(item)
-            count += 1
-        }
+        store.remove(all: leaving)
+        count += leaving.count
         for (key, version) in staying { keep(key, version, &store, at: now) }
         isDone = bucket >= store.scanEnd
         hold = isDone ? nil : store.scanHold

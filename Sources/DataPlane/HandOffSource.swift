@@ -377,23 +377,30 @@ public struct HandOffSource: Sendable {
         _ store: inout Store, _ fills: inout FillLeases, at now: Instant, until end: Int,
         _ writer: inout ByteWriter
     ) {
-        guard var next = bucket else { return }
+        guard let first = bucket else { return }
         hold = store.scanHold
-        let last = min(store.scanEnd, next + Self.bucketsPerStep)
-        while next < last && hasRoom(after: writer.count, until: end) {
-            store.prefetch(bucket: next + 2)
-            store.visit(bucket: next, at: now) { item in
-                let key = item.keyBytes
-                let hash = KeyHash(of: key.bytes)
-                guard arcs.contains(key.bytes, hash) else { return }
-                if !hot.isEmpty && hot.contains(hash.value) { return }
-                if !backlog.changed.isEmpty && backlog.changed.contains(Array(key)) { return }
-                let isLarge = item.valueBytes.count > Self.largeBytes
-                if isLarge { return backlog.large.insert(Array(key)) }
-                write(item, hash, &fills, at: now, &writer)
+        let last = min(store.scanEnd, first + Self.bucketsPerStep)
+        // Find the items first and copy them afterwards, so that their cache misses overlap.
+        var found: [(item: Item, hash: KeyHash)] = []
+        found.reserveCapacity(Self.messageBytes / Self.elementBytes)
+        var room = end - writer.count - elements.count * Self.elementBytes
+        let (arcs, hot, changed) = (arcs, hot, backlog.changed)
+        let next = store.visit(buckets: min(first, last)..<last, at: now) { item in
+            let key = item.keyBytes
+            let hash = KeyHash(of: key.bytes)
+            guard arcs.contains(key.bytes, hash), hot.isEmpty || !hot.contains(hash.value),
+                changed.isEmpty || !changed.contains(Array(key))
+            else { return true }
+            if item.valueBytes.count > Self.largeBytes {
+                backlog.large.insert(Array(key))
+                return true
             }
-            next += 1
+            item.prefetchValue()
+            found.append((item, hash))
+            room -= key.count + item.valueBytes.count + Self.elementBytes
+            return room > 0
         }
+        for (item, hash) in found { write(item, hash, &fills, at: now, &writer) }
         bucket = next < store.scanEnd ? next : nil
     }
 

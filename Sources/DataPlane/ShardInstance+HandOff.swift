@@ -216,9 +216,10 @@ extension ShardInstance {
     public mutating func apply(
         _ reader: HandOffReader, in bytes: RawSpan, at now: Instant
     ) -> Bool {
-        guard let sink, sink.accepts(reader.header), let element = reader.element else {
-            return false
-        }
+        // Move the sink out for the call, because a copy would retain all its parts for each item.
+        guard let sink = sink.take() else { return false }
+        defer { self.sink = sink }
+        guard sink.accepts(reader.header), let element = reader.element else { return false }
         let (key, hash) = (bytes.extracting(element.key), reader.hash)
         switch element.kind {
         case .fence: fences.raise(hash.value, to: element.attributes.version.value)

@@ -28,18 +28,66 @@ extension Store {
         }
     }
 
+    /// The number of buckets whose items are prefetched ahead of a scan, about 20 items.
+    private static let scanLead = 4
+
+    /// Calls `body` with each servable item of consecutive buckets, prefetching ahead.
+    ///
+    /// `body` must not change the store. If it returns false, the scan stops after that bucket.
+    ///
+    /// - Returns: The first bucket that was not visited.
+    public mutating func visit(buckets: Range<Int>, at now: Instant, _ body: (Item) -> Bool) -> Int
+    {
+        let (segments, shift) = (segments, slotShift)
+        let (bound, floor, flushed) = (minVersion, floor, flushed)
+        for bucket in buckets.prefix(Self.scanLead) { prefetch(bucket: bucket) }
+        for bucket in buckets {
+            prefetch(bucket: bucket + Self.scanLead)
+            var continues = true
+            index.forEach(bucket: bucket) { word in
+                let position = Index.position(word)
+                let layout = ItemLayout(
+                    segments + (Int(position.slot) &<< shift &+ position.offset))
+                let version = layout.version
+                let isFlushed =
+                    version < floor && (version < bound || flushed.covers(layout.key, version))
+                guard !isFlushed, !layout.expiry.hasPassed(at: now) else { return }
+                if !body(Item(layout: layout, word: word)) { continues = false }
+            }
+            guard continues else { return bucket + 1 }
+        }
+        return buckets.upperBound
+    }
+
+    /// Removes items that were found since the store last changed.
+    ///
+    /// Removing one item moves no other, so the handles stay valid.
+    public mutating func remove(all items: [Item]) {
+        for item in items { remove(item) }
+    }
+
     /// Prefetches a bucket's items, so that ``visit(bucket:at:_:)`` does not stall on cache misses.
     public mutating func prefetch(bucket: Int) {
         guard bucket < index.bucketCount else { return }
         let (segments, shift) = (segments, slotShift)
         index.forEach(bucket: bucket) { word in
             let position = Index.position(word)
-            kiln_prefetch(segments + (Int(position.slot) &<< shift &+ position.offset))
+            let start = segments + (Int(position.slot) &<< shift &+ position.offset)
+            // The header and a typical key often span two cache lines.
+            kiln_prefetch(start)
+            kiln_prefetch(start + 56)
         }
     }
 }
 
 extension Item {
+    /// Prefetches the start of the value, which is about to be copied.
+    public func prefetchValue() {
+        for offset in stride(from: 0, to: min(layout.valueCount, 512), by: 64) {
+            kiln_prefetch(layout.valueStart + offset)
+        }
+    }
+
     /// The key's bytes; valid as long as the item.
     public var keyBytes: UnsafeRawBufferPointer { layout.key }
 

@@ -36,14 +36,10 @@ public struct LoopHandOffs {
         let clock: Instant
     }
 
-    /// The time budget for one slice of hand-off work between serving clients.
-    private static let sliceNanoseconds: Int64 = 150_000
-    /// After each slice, the event loop pauses hand-offs for this many times the slice's duration.
-    private static let restFactor: Int64 = 5
     /// The number of messages sent per time slice, unless the hand-off is behind or finishing.
     ///
     /// It is small because the target's clients must wait while it applies these messages.
-    private static let messagesPerSlice = 1
+    private static let messagesPerSlice = 4
     /// The maximum number of unsent bytes on the link, since client requests queue behind them.
     private static let backlogBytes = 128 << 10
     /// The interval at which an event loop checks idle hand-offs.
@@ -67,11 +63,9 @@ public struct LoopHandOffs {
     var isPurging = false
     /// The number of slices so far, used to start each slice with a different shard.
     private var sliceCount = 0
-    private var sliceStart = Instant(nanoseconds: 0)
+    private var budget = HandOffBudget()
     /// True if the last slice ended with work left.
     private var isBusy = false
-    /// The time at which the next slice may begin.
-    private var next = Instant(nanoseconds: 0)
     /// The number of bytes sent so far.
     private var sentBytes = 0
 
@@ -131,7 +125,7 @@ public struct LoopHandOffs {
         }
         incoming = own.incoming
         isPurging = true
-        next = now
+        budget.skipPause(at: now)
         let kind = own.table.topology.ring.kind
         progress.use { progress in
             progress.keep(own.outgoing.map(\.handOff.id))
@@ -213,8 +207,10 @@ public struct LoopHandOffs {
     ///   - clock: Reads the clock.
     /// - Returns: False if no slice is due.
     mutating func beginSlice(at now: Instant, _ clock: () -> Instant) -> Bool {
-        guard departures.contains(where: \.isFinishing) || now >= next else { return false }
-        sliceStart = clock()
+        guard budget.isDue(at: now) || departures.contains(where: \.isFinishing) else {
+            return false
+        }
+        budget.begin(at: clock())
         isBusy = false
         return true
     }
@@ -222,9 +218,7 @@ public struct LoopHandOffs {
     /// Ends a time slice and schedules the next, after a pause proportional to the time used.
     mutating func endSlice(_ clock: () -> Instant) {
         sliceCount += 1
-        let end = clock()
-        let rest = (end.nanoseconds - sliceStart.nanoseconds) * Self.restFactor
-        next = end.advanced(by: .nanoseconds(rest))
+        budget.end(at: clock())
     }
 
     /// Continues purging the items that are stale or that this node no longer owns.
@@ -232,16 +226,14 @@ public struct LoopHandOffs {
         in shards: borrowing some ShardSet, at now: Instant, _ clock: () -> Instant
     ) {
         guard isPurging else { return }
-        // If hand-offs are being sent, limit purging to half of the slice so that they progress.
-        let share = Self.sliceNanoseconds / (departures.isEmpty ? 1 : 2)
-        let end = sliceStart.advanced(by: .nanoseconds(share))
         var (isDone, isWaiting) = (true, false)
         for number in stride(from: loop, to: shards.count, by: loops) {
             var hasMore = true
             while hasMore {
                 shards.use(number) { hasMore = $0.stepPurge(at: now) }
                 guard hasMore else { break }
-                guard clock() < end else {
+                // Leave half of the slice to outgoing hand-offs, so that they progress.
+                guard budget.hasTime(at: clock(), inFirstHalf: !departures.isEmpty) else {
                     isBusy = true
                     return
                 }
@@ -300,16 +292,17 @@ public struct LoopHandOffs {
         _ effects: inout [Effect]
     ) -> Bool {
         let departure = departures[place]
-        let end = sliceStart.advanced(by: .nanoseconds(Self.sliceNanoseconds))
+        let isUrgent = departure.isFinishing || departure.isFallingBehind
         var (isReady, hasMoved, isFallingBehind) = (true, false, false)
-        var messages =
-            departure.isFinishing || departure.isFallingBehind ? Int.max : Self.messagesPerSlice
+        var messages = isUrgent ? Int.max : Self.messagesPerSlice
         let ownCount = (shards.count - loop + loops - 1) / loops
         for turn in 0..<ownCount {
             let number = loop + (sliceCount + turn) % ownCount * loops
             var step = HandOffSource.Step.unfinished
             while step != .idle {
-                guard output.count - sent < Self.backlogBytes, messages > 0, clock() < end else {
+                guard output.count - sent < Self.backlogBytes, messages > 0,
+                    budget.hasTime(at: clock())
+                else {
                     isBusy = true
                     break
                 }
@@ -329,6 +322,7 @@ public struct LoopHandOffs {
                 let count = output.count - start - PeerFrame.headerBytes
                 output.overwrite(UInt32(truncatingIfNeeded: count), at: start)
                 sentBytes += count
+                if !isUrgent { budget.charge(messageBytes: count) }
                 guard count > HandOffHeader.longByteCount else { continue }
                 hasMoved = true
                 effects.append(.reached(sentBytes > 1 << 16 ? .sourceGoesOn : .sourceSends))

@@ -211,7 +211,7 @@ private struct Mover {
         #expect(!waits(after: .remove(first.id, bootID: 1, .left)))
     }
 
-    @Test func handOffsTakeAboutASecond() throws {
+    @Test func handOffsGrowUntilOneFails() throws {
         var mover = try Mover(3)
         let plan = Rebalancing(
             mover.topology,
@@ -223,13 +223,16 @@ private struct Mover {
         mover.topology = try #require(
             try mover.topology.beginningHandOff(of: arcs, from: from, to: to))
         var scheduler = HandOffScheduler()
-        var now = Instant(nanoseconds: 0)
-        for (milliseconds, part) in [
-            (100, 0.2), (100, 0.25), (100, 0.25), (9_000, 0.25), (11_000, 0.125),
+        let handOff = try #require(mover.topology.handOffs.first)
+        for (fails, part) in [
+            (false, 0.2), (false, 0.25), (false, 0.25), (true, 0.125), (true, 0.0625), (true, 0.05),
+            (false, 0.1),
         ] {
-            scheduler.measure(mover.topology.handOffs, at: now)
-            now = now.advanced(by: .milliseconds(milliseconds))
-            scheduler.measure([], at: now)
+            if fails {
+                scheduler.noteFailure(of: handOff, at: Instant(nanoseconds: 0), limit: 2_000)
+            } else {
+                scheduler.noteSuccess(of: handOff)
+            }
             #expect(scheduler.part == part)
         }
     }

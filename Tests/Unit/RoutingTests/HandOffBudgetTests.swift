@@ -1,0 +1,67 @@
+import Primitives
+import Testing
+
+@testable import Routing
+
+struct HandOffBudgetTests {
+    private static let second: Int64 = 1_000_000_000
+
+    /// Returns the share of one second that slices take in a loop that wakes after these pauses.
+    private func share(pauses: [Int64]) -> Double {
+        var (budget, now, worked, turn) = (HandOffBudget(), Self.second, Int64(0), 0)
+        while now < 2 * Self.second {
+            if budget.isDue(at: Instant(nanoseconds: now)) {
+                budget.begin(at: Instant(nanoseconds: now))
+                while budget.hasTime(at: Instant(nanoseconds: now)) {
+                    now += 10_000
+                    worked += 10_000
+                }
+                budget.end(at: Instant(nanoseconds: now))
+            }
+            now += pauses[turn % pauses.count]
+            turn += 1
+        }
+        return Double(worked) / Double(Self.second)
+    }
+
+    @Test(
+        "a busy loop, and one that only the target's replies and a timer wake, both use a sixth",
+        arguments: [[5_000], [150_000, 1_060_000]] as [[Int64]])
+    func usesItsShare(pauses: [Int64]) {
+        #expect(abs(share(pauses: pauses) - 1.0 / 6) < 0.005)
+    }
+
+    @Test func aLongPauseEarnsOnlyOneMoreSlice() {
+        var (budget, now, slices) = (HandOffBudget(), Instant(nanoseconds: Self.second), 0)
+        while budget.isDue(at: now) {
+            budget.begin(at: now)
+            now = now.advanced(by: .nanoseconds(HandOffBudget.sliceNanoseconds))
+            budget.end(at: now)
+            slices += 1
+        }
+        #expect(slices == 2)
+    }
+
+    @Test func messagesUseUpASliceThatTakesNoTime() {
+        var (budget, now, messages) = (HandOffBudget(), Instant(nanoseconds: Self.second), 0)
+        budget.skipPause(at: now)
+        budget.begin(at: now)
+        while budget.hasTime(at: now) {
+            budget.charge(messageBytes: 200 << 10)
+            messages += 1
+        }
+        budget.end(at: now)
+        #expect(messages == 2)
+        #expect(!budget.isDue(at: now.advanced(by: .microseconds(899))))
+        #expect(budget.isDue(at: now.advanced(by: .microseconds(900))))
+    }
+
+    @Test func timeWithoutACPUDoesNotDelayTheNextSlice() {
+        var (budget, start) = (HandOffBudget(), Instant(nanoseconds: Self.second))
+        budget.skipPause(at: start)
+        budget.begin(at: start)
+        start = start.advanced(by: .milliseconds(80))
+        budget.end(at: start)
+        #expect(budget.isDue(at: start))
+    }
+}
