@@ -30,8 +30,18 @@ public struct HotKeyDetector: ~Copyable, Sendable {
     public static let leastSamples = 4.0
     /// The target number of samples per second for each loop.
     ///
-    /// A sample costs about 100 ns, so detection takes less than 1 % of a loop's time.
+    /// A sample costs about 100 ns, so detection takes less than 1 % of a core.
     public static let samplesPerSecond = 60_000.0
+    /// The target number of samples per second while no key stands out, and the most by which that
+    /// multiplies the sampling period.
+    ///
+    /// A loop with a fraction of a core would otherwise spend 5 % of it on sampling. A key that
+    /// becomes hot has 2 % of its owner's load, and so still gets about 20 samples per sub-window.
+    static let (flatSamplesPerSecond, flatFactor) = (7_500.0, 4)
+    /// The share of a sub-window's operations or bytes at which a listed key stands out.
+    static let outstandingShare = 0.005
+    /// The share of a sub-window's bytes at which a single sample stands out.
+    static let outstandingSampleShare = 0.02
 
     /// The number of samples after which a sub-window ends early, set to twice the usual number.
     ///
@@ -46,6 +56,7 @@ public struct HotKeyDetector: ~Copyable, Sendable {
     @usableFromInline var untilSample = 1
     private var samples = 0
     private var total = KeyCounts()
+    private var largestSampleBytes = 0
     /// The sampled reads and writes per arc; empty if arcs are not counted.
     private var arcs: [(reads: UInt32, writes: UInt32)] = []
     private var tableEpoch: UInt64 = 0
@@ -99,6 +110,7 @@ public struct HotKeyDetector: ~Copyable, Sendable {
         untilSample = sampler.nextGap()
         samples &+= 1
         total.add(sample)
+        largestSampleBytes = max(largestSampleBytes, sample.byteCount)
         if sample.arc < arcs.count {
             if sample.isWrite {
                 arcs[sample.arc].writes &+= 1
@@ -128,7 +140,10 @@ public struct HotKeyDetector: ~Copyable, Sendable {
 
     /// Returns the report for the current sub-window and starts the next one at `now`, adapting the
     /// sampling period to the load.
-    public mutating func endSubWindow(at now: Instant) -> LoopReport {
+    ///
+    /// `hasCopies` is true if the node shares reads of hot keys with others. Its part of such a
+    /// key's reads may be too small to stand out, and must be counted all the same.
+    public mutating func endSubWindow(at now: Instant, hasCopies: Bool = false) -> LoopReport {
         var report = LoopReport(start: start, end: max(now.nanoseconds, start &+ 1))
         let scale = sampler.meanGap
         report.samplingPeriod = scale
@@ -150,23 +165,37 @@ public struct HotKeyDetector: ~Copyable, Sendable {
                     counts: entry.counts.scaled(by: scale), firstSeen: entry.firstSeen))
         }
         let seconds = Double(report.end - report.start) / 1e9
-        adaptSamplingPeriod(requestsPerSecond: Double(samples) * scale / seconds)
+        adaptSamplingPeriod(
+            requestsPerSecond: Double(samples) * scale / seconds,
+            isFlat: !hasCopies && isFlat(report))
         top.endSubWindow()
         sketch.removeAll()
         threshold = max(Self.leastSamples, Self.admissionShare * Double(samples))
         total = KeyCounts()
-        samples = 0
+        (samples, largestSampleBytes) = (0, 0)
         start = now.nanoseconds
         return report
     }
 
+    /// Returns true if no key stands out in the sub-window that `report` describes.
+    private func isFlat(_ report: LoopReport) -> Bool {
+        Double(largestSampleBytes) <= Self.outstandingSampleShare * total.bytes
+            && report.keys.allSatisfy {
+                $0.counts.operations <= Self.outstandingShare * report.total.operations
+                    && $0.counts.bytes <= Self.outstandingShare * report.total.bytes
+            }
+    }
+
     /// Sets the sampling period so that the loop takes about ``samplesPerSecond`` samples per
-    /// second.
+    /// second, or fewer if the traffic is flat.
     ///
     /// Periods are powers of two. To avoid flapping, the period decreases only after a clear drop
     /// in load.
-    private mutating func adaptSamplingPeriod(requestsPerSecond rate: Double) {
-        let wanted = rate / Self.samplesPerSecond
+    private mutating func adaptSamplingPeriod(requestsPerSecond rate: Double, isFlat: Bool) {
+        var wanted = rate / Self.samplesPerSecond
+        if isFlat {
+            wanted = min(rate / Self.flatSamplesPerSecond, max(1, wanted) * Double(Self.flatFactor))
+        }
         var period = 1
         while Double(period) < wanted && period < GeometricSampler.longestPeriod { period *= 2 }
         let isSmallDrop = period == sampler.period / 2 && wanted > Double(period) * 0.75

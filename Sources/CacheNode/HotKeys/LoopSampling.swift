@@ -52,7 +52,8 @@ struct LoopSampling: ~Copyable {
     mutating func endSubWindow(at now: Instant) {
         let time = shared.clock.threadNanoseconds
         publishReads(at: now)
-        var report = detector.endSubWindow(at: now)
+        let hasCopies = shared.total(.copies) > 0 || shared.total(.heldKeys) > 0
+        var report = detector.endSubWindow(at: now, hasCopies: hasCopies)
         let busy = Double(time - subWindowStartTime) / Double(report.end - report.start)
         report.busyShare = min(1, max(0, busy))
         subWindowStartTime = time
@@ -140,7 +141,7 @@ struct LoopSampling: ~Copyable {
         guard let heat = regionHeat, let regions = shared.regions else { return }
         // The number of reads that each sample represents.
         let scale = heat.reads / max(1, heat.samples)
-        let report = heat.detector.endSubWindow(at: now).scaled(by: scale)
+        let report = heat.detector.endSubWindow(at: now, hasCopies: true).scaled(by: scale)
         shared.counters[number].add(.nearReads, Int(heat.reads))
         let rate = heat.reads * 1e9 / Double(max(1, report.end - report.start))
         for region in regions.all {

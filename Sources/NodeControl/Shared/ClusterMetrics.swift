@@ -75,14 +75,13 @@ extension ControlThread {
         let (raft, swim) = (instance.raft, instance.swim)
         var figures = ClusterMetrics()
         figures.counters = counters
+        let others = swim.members.filter { !$0.metadata.isNear }
+        let statuses =
+            others.map(\.status) + (swim.myself.metadata.isNear ? [] : [swim.myself.status])
         figures.members = Self.states.map { state in
-            let count = (swim.members + [swim.myself]).count { member in
-                member.status == state.status && !member.metadata.isNear
-            }
-            return (state.text, count)
+            (state.text, statuses.count { $0 == state.status })
         }
-        figures.down = swim.members
-            .filter { ($0.status == .suspect || $0.status == .dead) && !$0.metadata.isNear }
+        figures.down = others.filter { $0.status == .suspect || $0.status == .dead }
             .map { ($0.metadata.name, "\($0.status)") }
         figures.leader = raft.leader.map { name(of: $0) }
         figures.role = raft.role.kind.rawValue

@@ -72,8 +72,8 @@ struct ShardSample: Sendable {
         }
     }
 
-    private func sum(_ count: KeyPath<ShardScan, Int>) -> Int {
-        looks.reduce(0) { $0 + $1.look[keyPath: count] }
+    private func sum(_ count: (ShardScan) -> Int) -> Int {
+        looks.reduce(0) { $0 + count($1.look) }
     }
 
     /// Calls `body` with each sampled item and the number of items that it represents.

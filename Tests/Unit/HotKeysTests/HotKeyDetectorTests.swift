@@ -152,11 +152,11 @@ struct HotKeyDetectorTests {
         var harness = DetectorHarness(seed: 2)
         func run(_ perSubWindow: Int, _ harness: inout DetectorHarness) -> Int {
             for _ in 0..<3 {
-                for number in 0..<perSubWindow { harness.request(number % 1000) }
+                for number in 0..<perSubWindow { harness.request(number % 100) }
                 _ = harness.endSubWindow()
             }
             let before = harness.samples
-            for number in 0..<perSubWindow { harness.request(number % 1000) }
+            for number in 0..<perSubWindow { harness.request(number % 100) }
             _ = harness.endSubWindow()
             return harness.samples - before
         }
@@ -165,6 +165,24 @@ struct HotKeyDetectorTests {
         )
         #expect(quiet == 10_000 && quietAgain == 5_000)
         #expect((6_000...18_000).contains(busy), "\(busy)")
+    }
+
+    @Test("flat traffic is sampled sparsely until a key stands out by its reads or its size")
+    func samplesFlatTrafficSparsely() {
+        var harness = DetectorHarness(seed: 9)
+        /// Runs a sub-window of 28,000 requests a second, and returns the next one's period.
+        func period(hasCopies: Bool = false, _ extra: (inout DetectorHarness) -> Void) -> Double {
+            for number in 0..<7_000 { harness.request(number % 4_000) }
+            extra(&harness)
+            harness.now = harness.now.advanced(by: .milliseconds(250))
+            _ = harness.detector.endSubWindow(at: harness.now, hasCopies: hasCopies)
+            return harness.detector.samplingGap.rounded()
+        }
+        #expect(period { _ in } == 4)
+        #expect(period { harness in (0..<140).forEach { _ in harness.request(5_000) } } == 1)
+        #expect(period { $0.request(5_000, bytes: 100_000) } == 1)
+        #expect(period(hasCopies: true) { _ in } == 1)
+        #expect(period { _ in } == 4)
     }
 
     @Test("reads, writes, hits, misses, bytes and clients of a key are told apart")
@@ -278,7 +296,11 @@ struct HotKeyDetectorTests {
         for number in 0..<12_000 { harness.request(number % 5 == 0 ? 99_999 : number) }
         let latest = harness.endSubWindow().latest
         #expect(latest.keys.first?.hash == hash(99_999))
-        #expect(abs((latest.keys.first?.share ?? 0) - 0.2) < 0.01)
+        // The flat traffic before it left 3,000 samples, whose standard deviation is 0.007.
+        #expect(abs((latest.keys.first?.share ?? 0) - 0.2) < 0.02)
+        for number in 0..<12_000 { harness.request(number % 5 == 0 ? 99_999 : number) }
+        let next = harness.endSubWindow().latest
+        #expect(abs((next.keys.first?.share ?? 0) - 0.2) < 0.001)
     }
 
     @Test("a loop that reports late is taken to go on; one that is silent is not")
