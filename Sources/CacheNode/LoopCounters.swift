@@ -59,6 +59,10 @@ enum LoopCounter: Int, CaseIterable {
     case bufferBytes
     /// Client requests forwarded to other nodes.
     case forwardedRequests
+    /// Keys that clients of a cluster node asked for, and those of them sent to another node.
+    case clientKeys, forwardedKeys
+    /// The same two counts for the last second.
+    case clientKeyRate, forwardedKeyRate
     /// Forwarded requests that were resent after a routing table change.
     case resentRequests
     /// The highest latency of a resent request, in nanoseconds.

@@ -27,8 +27,12 @@ extension NodeShared: ControlledNode {
         let before = baseline.withLock { $0.totals }
         func count(_ counter: LoopCounter) -> String { "\(total(counter) &- before[counter])" }
         let longestResent = counters.map { $0[.longestResent] }.max() ?? 0
+        let ratio = OneHopMeter.ratio(
+            keys: total(.clientKeyRate), forwarded: total(.forwardedKeyRate))
         return [
             ("forwarded_requests", count(.forwardedRequests)),
+            ("client_keys", count(.clientKeys)), ("forwarded_keys", count(.forwardedKeys)),
+            ("one_hop_percent", "\(Int(((ratio ?? 1) * 100).rounded()))"),
             ("resent_requests", count(.resentRequests)),
             ("longest_resent_us", "\((longestResent + 999) / 1_000)"),
             ("hand_off_bytes", count(.handOffBytes)), ("copy_reads", count(.copyReads)),

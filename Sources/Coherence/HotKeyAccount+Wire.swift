@@ -65,6 +65,8 @@ extension CoherenceMessage.Load: ProtobufMessage {
         loops = busy.map { Double(finite: $0) }
         try fields.count(11, &softAnswers)
         try fields.count(12, &owedDeletes)
+        try fields.count(30, &clientKeys)
+        try fields.count(31, &forwardedKeys)
     }
 }
 

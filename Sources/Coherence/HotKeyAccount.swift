@@ -70,6 +70,8 @@ extension CoherenceMessage {
         public var softAnswers = 0
         /// The number of deletes that the node owes now.
         public var owedDeletes = 0
+        /// The keys per second that the node's clients ask for, and those that it forwards.
+        public var (clientKeys, forwardedKeys) = (0, 0)
 
         /// Creates a load report with no traffic.
         public init() {}

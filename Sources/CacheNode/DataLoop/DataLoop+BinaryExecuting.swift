@@ -36,8 +36,12 @@ extension DataLoop {
         let command = keyedCommand(of: entry)
         let member = request.node == BinaryForward.noNode ? nil : Int(request.node)
         noteExecuted(entry.pointee.verb)
-        if member != nil && entry.pointee.verb == .gets {
-            if answerFromCopy(entry, command, connection) { return }
+        let isRead = member != nil && entry.pointee.verb == .gets
+        if isRead && answerFromCopy(entry, command, connection) {
+            return counters.add(.clientKeys, 1)
+        }
+        if member != nil { countForward(of: entry) }
+        if isRead {
             let head = batch.heads[Int(request.command)]
             if hasFillRules && shared.configuration.fillRules.apply(to: head, command.key)
                 && waitAfterMiss(entry)

@@ -19,11 +19,14 @@ extension DataLoop {
         if isClustered && router.served?.isOverdue == true {
             batch.withhold(from: 0, .expired)
         }
+        var lookups = 0
         for position in 0..<count where batch.entries[position].shard >= 0 {
+            lookups &+= 1
             let entry = batch.entries + position
             shards.prefetch(Int(entry.pointee.shard))
             probes[Int(entry.pointee.shard)].prefetchItem(entry.pointee.hash)
         }
+        if isClustered { countClientKeys(lookups) }
         for position in 0..<count { execute(batch.entries + position) }
         sendGathered()
         clients.closeCutConnections(&router)

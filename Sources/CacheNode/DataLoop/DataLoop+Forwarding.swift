@@ -155,6 +155,7 @@ extension DataLoop {
         _ connection: ConnectionPointer
     ) {
         let (verb, hash, node) = (entry.pointee.verb, entry.pointee.hash, Int(key.node))
+        countForward(of: entry)
         guard key.isOnly else {
             router.gather(
                 key.key.bytes, hash, verb, exptime: key.exptime, for: node,
@@ -180,6 +181,7 @@ extension DataLoop {
     ) {
         let text = bytes(forwarded.start, forwarded.byteCount, entry)
         let command = batch.commands + Int(forwarded.command)
+        countForward(of: entry)
         noteExecuted(entry.pointee.verb)
         if command.pointee.meta.waitMilliseconds > 0,
             router.awaitFill(

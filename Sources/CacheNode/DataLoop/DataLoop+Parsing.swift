@@ -22,7 +22,10 @@ extension DataLoop {
             runBatch()
             finishUpload(connection)
         }
-        if connection.pointee.isPeer { return parseFrames(window) }
+        if connection.pointee.isPeer {
+            oneHop.seesPeers = true
+            return parseFrames(window)
+        }
         var commands = 0
         while windows[window].parsed < windows[window].count && !connection.state.isBlocked {
             if commands == shared.configuration.requestsPerEvent && windowCount > 1

@@ -168,6 +168,7 @@ extension DataLoop {
         for window in 0..<windowCount { finish(window) }
         windowCount = 0
         arenaUsed = 0
+        oneHop.seesPeers = false
         recordLatencies()
     }
 

@@ -65,8 +65,12 @@ extension DataLoop {
         switch end {
         case .executed:
             if sampling.detector.countDown() { takeSample(of: command, hash, key, connection) }
+            if isClustered && !connection.pointee.isPeer { counters.add(.clientKeys, 1) }
             noteExecuted(verb)
-        case .forwarded: noteExecuted(command.verb)
+        case .forwarded:
+            counters.add(.clientKeys, 1)
+            counters.add(.forwardedKeys, 1)
+            noteExecuted(command.verb)
         case .refused: break
         case .flushing(let input):
             input.withUnsafeBytes {

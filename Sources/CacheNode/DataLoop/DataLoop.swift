@@ -69,7 +69,8 @@ struct DataLoop: ~Copyable {
     var batch = RequestBatch()
     var latencies = TurnLatencies()
     var growth = IndexGrowth()
-    private var pacing: CrowdPacing
+    var oneHop = OneHopMeter()
+    private var pacing = CrowdPacing()
     private var nextTick = Instant(nanoseconds: 0)
     private var hasMaintenance = false
     private var stage = Stage.serving
@@ -111,9 +112,6 @@ struct DataLoop: ~Copyable {
         windows = .allocate(capacity: Self.eventLimit)
         isClustered = shared.cluster != nil
         hasFillRules = !shared.configuration.fillRules.isEmpty
-        // Avoid `SCHED_BATCH` if logins are enabled, so that the loop can preempt password hashing.
-        pacing = CrowdPacing(
-            ownsPolicy: shared.accounts == nil && sched_getscheduler(0) == SCHED_OTHER)
     }
 
     deinit {
@@ -185,10 +183,11 @@ struct DataLoop: ~Copyable {
 
     /// Sends the frames queued for other nodes, or delays them to batch with the next iteration's.
     private mutating func finishRouting(_ connections: Int, isQuiet: Bool) {
+        var pacing = pacing
         pacing.endTurn(
             connections: connections, hasFrames: traffic.hasFrames,
             mayHold: !isQuiet && !hasPendingWork && !clients.isStopping, at: now.instant)
-        pacing.updateSchedulingPolicy()
+        self.pacing = pacing
         traffic.finishTurn(holdsFrames: pacing.isHolding, &clients, &router)
     }
 
@@ -264,6 +263,7 @@ struct DataLoop: ~Copyable {
             if !clients.streams.isEmpty { clients.hasRunnableStream = true }
             if number == 0 { traffic.flushIfDue(at: time) }
             traffic.countRanges(router, at: time.instant)
+            oneHop.publishRates(to: counters, at: time.instant)
             shared.publishSummary(of: number, at: time.instant)
             sampling.sampleItems(of: shards, at: time.instant)
         }

@@ -207,6 +207,12 @@ extension HotKeyStream {
         json.add("state", node.load == nil ? "silent" : "alive")
         json.add("ops_per_s", load.operations)
         json.add("hit_ratio", optional: reads > 0 ? load.hits / reads : nil)
+        json.add("client_keys_per_s", load.clientKeys)
+        json.add(
+            "one_hop_ratio",
+            optional: OneHopMeter.ratio(
+                keys: UInt64(clamping: load.clientKeys),
+                forwarded: UInt64(clamping: load.forwardedKeys)))
         json.add("connections", load.connections)
         json.add("bytes", load.liveBytes)
         json.add("limit_bytes", load.limitBytes)
@@ -224,10 +230,12 @@ extension HotKeyStream {
 }
 
 extension CoherenceMessage.Load {
-    /// Adds the node's connection count, memory usage and soft answers.
+    /// Adds the node's connection count, client traffic, memory usage and soft answers.
     mutating func addTotals(of shared: NodeShared) {
         let totals = NodeTotals(publishedBy: shared)
         connections = Int(clamping: totals[.currentConnections])
+        clientKeys = Int(clamping: totals[.clientKeyRate])
+        forwardedKeys = Int(clamping: totals[.forwardedKeyRate])
         liveBytes = totals.store.liveBytes
         limitBytes = shared.shards.pool.limitBytes
         guard let outages = shared.cluster?.outages else { return }

@@ -137,6 +137,13 @@ extension MetricList {
                 ([("path", $0.path.word), ("result", $0.result)], Double(totals[$0.counter]))
             })
         counter(
+            "kiln_client_keys_total", "Keys that clients of this cluster node asked for.",
+            totals[.clientKeys])
+        counter(
+            "kiln_forwarded_keys_total",
+            "Client keys that were sent to another node. The rest took one hop.",
+            totals[.forwardedKeys])
+        counter(
             "kiln_forwards_resent_total", "Requests resent after a routing table change.",
             totals[.resentRequests])
         counter(

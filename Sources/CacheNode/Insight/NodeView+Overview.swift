@@ -81,6 +81,7 @@ extension NodeView {
             ("copy_reads", totals[.copyReads]), ("forwards_answered", answered),
             ("forwards_failed", totals.failedForwards), ("bytes_read", totals[.bytesRead]),
             ("bytes_written", totals[.bytesWritten]), ("evictions", totals.store.evictions),
+            ("client_keys", totals[.clientKeys]), ("forwarded_keys", totals[.forwardedKeys]),
             ("protocol_errors", totals[.protocolErrors]),
             ("connections_rejected", totals[.rejectedConnections]),
         ]

@@ -84,6 +84,7 @@ extension LoopCounter {
     var isCount: Bool {
         switch self {
         case .currentConnections, .blockedConnections, .bufferBytes, .acceptsPaused: false
+        case .clientKeyRate, .forwardedKeyRate: false
         default: !isMaximum
         }
     }

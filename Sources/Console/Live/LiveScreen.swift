@@ -62,7 +62,8 @@ struct LiveScreen {
             let busy = node.loops.map(\.busy).max() ?? 0
             let facts =
                 " \(percentage(busy)) busy  \(rateText(node.opsPerS))" + outages(node)
-                + "  hits \(percentage(node.hitRatio))  \(byteText(node.bytes))"
+                + "  hits \(percentage(node.hitRatio))" + oneHop(node)
+                + "  \(byteText(node.bytes))"
                 + " of \(byteText(node.limitBytes))  \(node.connections) conns"
                 + (node.state == "alive" ? "" : "  \(node.state.uppercased())")
             let name = padded(printable(node.name), to: nameWidth)
@@ -72,6 +73,12 @@ struct LiveScreen {
             let colour: Style = node.state != "alive" ? .red : needsAttention ? .yellow : .plain
             return style(line, colour)
         }
+    }
+
+    /// Returns a node's share of one-hop requests, or nothing if it is standalone or has no
+    /// clients.
+    private func oneHop(_ node: LiveSnapshot.Node) -> String {
+        node.oneHopRatio.map { "  one hop \(decimal($0 * 100, places: 0)) %" } ?? ""
     }
 
     /// Returns a node's soft answers and owed deletes, or nothing if it has had none.
@@ -135,6 +142,7 @@ struct LiveScreen {
         "  R/W        reads and writes, in percent of the key's operations",
         "  COPIES     the number of nodes besides the owner that serve the key",
         "  heat       \(heat)",
+        "  one hop    the share of a node's client requests that it does not forward",
         "  TREND      the last 8 samples, newest on the right",
         "  [###...]   the load of a node's busiest event loop; 100% is saturated",
     ]

@@ -22,6 +22,8 @@ struct LiveSnapshot: Decodable, Equatable, Sendable {
         ///
         /// They are nil if the answering node runs an older release.
         var softAnswers, owedDeletes: Int?
+        /// The share of its clients' keys that a cluster node answers without forwarding.
+        var oneHopRatio: Double?
     }
 
     /// A member that the others cannot reach.

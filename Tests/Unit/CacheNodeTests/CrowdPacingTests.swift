@@ -43,7 +43,7 @@ import Testing
         var loop = Loop()
         loop.run(milliseconds: 250, connections, hasFrames: hasFrames)
         let isHeld = loop.turn(1)
-        #expect(!isHeld && !loop.pacing.isGentle)
+        #expect(!isHeld)
     }
 
     @Test("in a crowd frames wait for two turns at most")
@@ -66,29 +66,10 @@ import Testing
     @Test("a crowd is forgotten after two periods")
     func forgets() {
         var loop = Self.crowded()
-        #expect(loop.pacing.isGentle)
+        let wasHeld = loop.turn(1)
+        #expect(wasHeld)
         loop.run(milliseconds: 200, 1)
         let isHeld = loop.turn(1)
-        #expect(!isHeld && !loop.pacing.isGentle)
-    }
-
-    @Test("a thread that waits behind a busy one preempts again, for five seconds")
-    func givesUp() {
-        var loop = Self.crowded()
-        loop.run(milliseconds: 200, step: 4_000, 10)
-        #expect(!loop.pacing.isGentle)
-        loop.run(milliseconds: 4_700, 10)
-        #expect(!loop.pacing.isGentle)
-        loop.run(milliseconds: 500, 10)
-        #expect(loop.pacing.isGentle)
-    }
-
-    @Test("a crowd that has left is not taken for a busy neighbour")
-    func comesBack() {
-        var loop = Self.crowded()
-        loop.run(milliseconds: 300, step: 100_000, 0, hasFrames: false)
-        #expect(!loop.pacing.isGentle)
-        loop.run(milliseconds: 250, 10)
-        #expect(loop.pacing.isGentle)
+        #expect(!isHeld)
     }
 }

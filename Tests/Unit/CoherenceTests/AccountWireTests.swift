@@ -31,6 +31,7 @@ import Testing
         )
         account.load.loops = [0.5, 1, 0.25]
         (account.load.softAnswers, account.load.owedDeletes) = (12, 3)
+        (account.load.clientKeys, account.load.forwardedKeys) = (900, 40)
         var key = CoherenceMessage.Account.Key([107, 0, 255])
         (key.reads, key.writes, key.hits, key.misses) = (1.5, 2.5, 3.5, 4.5)
         (key.bytes, key.error, key.clients) = (5.5, 6.5, .max)
@@ -68,6 +69,7 @@ import Testing
                 milliseconds: 1000 operations: 1e9 bytes: 0.25 hits: 3 misses: 4
                 sampling_period: 8 connections: 5 live_bytes: 6 limit_bytes: 17592186044416
                 loops: 0.5 loops: 1 loops: 0.25 soft_answers: 12 owed_deletes: 3
+                client_keys: 900 forwarded_keys: 40
               }
               keys {
                 key: "k\\000\\377" reads: 1.5 writes: 2.5 hits: 3.5 misses: 4.5 bytes: 5.5

@@ -45,6 +45,16 @@ struct LiveScreenTests {
         #expect(drawn[1].hasPrefix("n1 [####....] 50.0 % busy  1000/s  12 soft  3 owed  hits"))
     }
 
+    @Test func aClusterNodesLineHasItsShareOfOneHopRequests() throws {
+        var node = try liveAnswer([]).nodes[0]
+        node.oneHopRatio = 0.984
+        var state = LiveState(server: "127.0.0.1:11211")
+        state.update(
+            LiveSnapshot(windowMs: 1, timeUnixS: 0, nodes: [node], hotKeys: [], events: []))
+        let drawn = LiveScreen(columns: 80, lines: 24, styled: false).draw(state)
+        #expect(drawn[1].contains(" %  one hop 98 %  "))
+    }
+
     @Test("the whole screen of 80x24, to the letter")
     func drawsAScreen() throws {
         let drawn = LiveScreen(columns: 80, lines: 24, styled: false).draw(try state())
