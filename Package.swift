@@ -95,7 +95,7 @@ let package = Package(
         module("MemcacheProtocol", ["Primitives", "CIntrinsics"]),
         module("Storage", ["Primitives", "CIntrinsics", algorithms]),
         module("HotKeys", ["Primitives", algorithms]),
-        module("Placement", ["Primitives", algorithms]),
+        module("Placement", ["Primitives", "CXXHash", algorithms]),
         module("SWIM", ["Primitives", algorithms]),
         module("Coherence", ["Primitives", "CNear"]),
         module("Raft", ["Primitives"]),

@@ -10,4 +10,9 @@ static inline unsigned long long kiln_xxh3_64(const void *bytes, unsigned long c
     return XXH3_64bits(bytes, count);
 }
 
+/// XXH64 of `count` bytes, seed 0, with which some clients choose a server.
+static inline uint64_t kiln_xxh64(const void *bytes, unsigned long count) {
+    return XXH64(bytes, count, 0);
+}
+
 #endif

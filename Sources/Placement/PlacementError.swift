@@ -33,6 +33,10 @@ public enum PlacementError: Error, Equatable, Sendable {
     case splitsOutOfOrder(ArcMark)
     /// An epoch is 0, or too large to be encoded in an item version.
     case epochOutOfRange(epoch: UInt64, limit: UInt64)
+    /// A rule for hashing keys is malformed or exceeds a limit; the text says how.
+    case invalidRule(String)
+    /// The homes of the clients' keys are malformed or exceed a limit; the text says how.
+    case invalidHomes(String)
     /// A topology has too many overrides.
     case tooManyOverrides(count: Int, limit: Int)
     /// An arc has too many replicas.
@@ -71,6 +75,8 @@ extension PlacementError: CustomStringConvertible {
             "the port of \(server) is \(port); it must be between 1 and 65535"
         case .hostLengthOutOfRange(let count, let limit):
             "a host name is \(count) bytes long; it must be 1 to \(limit) bytes"
+        case .invalidRule(let reason): "invalid hashing rule: \(reason)"
+        case .invalidHomes(let reason): "invalid homes: \(reason)"
         default: topologyDescription
         }
     }
