@@ -8,9 +8,42 @@ enum KeyOwners: Sendable {
     case ring(KetamaRing)
     /// Uses a cluster's routing table; `servers` maps each member to its index in `--server`.
     case table(RoutingTable, servers: [Int])
+    /// Uses a client library's rule, whose buckets are the servers in the order of `--server`.
+    case buckets(PositionFunction)
 
     /// The maximum size of a routing table received from a node, in bytes.
     private static let tableLimit = 64 << 20
+
+    /// Creates the mapping that the settings ask for, or returns nil if they do not route by key.
+    init?(_ settings: LoadSettings, first: ServerEndpoint) throws(LoadError) {
+        let count = settings.servers.count
+        let rule: ClientRule
+        switch settings.routing {
+        case .any, .sticky: return nil
+        case .ketama:
+            self = .ring(try settings.ketamaRing())
+            return
+        case .owner:
+            self = try KeyOwners(tableOf: first, settings.servers)
+            return
+        case .pymemcache:
+            rule = ClientRule(.murmur3, .rendezvous(settings.servers.map(Self.hostAndPort)))
+        case .pylibmc: rule = ClientRule(.oaat, .modulo(count))
+        case .gomemcache: rule = ClientRule(.crc32, .modulo(count))
+        case .spymemcached: rule = ClientRule(.java, .modulo(count))
+        case .dskit: rule = ClientRule(.xxh64, .jump(count))
+        }
+        do throws(PlacementError) {
+            self = .buckets(try PositionFunction([rule]))
+        } catch {
+            throw .contradiction("--routing \(settings.routing): \(error)")
+        }
+    }
+
+    private static func hostAndPort(_ server: ServerTarget) -> String {
+        guard case .network(let host, let port) = server.location else { return server.name }
+        return "\(host):\(port)"
+    }
 
     /// Fetches the cluster's routing table from `server`.
     init(tableOf server: ServerEndpoint, _ targets: [ServerTarget]) throws(LoadError) {
@@ -80,6 +113,8 @@ enum KeyOwners: Sendable {
     func server(of key: RawSpan) -> Int {
         switch self {
         case .ring(let ring): ring.serverIndex(forKey: key)
+        // The rule has no prefix, so it applies to every key.
+        case .buckets(let function): Int(function.bucket(of: key)?.bucket ?? 0)
         case .table(let table, let servers):
             servers[Int(table.route(key, KeyHash(of: key)).owner)]
         }

@@ -36,11 +36,7 @@ struct LoadPlan: Sendable {
         self.settings = settings
         servers = try ServerEndpoint.resolving(settings.servers)
         processes = Self.processes(settings, servers)
-        switch settings.routing {
-        case .any, .sticky: owners = nil
-        case .ketama: owners = .ring(try settings.ketamaRing())
-        case .owner: owners = try KeyOwners(tableOf: servers[0], settings.servers)
-        }
+        owners = try KeyOwners(settings, first: servers[0])
         var all = phases
         if settings.warmupSeconds > 0, let first = phases.first {
             all.insert(

@@ -75,7 +75,7 @@ extension LoadWorker {
         case .any:
             let server = Int(serverRandom.below(UInt64(connectionsPerClient)))
             return client * connectionsPerClient + server
-        case .ketama, .owner: return nil
+        default: return nil
         }
     }
 

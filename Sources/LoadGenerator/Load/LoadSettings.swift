@@ -40,6 +40,8 @@ public enum Routing: String, CaseIterable, Sendable {
     case ketama
     /// The Kiln node that owns the key, according to the routing table at the start of the run.
     case owner
+    /// The server that the client library of this name chooses with its default settings.
+    case pymemcache, pylibmc, gomemcache, spymemcached, dskit
 }
 
 /// One of memcached's protocols.
@@ -182,11 +184,11 @@ public struct LoadSettings: Sendable {
         guard !servers.isEmpty, servers.count <= 1_000 else {
             throw .contradiction("--server must list between 1 and 1,000 servers")
         }
-        guard routing == .ketama else { return }
+        guard routing == .ketama || routing == .pymemcache else { return }
         for server in servers {
             guard case .unix = server.location else { continue }
             throw .contradiction(
-                "--routing ketama needs a host and port for each server, not a unix socket")
+                "--routing \(routing) needs a host and port for each server, not a unix socket")
         }
     }
 

@@ -84,7 +84,8 @@ struct LoadOptions: ParsableArguments {
         help: """
             How a client picks a server: any (at random for each batch), sticky (always the same), \
             ketama (by key, like libmemcached's weighted ketama), owner (the Kiln node that owns \
-            the key).
+            the key), or by key like the client library pymemcache, pylibmc, gomemcache, \
+            spymemcached or dskit.
             """)
     var routing: Routing = .sticky
 

@@ -7,7 +7,9 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+import pylibmc
 import pytest
+from pymemcache import HashClient
 
 from bench import bench, end_of, percentile_ns, start, wait_for_reads
 from blackbox.pausing import pause, resume
@@ -182,6 +184,20 @@ def test_ketama_finds_what_it_stored(three_servers: list[Server], shape: tuple[s
     stored = [int(server.statistics()["total_items"]) - old for server, old in zip(three_servers, before, strict=True)]
     assert sum(stored) == 1000 and min(stored) > 150, stored
     assert done.run["operations"][0]["hit_ratio"] == 1
+
+
+@pytest.mark.parametrize("library", ["pymemcache", "pylibmc"])
+def test_a_real_client_finds_what_its_routing_stored(three_servers: list[Server], library: str) -> None:
+    prefix = f"{library}:"
+    bench(*QUICK, "--server", names(three_servers), "--routing", library, "--load", "--key-prefix", prefix)
+    keys = [f"{prefix}{number}" for number in range(1000)]
+    if library == "pylibmc":
+        found = pylibmc.Client([server.name for server in three_servers]).get_multi(keys)
+    else:
+        client = HashClient([server.address for server in three_servers])
+        found = client.get_many(keys)
+        client.close()
+    assert len(found) == len(keys)
 
 
 # MARK: Keys

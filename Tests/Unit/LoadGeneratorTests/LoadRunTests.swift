@@ -37,7 +37,7 @@ import Testing
         #expect(cache.answered.load(ordering: .relaxed) == 2_000)
     }
 
-    @Test(arguments: [Routing.any, .sticky, .ketama])
+    @Test(arguments: [Routing.any, .sticky, .ketama, .pymemcache, .gomemcache])
     func everyServerIsSentWhatItsShareSays(_ routing: Routing) throws {
         let caches = try (0..<3).map { _ in try #require(MissingCache()) }
         defer { for cache in caches { cache.stop() } }
@@ -49,8 +49,9 @@ import Testing
         #expect(run.requests == 2_000)
         #expect(run.servers.count == 3)
         let commands = run.servers.reduce(0) { $0 + $1.requests }
-        #expect(routing == .ketama ? commands > 2_000 : commands == 2_000)
-        let stored = routing == .ketama ? 100 : 300
+        let isByKey = routing != .any && routing != .sticky
+        #expect(isByKey ? commands > 2_000 : commands == 2_000)
+        let stored = isByKey ? 100 : 300
         let answered = caches.reduce(0) { $0 + $1.answered.load(ordering: .relaxed) }
         #expect(answered == Int(commands) + stored)
     }
