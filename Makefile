@@ -1,6 +1,6 @@
 # Every task of the project by name; each is a script in scripts/ that can be run by itself.
 
-.PHONY: test-asan test-tsan fuzz-night help build package package-test run demo test check clients apps chart bench bench-peers lint setup install completions manuals asan tsan fuzz simulate soak mutants torture torture-teeth soak-node
+.PHONY: test-asan test-tsan fuzz-night help build package package-test run demo test check clients apps one-hop chart bench bench-peers lint setup install completions manuals asan tsan fuzz simulate soak mutants torture torture-teeth soak-node
 .DEFAULT_GOAL := help
 
 ARGS ?=
@@ -43,6 +43,9 @@ clients:  ## run client libraries' test suites against memcached and a cluster, 
 
 apps:  ## run MediaWiki, Django and PHP on Kiln and on memcached while servers fail; ARGS="--plays kill --rounds 20"
 	scripts/apps $(ARGS)
+
+one-hop:  ## check that clusters learn how seven real clients hash, and follow them; ARGS="--plays readme --clients django"
+	scripts/one-hop $(ARGS)
 
 chart:  ## run the Helm chart's pods as processes: install, scale, upgrade, lose a pod; ARGS="-k scaling" runs one play
 	scripts/chart-plays $(ARGS)

@@ -18,6 +18,7 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests/Support")]
 
 from crowd import CLIENTS, Cap, bench, preload  # noqa: E402
+from following import teach  # noqa: E402
 
 from blackbox.cluster import Cluster  # noqa: E402
 from blackbox.faults import await_balance  # noqa: E402
@@ -28,6 +29,7 @@ from common.targets import conclude  # noqa: E402
 KEYS = 20_000
 #: The number of keys and their distribution, by column title.
 LOADS = {"uniform keys": (KEYS, "uniform"), "Zipf 1.3": (KEYS, "zipf:1.3"), "one hot key": (1, "uniform")}
+HASHING = "pymemcache"
 BASELINE = "memcached, server list"
 #: Misses are cheaper than hits, so a run with more of them than this would overstate the rate.
 MIN_HIT_RATIO = 0.99
@@ -48,17 +50,17 @@ def start(stack: ExitStack, nodes: int, percent: int) -> dict[str, Setup]:
     pool = [stack.enter_context(Server("memcached", "-t", "1")) for _ in range(nodes)]
     default = stack.enter_context(Cluster([1] * nodes))
     await_balance(default)
-    ketama = stack.enter_context(Cluster([1] * nodes, "--placement", "ketama"))
-    pool_names, default_names, ketama_names = (
-        [server.name for server in servers] for servers in (pool, default.nodes, ketama.nodes)
+    listed = stack.enter_context(Cluster([1] * nodes))
+    teach(listed, HASHING, KEYS)
+    pool_names, default_names, listed_names = (
+        [server.name for server in servers] for servers in (pool, default.nodes, listed.nodes)
     )
-    preload([*pool_names, default_names[0], ketama_names[0]], KEYS)
-    for number, server in enumerate([*pool, *default.nodes, *ketama.nodes]):
+    preload([*pool_names, default_names[0], listed_names[0]], KEYS)
+    for number, server in enumerate([*pool, *default.nodes, *listed.nodes]):
         stack.callback(Cap(str(number), server.process.pid, percent).lift)
     return {
-        BASELINE: Setup(pool_names, "ketama"),
-        "Kiln, server list": Setup(default_names, "ketama"),
-        "Kiln, server list, `--placement ketama`": Setup(ketama_names, "ketama"),
+        BASELINE: Setup(pool_names, HASHING),
+        "Kiln, server list": Setup(listed_names, HASHING),
         "Kiln, one balanced address": Setup(default_names, "sticky"),
     }
 
@@ -110,8 +112,8 @@ Hits per second of {options.nodes} servers, and in parentheses the ratio to the 
 
 {table(rates)}
 
-- **Server list:** the client hashes each key to a server (ketama). With Kiln's default placement that server is often
-  not the key's owner and forwards the request. With `--placement ketama` it is the owner.
+- **Server list:** the client hashes each key to a server, as Django's does. The cluster has learnt that before the
+  runs, so that server owns the key.
 - **One balanced address:** each connection stays with one node, and connections are spread evenly, as a TCP load
   balancer would spread them. No balancer runs, so its own cost is not included.
 

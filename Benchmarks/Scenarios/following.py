@@ -1,0 +1,149 @@
+#!/usr/bin/env python3
+"""A default cluster that has learnt how its clients hash, compared with a memcached pool.
+
+    Benchmarks/Scenarios/following.py [--routing gomemcache] [--percent 15] [--seconds 3] [--rounds 9] [--markdown FILE]
+
+Five nodes and five memcached are each limited to the same share of a CPU (with control groups, so this needs root).
+"""
+
+import argparse
+import statistics
+import sys
+from collections.abc import Sequence
+from contextlib import ExitStack
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests/Support")]
+
+from crowd import CLIENTS, NODES, Cap, bench  # noqa: E402
+
+from blackbox.cluster import Cluster  # noqa: E402
+from blackbox.faults import await_balance  # noqa: E402
+from blackbox.servers import Server  # noqa: E402
+from blackbox.waiting import wait_until  # noqa: E402
+from common.report import cluster_arguments, in_turn, progress  # noqa: E402
+from common.targets import Verdict, at_least, at_most, conclude, markdown  # noqa: E402
+
+KEYS = 20_000
+HOT_KEY_ROUNDS = 3
+#: Misses are cheaper than hits, so a run with more of them than this would overstate the rate.
+MIN_HIT_RATIO = 0.99
+
+
+@dataclass(frozen=True)
+class Figures:
+    """One run, or the medians of several."""
+
+    rate: float
+    median_us: float
+    cpu_us: float
+
+
+def teach(cluster: Cluster, routing: str, keys: int) -> None:
+    """Sends light traffic until the cluster follows it and forwards under 2 % of the keys."""
+
+    def counts() -> list[int]:
+        numbers = [node.statistics("cluster") for node in cluster.nodes]
+        return [sum(int(one[f"cluster_{name}_keys"]) for one in numbers) for name in ("client", "forwarded")]
+
+    def is_followed() -> bool:
+        before = counts()
+        load = ("--key-count", str(keys), "--routing", routing, "--rate", "4000", "--time", "3", "--warmup", "0")
+        bench([node.name for node in cluster.nodes], *load)
+        asked, forwarded = (last - first for first, last in zip(before, counts(), strict=True))
+        return forwarded < 0.02 * asked and cluster.nodes[0].verb("clients")["state"] != "crossing"
+
+    wait_until(is_followed, lambda: f"the cluster follows {routing}: {cluster.nodes[0].verb('clients')}", 120)
+    await_balance(cluster)
+
+
+def run(servers: Sequence[Server], keys: int, routing: str, seconds: float, warmup: float) -> Figures:
+    words = ("--key-count", str(keys), "--routing", routing, "--time", str(seconds), "--warmup", str(warmup))
+    result = bench([server.name for server in servers], *words)
+    reads = next(operation for operation in result["operations"] if operation["operation"] == "get")
+    if reads["hit_ratio"] < MIN_HIT_RATIO:
+        sys.exit(f"hit ratio {reads['hit_ratio']:.3f} although all keys were stored; is the machine busy?")
+    return Figures(result["rate"], reads["latency_ns"]["p50"] / 1e3, result["server_cpu_s_per_request"] * 1e6)
+
+
+def measure(options: argparse.Namespace) -> dict[str, list[Figures]]:
+    """Returns the runs of each setup. The servers alternate, so that drift affects both alike."""
+    runs: dict[str, list[Figures]] = {}
+    hashing = options.routing
+    with ExitStack() as stack:
+        cluster = stack.enter_context(Cluster([1] * NODES, "-c", "2000"))
+        pool = [stack.enter_context(Server("memcached", "-t", "1", "-c", "2000")) for _ in range(NODES)]
+        for servers in (cluster.nodes, pool):
+            load = ("--key-count", str(KEYS), "--routing", hashing, "--load", "--requests", "100", "--warmup", "0")
+            bench([server.name for server in servers], *load)
+        teach(cluster, hashing, KEYS)
+        for number, server in enumerate([*cluster.nodes, *pool]):
+            stack.callback(Cap(str(number), server.process.pid, options.percent).lift)
+        uniform = [("uniform keys, Kiln", cluster.nodes, hashing), ("uniform keys, memcached", pool, hashing)]
+        hot = [
+            ("one key, memcached", pool, hashing),
+            ("one key, Kiln, one node per client", cluster.nodes, "sticky"),
+            ("one key, Kiln, any node", cluster.nodes, "any"),
+        ]
+        # A hot key needs a second to get its copies.
+        for setups, keys, rounds, warmup in ((uniform, KEYS, options.rounds, 0.3), (hot, 1, HOT_KEY_ROUNDS, 1.0)):
+            for number in range(rounds):
+                for name, servers, routing in in_turn(setups, number):
+                    runs.setdefault(name, []).append(run(servers, keys, routing, options.seconds, warmup))
+                    progress(f"{name}: {runs[name][-1].rate:,.0f}/s")
+    return runs
+
+
+def judge(runs: dict[str, list[Figures]]) -> list[Verdict]:
+    def ratio(ours: str, theirs: str, figure: str) -> float:
+        pairs = zip(runs[ours], runs[theirs], strict=True)
+        return float(statistics.median(getattr(one, figure) / getattr(other, figure) for one, other in pairs))
+
+    uniform = ("uniform keys, Kiln", "uniform keys, memcached")
+    hot = [name for name in runs if name.startswith("one key, Kiln")]
+    return [
+        at_least("uniform keys: rate / memcached's", ratio(*uniform, "rate"), 1),
+        at_most("uniform keys: median latency / memcached's", ratio(*uniform, "median_us"), 1),
+        *(at_least(f"{name}: rate / memcached's", ratio(name, "one key, memcached", "rate"), 4) for name in hot),
+    ]
+
+
+def table(runs: dict[str, list[Figures]]) -> str:
+    lines = ["| load and servers | gets | median latency | servers' CPU time per get |", "|---|---:|---:|---:|"]
+    for name, some in runs.items():
+        middle = Figures(*(statistics.median(getattr(one, field) for one in some) for field in asdict(some[0])))
+        lines.append(f"| {name} | {middle.rate:,.0f}/s | {middle.median_us:.0f} µs | {middle.cpu_us:.2f} µs |")
+    return "\n".join(lines) + "\n"
+
+
+def page(options: argparse.Namespace, runs: dict[str, list[Figures]]) -> str:
+    return f"""\
+# A cluster that follows its clients, compared with a memcached pool
+
+{table(runs)}
+Five Kiln nodes with default settings and five memcached run on one machine, each limited to {options.percent} % of
+a CPU. {CLIENTS} clients of `kiln bench` read {KEYS:,} keys with 100-byte values, without pipelining. They hash as
+{options.routing} does, except where the table says otherwise, and the cluster has learnt that before the runs.
+The figures are medians of {options.rounds} runs of {options.seconds} s ({HOT_KEY_ROUNDS} runs for one key).
+The ratios are medians over neighbouring runs.
+{markdown(judge(runs))}"""
+
+
+def main() -> None:
+    parser = cluster_arguments(__doc__.splitlines()[0])
+    parser.add_argument("--routing", default="gomemcache", help="the clients' hash, as for kiln bench")
+    parser.add_argument("--percent", type=int, default=15, help="share of a CPU for each server")
+    parser.add_argument("--seconds", type=float, default=3, help="length of one run")
+    parser.add_argument("--rounds", type=int, default=9, help="runs of each kind of server with uniform keys")
+    options = parser.parse_args()
+    runs = measure(options)
+    print(table(runs))
+    if options.markdown:
+        options.markdown.write_text(page(options, runs))
+    conclude("following", options, {name: [asdict(one) for one in some] for name, some in runs.items()}, judge(runs))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,1 @@
+"""Real memcached clients against clusters that learn how they hash."""
