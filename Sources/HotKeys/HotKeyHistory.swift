@@ -1,27 +1,52 @@
 // Keeps the hot keys of the last few minutes, so that a short burst can still be seen afterwards.
 public import Primitives
 
-/// One list of top keys for each second of the last 15 minutes, in bounded memory.
+/// One list of top keys for each second of the last 15 minutes, in at most 5.4 MB.
 public struct HotKeyHistory: Sendable {
+    /// One key's rates in one second, at single precision.
+    private struct Entry {
+        let hash: UInt64
+        let firstSeen: Int64
+        let clients: UInt64
+        let reads, writes, hits, misses, bytes, error: Float
+        /// The place of the key's bytes in ``Second/names``.
+        let name: Range<UInt16>
+
+        init(_ key: HotKeyWindow.Key, name: Range<UInt16>) {
+            (hash, firstSeen, clients) = (key.hash, key.firstSeen, key.rates.clients)
+            (reads, writes) = (Float(key.rates.reads), Float(key.rates.writes))
+            (hits, misses) = (Float(key.rates.hits), Float(key.rates.misses))
+            (bytes, error) = (Float(key.rates.bytes), Float(key.rates.error))
+            self.name = name
+        }
+
+        var rates: KeyCounts {
+            var rates = KeyCounts()
+            (rates.reads, rates.writes) = (Double(reads), Double(writes))
+            (rates.hits, rates.misses) = (Double(hits), Double(misses))
+            (rates.bytes, rates.error, rates.clients) = (Double(bytes), Double(error), clients)
+            return rates
+        }
+    }
+
     /// The top keys of one second.
-    public struct Second: Equatable, Sendable {
+    private struct Second {
         /// The end of the second, in nanoseconds on the node's clock.
-        public var end: Int64
-        /// Total operations per second.
-        public var operations: Double
-        /// Total bytes per second.
-        public var bytes: Double
+        let end: Int64
+        /// Total operations and bytes per second.
+        let operations, bytes: Double
         /// The top keys, sorted by decreasing operation rate.
-        public var keys: [HotKeyWindow.Key]
+        var entries: [Entry] = []
+        /// The bytes of these keys, one after the other.
+        var names: [UInt8] = []
     }
 
     /// The number of seconds kept: 15 minutes.
     public static let seconds = 900
     /// The number of keys kept for each second.
-    ///
-    /// The full history takes 3 MB if the keys stay the same, because their bytes are shared. It
-    /// takes 11 MB if every second has 32 new keys of 250 bytes.
     public static let keysPerSecond = 32
+    /// The most bytes of key names kept for each second, which is enough for 16 of the longest.
+    static let nameBytesPerSecond = 4_096
 
     private var ring: [Second] = []
     private var next = 0
@@ -31,17 +56,20 @@ public struct HotKeyHistory: Sendable {
 
     /// Adds one second's top keys, dropping the oldest second if the history is full.
     public mutating func append(_ summary: HotKeyWindow.Summary) {
-        var keys = Array(summary.keys.prefix(Self.keysPerSecond))
-        if let last = newest {
-            for index in keys.indices {
-                // If the key was also listed in the previous second, share its storage.
-                let known = last.keys.first { $0.hash == keys[index].hash }
-                if let known { keys[index].key = known.key }
-            }
+        var (count, nameBytes) = (0, 0)
+        for key in summary.keys.prefix(Self.keysPerSecond) {
+            guard nameBytes + key.key.count <= Self.nameBytesPerSecond else { break }
+            (count, nameBytes) = (count + 1, nameBytes + key.key.count)
         }
-        let second = Second(
-            end: summary.end, operations: summary.total.operations, bytes: summary.total.bytes,
-            keys: keys)
+        var second = Second(
+            end: summary.end, operations: summary.total.operations, bytes: summary.total.bytes)
+        second.entries.reserveCapacity(count)
+        second.names.reserveCapacity(nameBytes)
+        for key in summary.keys.prefix(count) {
+            let start = UInt16(second.names.count)
+            second.names += key.key
+            second.entries.append(Entry(key, name: start..<UInt16(second.names.count)))
+        }
         if ring.count < Self.seconds {
             ring.append(second)
         } else {
@@ -50,12 +78,10 @@ public struct HotKeyHistory: Sendable {
         next = (next + 1) % Self.seconds
     }
 
-    private var newest: Second? {
-        ring.isEmpty ? nil : ring[(next + ring.count - 1) % ring.count]
+    /// The bytes that the stored keys and their rates take.
+    var storedBytes: Int {
+        ring.reduce(0) { $0 + $1.entries.capacity * MemoryLayout<Entry>.stride + $1.names.capacity }
     }
-
-    /// The stored seconds, in no particular order.
-    var kept: [Second] { ring }
 
     /// The number of seconds currently stored.
     public var count: Int { ring.count }
@@ -76,14 +102,18 @@ public struct HotKeyHistory: Sendable {
         // There can be 28,800 entries, so sum them in a dictionary and sort only the distinct keys.
         var places: [UInt64: Int] = [:]
         for second in chosen {
-            for key in second.keys {
-                if let place = places[key.hash] {
-                    summary.keys[place].rates.add(key.rates)
+            for entry in second.entries {
+                if let place = places[entry.hash] {
+                    summary.keys[place].rates.add(entry.rates)
                     summary.keys[place].firstSeen = min(
-                        summary.keys[place].firstSeen, key.firstSeen)
+                        summary.keys[place].firstSeen, entry.firstSeen)
                 } else {
-                    places[key.hash] = summary.keys.count
-                    summary.keys.append(key)
+                    places[entry.hash] = summary.keys.count
+                    let name = second.names[Int(entry.name.lowerBound)..<Int(entry.name.upperBound)]
+                    summary.keys.append(
+                        HotKeyWindow.Key(
+                            hash: entry.hash, key: Array(name), rates: entry.rates, share: 0,
+                            byteShare: 0, firstSeen: entry.firstSeen))
                 }
             }
         }

@@ -69,10 +69,10 @@ package final class HotKeyAggregator: Sendable {
     /// Wakes the merging thread when a query or a reply is queued.
     package let wakeup: Wakeup
 
-    /// The maximum number of unmerged reports, beyond which the oldest are dropped.
+    /// The maximum number of one event loop's unmerged reports, beyond which its oldest is dropped.
     ///
-    /// This is eight seconds' worth for 64 event loops.
-    private static let reportLimit = 2048
+    /// This is two seconds' worth. A report lists up to 512 keys.
+    static let reportLimit = 8
     /// The maximum number of operator queries that are queued or in progress.
     ///
     /// Each takes at most a few milliseconds on the merging thread.
@@ -119,7 +119,11 @@ package final class HotKeyAggregator: Sendable {
     /// Queues an event loop's report for the next merge.
     package func put(_ report: LoopReport, loop: Int) {
         reports.withLock { waiting in
-            if waiting.count >= Self.reportLimit { waiting.removeFirst() }
+            if waiting.count(where: { $0.loop == loop }) >= Self.reportLimit,
+                let oldest = waiting.firstIndex(where: { $0.loop == loop })
+            {
+                waiting.remove(at: oldest)
+            }
             waiting.append((loop, report))
         }
     }

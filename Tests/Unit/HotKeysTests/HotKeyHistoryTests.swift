@@ -50,15 +50,24 @@ struct HotKeyHistoryTests {
         #expect(all.keys.map(\.firstSeen).min() == Int64(101_000_000_000))
     }
 
-    @Test("a key that stays keeps its bytes once, however many seconds it is kept")
-    func sharesBytes() {
-        func address(_ second: HotKeyHistory.Second) -> UnsafePointer<UInt8>? {
-            second.keys.first?.key.withUnsafeBufferPointer(\.baseAddress)
-        }
+    @Test(
+        "keys that change every second take at most 5.4 MB, and the most requested ones are kept",
+        arguments: [(40, 32), (128, 32), (250, 16)])
+    func limitsBytes(length: Int, kept: Int) {
         var history = HotKeyHistory()
-        for second in 1...950 { history.append(summary(second: Int64(second), keys: [(1, 500)])) }
-        let addresses = Set(history.kept.map(address))
-        #expect(history.count == 900 && addresses.count == 1)
+        for second in 1...950 {
+            var top = summary(
+                second: Int64(second), keys: (0..<50).map { (UInt64($0), Double(100 - $0)) })
+            for index in top.keys.indices {
+                top.keys[index].hash += UInt64(second) << 8
+                top.keys[index].key = Array(repeating: UInt8(index), count: length)
+            }
+            history.append(top)
+        }
+        #expect(history.storedBytes <= 5_400_000)
+        let last = history.summary(of: 1, before: Instant(nanoseconds: 950 * 1_000_000_000))
+        #expect(
+            last.keys.map(\.key) == (0..<kept).map { Array(repeating: UInt8($0), count: length) })
     }
 
     @Test("decisions are kept up to a limit, the newest first")

@@ -104,11 +104,11 @@ import Testing
         let board = try HotKeyAggregator(.on)
         for number in 0..<5000 {
             var report = LoopReport(start: Int64(number), end: Int64(number) + 1)
-            report.total.reads = number < 2952 ? 1_000_000 : 1
+            report.total.reads = number < 5000 - HotKeyAggregator.reportLimit ? 1_000_000 : 1
             board.put(report, loop: 0)
         }
         _ = board.merge(at: Instant(nanoseconds: 250_000_000), nil, loops: 1)
-        // 2,048 reads in 2,048 ns are left, brought to a window of 250 ms.
+        // Eight reads in 8 ns are left, brought to a window of 250 ms.
         #expect(abs(board.current.latest.total.reads / 1e9 - 1) < 0.01)
     }
 }
