@@ -94,7 +94,17 @@ package final class SharedPool: Sendable {
     /// Acquires adjacent slots for a shard and returns the first, or nil if there is no room.
     package func acquire(_ count: Int, shard: Int, _ request: SlotRequest = .withinLimit) -> UInt32?
     {
+        guard let (first, pages) = take(count, shard: shard, request) else { return nil }
+        populate(pages)
+        return first
+    }
+
+    /// Acquires slots, and returns the first of them and those whose pages were released before.
+    private func take(
+        _ count: Int, shard: Int, _ request: SlotRequest
+    ) -> (first: UInt32, reused: Range<Int>)? {
         change { state in
+            let used = 0..<state.pool.usedEnd
             // Try twice. A failure lowers the pool's capacity, so the second attempt first releases
             // the pages of free slots.
             for _ in 0..<2 {
@@ -104,7 +114,8 @@ package final class SharedPool: Sendable {
                 giveBackDropped(&state)
                 let pages = state.pool.lastBacked
                 if pages.isEmpty || state.makeUsable(pages.upperBound) && hasRoom(pages) {
-                    return first
+                    let taken = Int(first)..<Int(first) + count
+                    return (first, pages.clamped(to: used).clamped(to: taken))
                 }
                 let isInFile = file?.hasSmallPages == true
                 state.pool.releaseUnbacked(first, count: count, shard: shard, isInFile: isInFile)
@@ -113,6 +124,16 @@ package final class SharedPool: Sendable {
             }
             return nil
         }
+    }
+
+    /// Faults in the pages of slots with one system call, which costs less than a fault per page.
+    ///
+    /// If the call fails, as it does before Linux 5.14, the pages are faulted in on first use.
+    private func populate(_ slots: Range<Int>) {
+        guard !slots.isEmpty else { return }
+        let start = address(of: slots.lowerBound) & ~UInt(MemoryShape.pageBytes - 1)
+        let end = address(of: slots.upperBound)
+        _ = kiln_populate(UnsafeMutableRawPointer(bitPattern: start), end - start)
     }
 
     /// Acquires slots like ``acquire(_:shard:_:)``, and also returns their address.
