@@ -49,6 +49,11 @@ package struct MemoryShape {
     /// The surplus lets large values find adjacent free slots without moving anything.
     private static let slotFactor = 4
     private static let spareSegments = 64
+    /// The least memory of a shard, unless that would leave fewer shards than threads.
+    ///
+    /// More shards make threads wait less for each other. But each shard evicts on its own, so one
+    /// that holds only a few large values must evict popular ones.
+    private static let preferredShardBytes = 16 << 20
     /// The highest slot number, limited by the 32 bits that an index entry has for it.
     private static let slotNumbers = 1 << 32 - 1
     /// The address space set aside for the process itself, and for each event loop's stack.
@@ -60,7 +65,10 @@ package struct MemoryShape {
         let limit = settings.limitBytes
         limitBytes = limit
         var shards = 4
-        while shards < settings.threads * 4 { shards *= 2 }
+        while shards < settings.threads { shards *= 2 }
+        while shards < settings.threads * 4 && limit / (2 * shards) >= Self.preferredShardBytes {
+            shards *= 2
+        }
         // A shard can only evict its own items, so its share must exceed the largest item.
         while shards > 1 && limit / shards < 2 * settings.itemSizeLimitBytes { shards /= 2 }
         // Open and spare segments are partly empty, so each shard should have at least 64.
