@@ -101,11 +101,15 @@ let package = Package(
         module("Raft", ["Primitives"]),
         module("NearRegion", ["Primitives", "CNear"]),
         module("TextFiles"),
+        module("Handover", ["Primitives"]),
         module("MigrationRules", ["Primitives"]),
         // Rank 3
         module(
             "DataPlane",
-            ["Primitives", "MemcacheProtocol", "Storage", "Coherence", "NearRegion", "Placement"]),
+            [
+                "Primitives", "MemcacheProtocol", "Storage", "Coherence", "NearRegion", "Placement",
+                "Handover",
+            ]),
         module("ControlPlane", ["Primitives", "Placement", "SWIM", "Raft", algorithms]),
         module("TLS", ["COpenSSL", "TextFiles"]),
         // Rank 4
@@ -120,7 +124,7 @@ let package = Package(
             "NodeTransport",
             [
                 "Primitives", "Storage", "Placement", "SWIM", "Raft", "Coherence", "ControlPlane",
-                "Routing", "TLS", "TextFiles", "CLinux", "COpenSSL", logging,
+                "Routing", "TLS", "TextFiles", "Handover", "CLinux", "COpenSSL", logging,
             ], settings: sanitized + switched),
         module(
             "LoadGenerator",
@@ -156,7 +160,7 @@ let package = Package(
                 "Primitives", "MemcacheProtocol", "Storage", "HotKeys", "Placement", "Raft",
                 "Coherence", "NearRegion", "DataPlane", "ControlPlane", "Routing", "TLS",
                 "TextFiles", "NodeTransport", "NodeControl", "NodeMemory", "NodeViews", "CLinux",
-                "COpenSSL", "CIntrinsics", logging,
+                "COpenSSL", "CIntrinsics", "Handover", logging,
             ], settings: sanitized),
         module(
             "Migration",

@@ -8,6 +8,7 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <pthread.h>
+#include <sys/auxv.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <sys/mman.h>
@@ -47,9 +48,8 @@ static inline void kiln_name_thread(const char *name) { pthread_setname_np(pthre
 /// Lets the calling thread wake up within a nanosecond of the requested time, instead of the default 50 microseconds.
 static inline void kiln_sleep_precisely(void) { prctl(PR_SET_TIMERSLACK, 1UL); }
 
-/// Gives the calling thread long CPU time slices (Linux 6.12; ignored by older kernels). Threads that wake for
-/// short work then preempt it at once, instead of waiting milliseconds for the end of its slice.
-static inline void kiln_give_way(void) {
+/// Sets the calling thread's CPU time slice in nanoseconds, or the default with 0 (Linux 6.12; ignored by older kernels).
+static inline void kiln_set_time_slice(long nanoseconds) {
     // The struct of sched_getattr(2), which glibc declares only since 2.41.
     struct {
         uint32_t size, policy;
@@ -58,13 +58,22 @@ static inline void kiln_give_way(void) {
         uint32_t priority;
         uint64_t runtime, deadline, period;
     } attributes = {0};
-    long const longest = 100 * 1000 * 1000;
     if (syscall(SYS_sched_getattr, 0, &attributes, sizeof attributes, 0) != 0) return;
     // Only SCHED_OTHER and SCHED_BATCH: for other policies the runtime has another meaning.
     if (attributes.policy != 0 && attributes.policy != 3) return;
-    attributes.runtime = longest;
+    attributes.runtime = nanoseconds;
     syscall(SYS_sched_setattr, 0, &attributes, 0);
 }
+
+/// Gives the calling thread long CPU time slices. Threads that wake for short work then preempt it at once, instead
+/// of waiting milliseconds for the end of its slice.
+static inline void kiln_give_way(void) { kiln_set_time_slice(100 * 1000 * 1000); }
+
+/// Undoes `kiln_give_way`.
+static inline void kiln_stop_giving_way(void) { kiln_set_time_slice(0); }
+
+/// The path that was given to execve(2) to start this process, or null.
+static inline const char *kiln_started_path(void) { return (const char *)getauxval(AT_EXECFN); }
 
 /// Returns 1 if the kernel skips the core dump of a process whose limit is 1 byte. It does for files and pipes, but
 /// not for a core_pattern that names a socket ("@path").

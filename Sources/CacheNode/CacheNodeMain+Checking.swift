@@ -1,5 +1,6 @@
 // Checks the configured files and addresses before the node opens ports or restores saved items.
 internal import Glibc
+internal import Handover
 internal import Logging
 internal import NodeControl
 public import NodeTransport
@@ -13,13 +14,23 @@ extension CacheNodeMain {
     ///
     /// - Throws: The first ``NodeError`` found.
     public static func check(_ configuration: NodeConfiguration) throws(NodeError) {
+        try check(configuration, nil)
+    }
+
+    /// Runs the startup checks, for a process that would inherit the sockets `inherited`.
+    static func check(
+        _ configuration: NodeConfiguration, _ inherited: InheritedSockets?
+    ) throws(NodeError) {
+        func opening(_ role: HandedSocket.Role) -> Opening {
+            inherited.map { .inherit($0, role, backlog: 0) } ?? .lookUp
+        }
         try configuration.validate()
         _ = try raiseDescriptorLimit(for: configuration)
         let silent = Logger(label: "kiln") { _ in SwiftLogNoOpLogHandler() }
-        let listeners = try Listener.openAll(configuration, .lookUp)
-        let sockets = try openPeerSockets(configuration, listeners, .lookUp)
+        let listeners = try Listener.openAll(configuration, opening(.client))
+        let sockets = try openPeerSockets(configuration, listeners, opening(.peer))
         let pages = try HTTPSockets.open(
-            configuration, client: listeners.first, .lookUp, silent)
+            configuration, client: listeners.first, opening(.admin), silent)
         try ProtectedMode.check(configuration, listeners, pages)
         if let user = configuration.user { try become(user, with: []) }
         try checkFiles(configuration, listeners, sockets)

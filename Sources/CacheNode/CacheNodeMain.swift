@@ -1,6 +1,7 @@
 // Starts a node from its configuration, and shuts it down.
 internal import CLinux
 internal import Glibc
+internal import Handover
 public import Logging
 internal import NodeControl
 internal import NodeMemory
@@ -27,29 +28,25 @@ public enum CacheNodeMain {
     ) throws(NodeError) -> Int32 {
         try configuration.validate()
         try UnsafeSwitches.check()
+        if HeirCheck.isAsked { return try HeirCheck.answer(configuration) }
         holdStandardStreams()
         endCrashesAtOnce()
         blockSignals()
         limitMallocArenas()
         var process = ProcessMemory()
         let limit = try raiseDescriptorLimit(for: configuration)
-        let opening = Opening.listen(backlog: configuration.backlog)
-        let listeners = try Listener.openAll(configuration, opening)
-        let sockets = try openPeerSockets(configuration, listeners, opening)
-        let pages =
-            http == nil
-            ? nil
-            : try HTTPSockets.open(
-                configuration, client: listeners.first, .listen(backlog: HTTPSockets.backlog),
-                logger)
-        try ProtectedMode.check(configuration, listeners, pages)
+        var inheritance = Inheritance.take(logger)
+        let (listeners, sockets, pages) = try openSockets(
+            configuration, hasPages: http != nil, inheritance?.sockets, logger)
         let files = ownFiles(configuration, logger)
         defer { for file in files { file.remove() } }
         if let user = configuration.user { try become(user, with: files) }
         let leavesDumps = kiln_keep_secrets(configuration.leavesCoreDumps ? 1 : 0) != 0
         try checkBeforeRestoring(configuration, listeners, sockets)
         let manager = ServiceManager()
-        let memory = try MemoryFile.open(configuration.memory, manager, logger)
+        let memory = try MemoryFile.open(
+            configuration.memory, manager, logger, canRestart: true,
+            inheriting: inheritance?.memory)
         let clock = memory?.clock ?? NodeClock()
         var start: ClusterStart?
         if let told = configuration.cluster, let sockets, let client = listeners.first {
@@ -58,10 +55,12 @@ public enum CacheNodeMain {
                 pages: { pages?.address(advertised: $0) }, clock, loops: configuration.threads,
                 isNear: configuration.isNear, former: memory, logger)
         }
-        let shards = try ShardTable(configuration, in: memory)
+        let shards = try ShardTable(configuration, in: memory, inheriting: inheritance?.record)
+        if let inheritance { shards.inherit(inheritance.record.shards, at: clock.now) }
         let shared = try NodeShared(
             configuration: configuration, shards: shards, listeners: listeners, logger: logger,
-            verbosity: verbosity, connectionLimit: limit, clock: clock, cluster: start?.cluster)
+            verbosity: verbosity, connectionLimit: limit, clock: clock, cluster: start?.cluster,
+            restart: RestartState(following: inheritance?.record))
         UnsafeSwitches.active.announce(to: logger)
         warn(ofConnections: limit, configuration, logger)
         if !configuration.ignoredOptions.isEmpty {
@@ -79,6 +78,12 @@ public enum CacheNodeMain {
         let merger = try HotKeyMerger.start(shared)
         let authWorker = try AuthWorker.start(shared)
         let control = try start?.run(shared)
+        inheritance?.resumeClients(shared)
+        var restart = NodeRestart(
+            shared: shared, program: NodeProgram(path: inheritance?.record.executable),
+            sockets: Array(clients: listeners, peers: sockets, pages: pages), loops: threads,
+            cluster: control.map { ClusterRestart(shared: shared, control: $0) }, manager: manager,
+            reader: reader)
         let endPages = try serve(pages, by: http, shared)
         defer { endPages?() }
         // Prefault memory now, so that early requests don't wait for it and an idle node's memory
@@ -88,7 +93,7 @@ public enum CacheNodeMain {
         try announce(shared, peers: sockets, pages: pages)
         manager?.notify("READY=1")
         process.release()
-        waitForSignal(shared, manager, &preparedMemory, &process, reload)
+        waitForSignal(&restart, &preparedMemory, &process, reload)
         shared.announceStop(manager)
         let second = watchForSecondSignal(isFirst: shared.stopIsAsked.load(ordering: .relaxed))
         if let control {
@@ -100,10 +105,29 @@ public enum CacheNodeMain {
         for thread in threads { pthread_join(thread, nil) }
         if let merger { pthread_join(merger, nil) }
         pthread_join(authWorker, nil)
-        shared.preserveItems(reader: reader, manager)
+        shared.preserveItems(reader: restart.reader, manager)
         _ = second
         logger.notice("node stopped")
         return 0
+    }
+
+    /// Opens the sockets for clients, peers and the admin pages, reusing those that are inherited.
+    private static func openSockets(
+        _ configuration: NodeConfiguration, hasPages: Bool, _ inherited: InheritedSockets?,
+        _ logger: Logger
+    ) throws(NodeError) -> ([Listener], PeerSockets?, HTTPSockets?) {
+        let backlog = configuration.backlog
+        let listeners = try Listener.openAll(
+            configuration, Opening(.client, from: inherited, backlog: backlog))
+        let sockets = try openPeerSockets(
+            configuration, listeners, Opening(.peer, from: inherited, backlog: backlog))
+        let opening = Opening(.admin, from: inherited, backlog: HTTPSockets.backlog)
+        let pages =
+            hasPages
+            ? try HTTPSockets.open(configuration, client: listeners.first, opening, logger) : nil
+        inherited?.closeUnused()
+        try ProtectedMode.check(configuration, listeners, pages)
+        return (listeners, sockets, pages)
     }
 
     /// Opens the peer sockets, or returns nil for a standalone node.
@@ -203,15 +227,17 @@ public enum CacheNodeMain {
     }
 
     private static func waitForSignal(
-        _ shared: NodeShared, _ manager: ServiceManager?, _ preparedMemory: inout UInt,
-        _ process: inout ProcessMemory, _ reload: () -> NodeConfiguration?
+        _ restart: inout NodeRestart, _ preparedMemory: inout UInt, _ process: inout ProcessMemory,
+        _ reload: () -> NodeConfiguration?
     ) {
+        let (shared, manager) = (restart.shared, restart.manager)
         var set = stopSignals()
         var hugePages = Array(repeating: 0, count: shared.shards.count)
         var tenth = timespec(tv_sec: 0, tv_nsec: 100_000_000)
         for turn in 1... {
             let number = sigtimedwait(&set, nil, &tenth)
             if number < 0 {
+                if let route = shared.restart.takeRequest() { restart.run(by: route) }
                 shared.shards.pool.prepareMemory(&preparedMemory)
                 shared.regions?.prepare(shared.inboxes)
                 guard turn % 10 == 0 else { continue }
@@ -346,7 +372,8 @@ public enum CacheNodeMain {
     private static func ownFiles(
         _ configuration: NodeConfiguration, _ logger: Logger
     ) -> [OwnFile] {
-        if let path = configuration.pidFile {
+        // After a restart in place the file is current, and this user may be unable to write it.
+        if let path = configuration.pidFile, !holds("\(getpid())\n", path) {
             do throws(NodeError) { try write("\(getpid())\n", to: path) } catch {
                 logger.warning("continuing without a pid file: \(error)")
             }
@@ -374,6 +401,16 @@ public enum CacheNodeMain {
         if let entry = getpwnam(name) { return (entry.pointee.pw_uid, entry.pointee.pw_gid) }
         guard let number = uid_t(name), number != uid_t.max else { return nil }
         return (number, getpwuid(number)?.pointee.pw_gid ?? number)
+    }
+
+    /// Returns true if the file at `path` contains exactly `text`.
+    private static func holds(_ text: String, _ path: String) -> Bool {
+        let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOFOLLOW)
+        guard descriptor >= 0 else { return false }
+        defer { close(descriptor) }
+        var bytes = [UInt8](repeating: 0, count: text.utf8.count + 1)
+        let count = read(descriptor, &bytes, bytes.count)
+        return bytes.prefix(max(0, count)).elementsEqual(text.utf8)
     }
 
     /// Writes a small file atomically.

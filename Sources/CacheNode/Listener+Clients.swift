@@ -37,10 +37,24 @@ extension Listener {
         return open
     }
 
+    private static func setMode(of path: String, _ mask: Int) throws(NodeError) {
+        var status = stat()
+        guard stat(path, &status) == 0, status.st_mode & 0o777 != mode_t(mask) else { return }
+        guard chmod(path, mode_t(mask)) == 0 else { throw .cannotWrite(path: path, code: errno) }
+    }
+
     private static func openUnix(
         _ path: String, _ configuration: NodeConfiguration, _ opening: Opening
     ) throws(NodeError) -> Listener {
-        guard case .listen(let backlog) = opening else {
+        if var listener = opening.inherited?.takeUnix(path) {
+            if let backlog = opening.backlog {
+                try listener.listen(backlog: backlog)
+                try setMode(of: path, configuration.unixSocketMask)
+            }
+            listener.spoken = configuration.clientProtocol
+            return listener
+        }
+        guard let backlog = opening.backlog else {
             try checkFolder(of: path)
             return Listener(descriptor: -1, name: path, port: 0, isUnix: true, isLocal: true)
         }

@@ -16,6 +16,8 @@ enum LoopMessage: Sendable {
     case beginServing
     /// Close all connections and exit.
     case stop
+    /// Take a step of a restart in place.
+    case restart(RestartOrder)
     /// List the loop's connections.
     case describe(ConnectionSurvey)
     /// Carry out an order from the control thread.

@@ -35,7 +35,9 @@ extension NodeShared {
     /// All threads that use shards must have ended. This joins `reader`, the thread from
     /// ``startLoading()``.
     func preserveItems(reader: pthread_t?, _ manager: ServiceManager?) {
-        guard let memory = shards.file else { return }
+        guard let memory = shards.file,
+            configuration.memoryFile != nil || configuration.saveFile != nil
+        else { return }
         // The earlier steps of the stop may have taken longer than planned.
         manager?.extendTimeout(seconds: configuration.preservingSeconds)
         finishLoading()
@@ -89,7 +91,7 @@ extension NodeShared {
     }
 
     /// Returns the segments that hold items, most read first.
-    private func segmentsToSave(_ memory: MemoryFile) -> [(segment: SavedSegment, slot: Int)] {
+    func segmentsToSave(_ memory: MemoryFile) -> [(segment: SavedSegment, slot: Int)] {
         let found = memory.savableSegments.map { segment, slot in
             let heat = shards.withShard(segment.shard) { $0.store.heat(of: UInt32(slot)) }
             return (segment: segment, slot: slot, heat: heat)

@@ -31,6 +31,8 @@ final class NodeShared: Sendable {
     let clientCount: ClientCount
     let warnings: ClientWarnings
     let flushes: LocalFlushes
+    /// The state of a restart in place.
+    let restart: RestartState
     /// Settings that a reload may change.
     let live = LiveSettings()
     /// Set when shutdown begins, while other nodes take over this node's keys.
@@ -71,7 +73,7 @@ final class NodeShared: Sendable {
     init(
         configuration: NodeConfiguration, shards: ShardTable, listeners: [Listener], logger: Logger,
         verbosity: LogVerbosity, connectionLimit: Int, clock: NodeClock,
-        cluster: ClusterShared? = nil
+        cluster: ClusterShared? = nil, restart: RestartState = RestartState()
     ) throws(NodeError) {
         self.configuration = configuration
         clientCount = ClientCount(addressLimit: configuration.connectionsPerAddress)
@@ -79,6 +81,7 @@ final class NodeShared: Sendable {
         prefixes = PrefixStatistics(delimiter: configuration.prefixDelimiter)
         crawler.tracksSizes.store(configuration.tracksSizes, ordering: .relaxed)
         self.cluster = cluster
+        self.restart = restart
         coherence = cluster.map { CoherenceShared(bootID: $0.bootID) }
         if let cluster, let coherence, configuration.sharesMemory {
             regions = try SharedRegions(configuration, cluster, coherence, clock)
@@ -107,7 +110,7 @@ final class NodeShared: Sendable {
         processIdentifier = getpid()
         self.verbosity = verbosity
         accounts = try configuration.authFile.map { (path) throws(NodeError) in
-            try Accounts(file: path)
+            try Accounts(file: path, passwordKey: restart.accountKey)
         }
         watchers = WatchHub(clock: clock)
         authWorker = try AuthWorker(inboxes: boxes)

@@ -4,6 +4,7 @@ internal import CLinux
 internal import Coherence
 internal import DataPlane
 internal import Glibc
+internal import Handover
 internal import Logging
 internal import NodeMemory
 internal import NodeTransport
@@ -87,7 +88,11 @@ struct ShardTable: Sendable {
     let memories: [StoreMemory]
     let segmentBytes: Int
     private let shape: MemoryShape
-    private let indexes: IndexRanges
+    let indexes: IndexRanges
+    /// False only if the shards use the previous process's indexes.
+    let wereIndexesLost: Bool
+    /// The text that an heir must share to use this memory in place.
+    let plan: String
     /// The address ranges that all shards share: the segments and their metadata.
     private let ranges: [AddressRange]
     let file: MemoryFile?
@@ -96,7 +101,10 @@ struct ShardTable: Sendable {
     private static let copyPart = 20
 
     /// Creates the shards in process memory, or in `file` with any items of the previous process.
-    init(_ configuration: NodeConfiguration, in file: MemoryFile? = nil) throws(NodeError) {
+    init(
+        _ configuration: NodeConfiguration, in file: MemoryFile? = nil,
+        inheriting record: HandoverRecord? = nil
+    ) throws(NodeError) {
         let shape = MemoryShape(configuration.memory)
         let (limit, shards) = (shape.limitBytes, shape.shards)
         self.shape = shape
@@ -129,7 +137,9 @@ struct ShardTable: Sendable {
         let cells = UnsafeMutableRawPointer.allocate(
             byteCount: shards * ShardAccess.cellBytes, alignment: 128)
         let probes = UnsafeMutablePointer<IndexProbe>.allocate(capacity: shards)
-        let indexes = try IndexRanges(segments, infos, shape)
+        let inherited = InheritedIndexes.take(from: record, for: remains, shape)
+        (wereIndexesLost, plan) = (inherited == nil, shape.plan(for: configuration.memory))
+        let indexes = try IndexRanges(segments, infos, shape, inheriting: inherited)
         memories = indexes.memories
         self.indexes = indexes
         // All shards share one budget for copies, because a large hot value may exceed a per-shard
@@ -146,7 +156,11 @@ struct ShardTable: Sendable {
             var store = Store(
                 configuration: settings, memory: memory,
                 source: pool.source(shard: shard, indexes))
-            if !remains.isEmpty { store.reopen(remains[shard]) }
+            if let inherited {
+                store.resume(remains[shard], from: inherited.snapshots[shard])
+            } else if !remains.isEmpty {
+                store.reopen(remains[shard])
+            }
             (probes + shard).initialize(to: store.probe)
             let instance = Self.instance(shard, store, configuration, shape, copies)
             (cells + shard * ShardAccess.cellBytes).assumingMemoryBound(to: ShardCell.self)

@@ -32,6 +32,8 @@ public enum ConsoleError: Error, Equatable, Sendable {
     case valueTooLong(limitBytes: Int)
     /// A drain stopped although the node still owns keys.
     case drainHalted(node: String, DrainHalt)
+    /// A node was not restarted in place; `reason` says why.
+    case restartFailed(server: String, reason: String)
     /// A file with the results of an earlier benchmark is invalid; `reason` says why.
     case unreadableReport(file: String, reason: String)
     /// A file cannot be written; `reason` is the system's error message.
@@ -58,6 +60,7 @@ public enum ConsoleError: Error, Equatable, Sendable {
         case .timedOut, .connectionLost: 75
         case .refused(_, let reply) where reply.hasSuffix("no leader"): 75
         case .drainHalted(_, .paused): 75
+        case .restartFailed: 1
         case .drainHalted, .refused, .notKiln, .unexpectedReply, .streamFailed, .cannotWrite: 1
         }
     }
@@ -116,6 +119,8 @@ extension ConsoleError: CustomStringConvertible {
         case .drainHalted(let node, .paused):
             "the drain of \(printable(node)) is on hold because rebalancing is paused: run"
                 + " `kiln rebalance resume`"
+        case .restartFailed(let server, let reason):
+            "cannot restart \(printable(server)): \(printable(reason))"
         case .unreadableReport(let file, let reason):
             "cannot use \(printable(file)) (\(reason)): give a report from `kiln bench --json`"
         case .cannotWrite(let file, let reason):

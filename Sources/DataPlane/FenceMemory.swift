@@ -2,6 +2,7 @@
 // from a previous lock holder must still be rejected after the item was deleted, expired or
 // evicted.
 
+import Handover
 import Placement
 
 /// A bounded map from each key written with a fencing token to its highest token.
@@ -44,6 +45,11 @@ struct FenceMemory {
     func tokens(in arcs: ArcSet) -> [(hash: UInt64, token: UInt64)] {
         tokens.filter { !arcs.isByHash || arcs.contains(position: $0.key) }
             .sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
+    }
+
+    /// The tokens of all keys.
+    var all: [HandedShard.Fence] {
+        tokens.sorted { $0.key < $1.key }.map { HandedShard.Fence(hash: $0.key, token: $0.value) }
     }
 
     /// Raises a key's recorded token to one received from another node, if that is higher.

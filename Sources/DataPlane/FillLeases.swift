@@ -1,6 +1,7 @@
 // Fill leases: when many clients miss the same key, one of them (the winner) gets a time-limited
 // right to fetch the value from the origin. memcached only marks the item as won. This file adds
 // expiry, so that a winner that crashes or hangs cannot block others from filling the key.
+import Handover
 public import Primitives
 import Storage
 
@@ -320,6 +321,23 @@ public struct FillLeases: Sendable {
         lease.timeouts = left.timeouts
         leases[hash.value] = lease
         isActive = true
+    }
+
+    /// Returns the leases that have not ended, for the next process.
+    func all(at now: Instant) -> [HandedShard.Fill] {
+        leases.filter { $0.value.end > now }.sorted { $0.key < $1.key }.map { hash, lease in
+            let left = (lease.end.nanoseconds - now.nanoseconds) / 1_000_000
+            return HandedShard.Fill(
+                hash: hash, token: lease.token, millisecondsLeft: UInt32(clamping: left),
+                timeouts: UInt16(clamping: lease.timeouts))
+        }
+    }
+
+    /// Adopts a lease from the previous process.
+    mutating func inherit(_ fill: HandedShard.Fill, at now: Instant) {
+        let left = HandOffElement.Lease(
+            millisecondsLeft: fill.millisecondsLeft, timeouts: Int(fill.timeouts))
+        receive(KeyHash(value: fill.hash), fill.token, left, at: now)
     }
 
     // MARK: Protecting the origin

@@ -36,12 +36,13 @@ package struct AddressRange: Sendable {
         mapping = (UInt(bitPattern: taken), byteCount + size)
     }
 
-    /// Maps a file and makes its first `usable` bytes usable.
-    package init(_ bytes: Int, usable: Int, of file: Int32) throws(NodeError) {
+    /// Maps a file from `offset` on, and makes the first `usable` bytes usable.
+    package init(_ bytes: Int, usable: Int, of file: Int32, at offset: Int = 0) throws(NodeError) {
         try self.init(bytes)
         let flags = MAP_SHARED | MAP_FIXED | MAP_NORESERVE
         let place = UnsafeMutableRawPointer(bitPattern: start)
-        guard mmap(place, byteCount, PROT_NONE, flags, file, 0) != MAP_FAILED, makeUsable(usable)
+        guard mmap(place, byteCount, PROT_NONE, flags, file, off_t(offset)) != MAP_FAILED,
+            makeUsable(usable)
         else {
             let code = errno
             release()
@@ -101,6 +102,8 @@ package struct AddressRange: Sendable {
         let first = Self.rounded(bytes)
         guard first < usableBytes else { return }
         let address = UnsafeMutableRawPointer(bitPattern: start + UInt(first))
+        // The first call frees the pages of a file, and the second those of process memory.
+        madvise(address, usableBytes - first, MADV_REMOVE)
         madvise(address, usableBytes - first, MADV_DONTNEED)
     }
 

@@ -39,8 +39,11 @@ extension ServiceManager {
             _ = ftruncate(descriptor, 0)
             close(descriptor)
         }
-        notify("FDSTOREREMOVE=1\nFDNAME=\(Self.memoryName)")
+        removeMemory()
     }
+
+    /// Removes the memory file from systemd's file descriptor store.
+    package func removeMemory() { notify("FDSTOREREMOVE=1\nFDNAME=\(Self.memoryName)") }
 
     /// Returns the inherited descriptors that are named `memoryName`.
     private static func takeDescriptors() -> [Int32] {

@@ -60,10 +60,11 @@ extension MemoryFile {
         if SavedFile.isForeign(descriptor) { throw .refused(.foreign) }
     }
 
-    private func write(
+    /// Writes a saved file, and calls `didWrite` with each segment and its first slot.
+    func write(
         _ segments: [(segment: SavedSegment, slot: Int)], to descriptor: Int32,
         from pool: SharedPool, until end: Instant, _ clock: NodeClock,
-        _ logger: Logger
+        _ logger: Logger, didWrite: (SavedSegment, Int) -> Void = { _, _ in }
     ) throws(SavedFile.Problem) {
         let began = clock.now
         let file = SavedFile(headBytes: head.count, listLimit: segments.count)
@@ -80,6 +81,7 @@ extension MemoryFile {
         try SavedFile.check(
             list.withUnsafeBytes { SavedFile.write(descriptor, $0, at: file.list) })
         try SavedFile.check(SavedFile.write(descriptor, head, at: SavedFile.pageBytes))
+        let headSum = SavedFile.sum(head)
         var (place, synced, count) = (file.segments, file.segments, 0)
         var shortage = "--save-timeout has passed"
         for (segment, slot) in segments where clock.now < end {
@@ -102,12 +104,13 @@ extension MemoryFile {
                     of: SavedFile.sum(bytes), toByteOffset: SavedSegment.infoBytes,
                     as: UInt64.self)
             }
+            didWrite(segment, slot)
             (place, count) = (place + segment.usedBytes, count + 1)
             guard place - synced >= Self.syncBytes else { continue }
             synced = place
             try SavedFile.check(fdatasync(descriptor) == 0 ? 0 : errno)
         }
-        try finish(file, list.prefix(count * SavedFile.entryBytes), count, descriptor)
+        try finish(file, list.prefix(count * SavedFile.entryBytes), count, headSum, descriptor)
         let all = segments.reduce(0) { $0 + $1.segment.usedBytes }
         let milliseconds = (clock.now.nanoseconds - began.nanoseconds) / 1_000_000
         logger.notice(
@@ -128,7 +131,7 @@ extension MemoryFile {
 
     /// Completes the file by writing the list of segments and then the first page.
     private func finish(
-        _ file: SavedFile, _ list: ArraySlice<UInt8>, _ count: Int,
+        _ file: SavedFile, _ list: ArraySlice<UInt8>, _ count: Int, _ headSum: UInt64,
         _ descriptor: Int32
     ) throws(SavedFile.Problem) {
         var words = [UInt64](repeating: 0, count: 8)
@@ -137,7 +140,7 @@ extension MemoryFile {
         words[SavedFile.Word.headBytes.rawValue] = UInt64(file.headBytes)
         words[SavedFile.Word.listLimit.rawValue] = UInt64(file.listLimit)
         words[SavedFile.Word.count.rawValue] = UInt64(count)
-        words[SavedFile.Word.headSum.rawValue] = SavedFile.sum(head)
+        words[SavedFile.Word.headSum.rawValue] = headSum
         words[SavedFile.Word.listSum.rawValue] = list.withUnsafeBytes { SavedFile.sum($0) }
         try SavedFile.check(
             list.withUnsafeBytes { SavedFile.write(descriptor, $0, at: file.list) })

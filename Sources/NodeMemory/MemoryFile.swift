@@ -9,9 +9,10 @@ internal import Synchronization
 
 /// The segment memory of a node that keeps its items across restarts.
 ///
-/// It is either a mapped file, locked against other nodes, or process memory that is saved to disk
-/// when the node stops. The file is sparse and as long as the segments' address range. Space is
-/// allocated before it is written, because writing to a hole on a full file system raises SIGBUS.
+/// It is either a mapped file, locked against other nodes, or process memory, which can be saved to
+/// disk or moved into a file for a restart in place. The file is sparse and as long as the
+/// segments' address range. Space is allocated before it is written, because writing to a hole on
+/// a full file system raises SIGBUS.
 package final class MemoryFile: Sendable {
     /// The reason why the file can't be used, in which case the cache uses ordinary memory.
     private enum Problem: Error {
@@ -36,10 +37,13 @@ package final class MemoryFile: Sendable {
     package var isWarm: Bool { warmFlag.load(ordering: .relaxed) }
     /// The node's clock, which continues from the previous process after a warm start.
     package let clock: NodeClock
-    private let shape: LastingShape
+    let shape: LastingShape
     /// The open file; nil for process memory.
-    private let descriptor: Int32?
-    private let range: AddressRange
+    let descriptor: Int32?
+    /// The file that process memory is moving into, or -1; and whether all of it has moved.
+    let movedFile = Atomic<Int32>(-1)
+    let isMoved = Atomic(false)
+    let range: AddressRange
     private let savedItems: SavedItems?
     /// The lock of the `--save-to` file; nil if items are not saved.
     package let saveLock: SaveLock?
@@ -50,7 +54,7 @@ package final class MemoryFile: Sendable {
     package var saved: SavedItems? { isWarm ? savedItems : nil }
 
     /// True if the memory is a mapped file, which starts out without huge pages.
-    var hasSmallPages: Bool { descriptor != nil }
+    var hasSmallPages: Bool { wholeFile != nil }
 
     /// The header at the start of the memory.
     package var header: LastingHeader { LastingHeader(at: range.start) }
@@ -85,32 +89,48 @@ package final class MemoryFile: Sendable {
 
     /// Opens the memory file, or reserves process memory if items are only saved to disk.
     ///
+    /// With `canRestart`, process memory is always reserved here, so that it can be passed on.
+    ///
     /// - Returns: nil if items will not survive a restart; this is logged if it is unintended.
     /// - Throws: ``NodeError`` if another node uses the memory file or the `--save-to` path.
     package static func open(
-        _ settings: MemorySettings, _ manager: ServiceManager?, _ logger: Logger
+        _ settings: MemorySettings, _ manager: ServiceManager?, _ logger: Logger,
+        canRestart: Bool = false, inheriting inherited: InheritedMemory? = nil
     ) throws(NodeError) -> MemoryFile? {
         // Take the lock first, because the previous process may still be saving its items.
         var lock: SaveLock?
         if let path = settings.saveFile {
             lock = try SaveLock.acquire(for: path, stopSeconds: settings.stopSeconds, logger)
         }
+        if case .kept(let descriptor) = inherited {
+            let path = settings.memoryFile ?? processMemoryName
+            do throws(Problem) {
+                return try MemoryFile(path, descriptor, settings, lock, inherited, logger)
+            } catch {
+                logger.warning("the items are lost: cannot use \(path) because \(error.reason)")
+                close(descriptor)
+            }
+        }
         // If systemd kept items but is no longer the configured store, those items will go stale.
         if settings.memoryFile != ServiceManager.name { manager?.forgetMemory(logger) }
         if let path = settings.memoryFile,
-            let file = try open(path, settings, manager, lock, logger)
+            let file = try open(path, settings, manager, lock, inherited, logger)
         {
             return file
         }
-        guard let path = settings.saveFile else { return nil }
-        do throws(Problem) { return try MemoryFile(path, nil, settings, lock, logger) } catch {
-            throw .cannotReserveMemory(bytes: settings.limitBytes)
-        }
+        guard settings.saveFile != nil || canRestart else { return nil }
+        let path = settings.saveFile ?? processMemoryName
+        do throws(Problem) {
+            return try MemoryFile(path, nil, settings, lock, inherited, logger)
+        } catch { throw .cannotReserveMemory(bytes: settings.limitBytes) }
     }
+
+    /// The name in log lines of memory that has no path.
+    private static let processMemoryName = "the previous process's memory"
 
     private static func open(
         _ path: String, _ settings: MemorySettings, _ manager: ServiceManager?,
-        _ lock: SaveLock?, _ logger: Logger
+        _ lock: SaveLock?, _ inherited: InheritedMemory?, _ logger: Logger
     ) throws(NodeError) -> MemoryFile? {
         let isKept = path == ServiceManager.name
         let descriptor =
@@ -125,7 +145,7 @@ package final class MemoryFile: Sendable {
         do throws(Problem) {
             if isKept && manager == nil { throw .noManager }
             guard descriptor >= 0 else { throw .system("it can't be opened", code: code) }
-            return try MemoryFile(path, descriptor, settings, lock, logger)
+            return try MemoryFile(path, descriptor, settings, lock, inherited, logger)
         } catch {
             logger.warning(
                 "items won't survive a restart: cannot use \(path) because \(error.reason)")
@@ -149,7 +169,7 @@ package final class MemoryFile: Sendable {
 
     private init(
         _ path: String, _ descriptor: Int32?, _ settings: MemorySettings, _ lock: SaveLock?,
-        _ logger: Logger
+        _ inherited: InheritedMemory?, _ logger: Logger
     ) throws(Problem) {
         let (shape, isAlone) = (
             MemoryShape(settings).lasting, settings.isAlone
@@ -173,6 +193,9 @@ package final class MemoryFile: Sendable {
         }
         if length == shape.byteCount, !header.isNew {
             do throws(LastingRefusal) {
+                // After a restart in place, only what the previous process has passed on is current.
+                if case .saved = inherited { throw .outdated }
+                if inherited != nil { header.limitBytes = shape.limitBytes }
                 let isVolatile = descriptor.map { kiln_is_in_memory($0) != 0 } ?? false
                 let origin = try header.validate(
                     shape, isAlone: isAlone, isVolatile: isVolatile, machine)
@@ -196,15 +219,14 @@ package final class MemoryFile: Sendable {
             } catch { refusal = error }
             try Self.empty(descriptor, range, shape)
         }
-        if let file = settings.saveFile,
-            let (items, origin) = SavedItems.open(
-                file, shape, isAlone: isAlone, machine, into: range.start, logger)
-        {
+        if let (items, origin) = Self.savedItems(inherited, settings, shape, range, logger) {
             header.takeOver(shape, since: origin, machine)
             clock = NodeClock(origin: origin)
             savedItems = items
             warmFlag.store(true, ordering: .relaxed)
-            if let refusal { logger.notice("loading the saved items: \(path) \(refusal.reason)") }
+            if let refusal, inherited == nil {
+                logger.notice("loading the saved items: \(path) \(refusal.reason)")
+            }
             markInUse()
             return
         }
@@ -219,9 +241,28 @@ package final class MemoryFile: Sendable {
         markInUse()
     }
 
+    /// Opens the items that the previous process has passed on or saved to disk, if any.
+    private static func savedItems(
+        _ inherited: InheritedMemory?, _ settings: MemorySettings, _ shape: LastingShape,
+        _ range: AddressRange, _ logger: Logger
+    ) -> (SavedItems, origin: Int64)? {
+        let (isAlone, machine) = (settings.isAlone, NodeClock.machine)
+        guard let inherited else {
+            return settings.saveFile.flatMap {
+                SavedItems.open($0, shape, isAlone: isAlone, machine, into: range.start, logger)
+            }
+        }
+        if let path = settings.saveFile { SavedItems.discard(path, logger) }
+        guard case .saved(let file?) = inherited else { return nil }
+        return SavedItems.open(
+            inherited: file, shape, isAlone: isAlone, machine, into: range.start, logger)
+    }
+
     /// Marks the file so that a copy made from now on can be distinguished from the original.
     private func markInUse() {
-        guard let descriptor, path != ServiceManager.name else {
+        var status = stat()
+        // A file without a name has no copies.
+        guard let descriptor, fstat(descriptor, &status) == 0, status.st_nlink > 0 else {
             header.isMarked = false
             return
         }
@@ -342,6 +383,8 @@ package final class MemoryFile: Sendable {
         } else {
             let start = range.start + UInt(shape.segments + offset)
             madvise(UnsafeMutableRawPointer(bitPattern: start), count, MADV_DONTNEED)
+            let moved = movedFile.load(ordering: .relaxed)
+            if moved >= 0 { _ = kiln_remove(moved, shape.segments + offset, count) }
         }
     }
 

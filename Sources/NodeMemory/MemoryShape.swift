@@ -1,4 +1,5 @@
 // How much memory a node has, and how it is divided.
+internal import CLinux
 internal import Glibc
 package import Storage
 
@@ -42,7 +43,7 @@ package struct MemoryShape {
     /// The number of slots for which address space is reserved.
     package private(set) var mostSlots = 0
     /// The address space reserved for each shard's index; its overflow buckets get the same amount.
-    private(set) var mostIndexBytes = 0
+    package private(set) var mostIndexBytes = 0
 
     /// The address space reserved for segments, as a multiple of the memory limit.
     ///
@@ -106,6 +107,15 @@ package struct MemoryShape {
     var lasting: LastingShape {
         LastingShape(
             limitBytes: limitBytes, geometry: geometry, slotCount: mostSlots, shardCount: shards)
+    }
+
+    /// Returns a text that two processes share if one can use the other's memory in place.
+    ///
+    /// The memory limit is not part of it, because that can change while a node runs.
+    package func plan(for settings: MemorySettings) -> String {
+        "layout \(LastingHeader.layout), \(shards) shards, \(mostSlots) slots of"
+            + " \(geometry.slotBytes), segments of \(geometry.segmentBytes),"
+            + " \(settings.isAlone ? "alone" : "member"), file \(settings.memoryFile ?? "")"
     }
 
     /// Returns the number of slots to use with a memory limit.

@@ -1,4 +1,5 @@
 // Loads the items that the previous process saved to disk (`--save-to`).
+internal import CLinux
 internal import Glibc
 package import Logging
 package import NodeTransport
@@ -61,6 +62,23 @@ package final class SavedItems: Sendable {
         } catch {
             if descriptor >= 0 { close(descriptor) }
             logger.notice("the cache starts empty: \(path) \(error.reason)")
+            return nil
+        }
+    }
+
+    /// Opens the file that the previous process has passed on in a restart in place.
+    static func open(
+        inherited descriptor: Int32, _ shape: LastingShape, isAlone: Bool, _ clocks: MachineClocks,
+        into head: UInt, _ logger: Logger
+    ) -> (SavedItems, origin: Int64)? {
+        let name = "the previous process's file"
+        do throws(SavedFile.Problem) {
+            let (contents, records) = try SavedContents.read(
+                descriptor, for: shape, isAlone: isAlone, clocks, into: head)
+            return (SavedItems(name, descriptor, contents, records, shape), contents.origin)
+        } catch {
+            close(descriptor)
+            logger.notice("the cache starts empty: \(name) \(error.reason)")
             return nil
         }
     }
@@ -190,6 +208,10 @@ package final class SavedItems: Sendable {
         _ body: (SavedSegment, (UnsafeMutableRawPointer) -> Bool) -> Ending?
     ) -> (Ending, bytes: Int) {
         let descriptor = descriptor.load(ordering: .relaxed)
+        var status = stat()
+        let isInMemory =
+            kiln_is_in_memory(descriptor) != 0 && fstat(descriptor, &status) == 0
+            && status.st_nlink == 0
         var done = 0
         for (segment, sum) in zip(contents.segments, contents.sums) {
             if isStopped.load(ordering: .relaxed) { return (.stopped, done) }
@@ -201,6 +223,9 @@ package final class SavedItems: Sendable {
             }
             if let ending { return (ending, done) }
             done += segment.usedBytes
+            // Free what has been read, so that the items never take memory twice.
+            let first = place & ~(SavedFile.pageBytes - 1)
+            if isInMemory { _ = kiln_remove(descriptor, first, contents.start + done - first) }
         }
         return (.complete, done)
     }

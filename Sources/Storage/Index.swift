@@ -101,6 +101,15 @@ struct Index {
         publishGeometry()
     }
 
+    /// Continues with the buckets that a previous process has left in the index's memory.
+    mutating func resume(from snapshot: IndexSnapshot) {
+        let level = 1 << (Int.bitWidth - 1 - snapshot.bucketCount.leadingZeroBitCount)
+        (levelMask, split) = (UInt64(level - 1), snapshot.bucketCount - level)
+        (itemCount, hasMarkers) = (snapshot.itemCount, snapshot.hasMarkers)
+        overflowNumbers.resume(end: snapshot.overflowEnd, root: snapshot.overflowRoot)
+        publishGeometry()
+    }
+
     /// The numbers of main and overflow buckets for which memory is available.
     var bucketLimit: Int { Int(truncatingIfNeeded: kiln_load_relaxed(geometry + 1)) }
     var overflowLimit: Int { Int(truncatingIfNeeded: kiln_load_relaxed(geometry + 2)) }

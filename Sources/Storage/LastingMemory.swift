@@ -219,6 +219,9 @@ public struct LastingHeader {
         self[.checksum] = checksum
     }
 
+    /// Makes the memory unusable for any later process, because its items have moved elsewhere.
+    public func retire() { self[.checksum] = checksum == 1 ? 2 : 1 }
+
     /// Records the current time; called a few times a second.
     ///
     /// A killed process leaves a slightly old time, which can only make items expire early.

@@ -13,10 +13,13 @@ struct OverflowNumbers {
     private let base: Index.Word
     /// One past the highest bucket in use, starting at 1 because a link to 0 would look empty.
     private(set) var end = 1
-    private var root = none
+    private(set) var root = none
 
     /// Creates the allocator for the buckets that start at `base`.
     init(base: Index.Word) { self.base = base }
+
+    /// Continues with the heap that a previous process has left in the buckets.
+    mutating func resume(end: Int, root: Int) { (self.end, self.root) = (end, root) }
 
     /// Returns the lowest free number; nil if all numbers below `limit` are in use.
     mutating func take(limit: Int) -> Int? {

@@ -46,6 +46,8 @@ public struct InheritedSegments: Sendable {
     var slots: [UInt32] = []
     /// The highest item version recorded in the segments' metadata.
     var highest: UInt64 = 0
+    /// The number of live items in the segments.
+    var liveItems = 0
     /// True if more segments will arrive from disk.
     var awaitsMore = false
     /// The number of items discarded because the previous process ended before loading them.
@@ -91,6 +93,7 @@ extension SegmentPool {
             info.pointee.isUnread = true
             adopt(slot..<slot + Int(info.pointee.runCount), shard: owner)
             remains[owner].slots.append(UInt32(slot))
+            remains[owner].liveItems += Int(info.pointee.liveItems)
         }
         endAdoption()
         return remains

@@ -19,7 +19,7 @@ struct Kiln: ParsableCommand {
                 name: "Server",
                 subcommands: [
                     ServeCommand.self, NearCommand.self, DemoCommand.self, ConfigCommand.self,
-                    AuthCommand.self, HealthCommand.self,
+                    AuthCommand.self, HealthCommand.self, RestartCommand.self,
                 ]),
             CommandGroup(
                 name: "Key",

@@ -23,11 +23,14 @@ struct Acceptor {
     private var pausedAt: Instant?
     /// The end of ``startTimeout``; nil once the TCP listeners are watched.
     private var startDeadline: Instant?
+    /// True while new clients wait in the backlog, because the node is restarting in place.
+    private var isHeld: Bool
 
     init(_ shared: NodeShared, epoll: Int32) {
         self.shared = shared
         self.epoll = epoll
         counters = shared.counters[0]
+        isHeld = shared.restart.isHeir
         if shared.configuration.isNear {
             startDeadline = shared.clock.now.advanced(by: Self.startTimeout)
         }
@@ -73,6 +76,7 @@ struct Acceptor {
     ///
     /// Connections for loop 0 are added directly to `clients`.
     mutating func accept(_ listener: Int, for clients: inout LoopClients) {
+        guard !isHeld else { return setListening(0) }
         for _ in 0..<Self.limitPerTurn {
             let descriptor = kiln_accept(shared.listeners[listener].descriptor)
             if descriptor < 0 {
@@ -141,6 +145,14 @@ struct Acceptor {
         let pause = shared.clock.now.nanoseconds - pausedAt.nanoseconds
         counters.add(.acceptPausedMicroseconds, Int(pause / 1000))
         if !shared.isStopping.load(ordering: .relaxed) { setListening(EPOLLIN.rawValue) }
+    }
+
+    /// Leaves new clients in the backlog until ``release()``.
+    mutating func hold() { isHeld = true }
+
+    mutating func release() {
+        isHeld = false
+        setListening(EPOLLIN.rawValue)
     }
 
     private func setListening(_ events: UInt32) {

@@ -68,6 +68,8 @@ struct ConnectionState: ~Copyable {
     private(set) var hasYielded = false
     /// True if the client closed its sending side during a stream.
     private var hasFinishedSending = false
+    /// True once the client has sent a command that may change an item.
+    private(set) var hasWritten = false
     /// The time of the last received bytes.
     private(set) var lastActiveSecond: UInt32
     /// The deadline for TLS and login; 0 once both are done.
@@ -168,6 +170,10 @@ extension ConnectionState {
     /// Records that bytes have arrived.
     @inline(__always)
     mutating func noteInput(at second: UInt32) { lastActiveSecond = second }
+
+    /// Records that the client has sent a command that may change an item.
+    @inline(__always)
+    mutating func noteWrite() { hasWritten = true }
 
     /// Decides the protocol by the connection's first byte.
     mutating func detectProtocol(firstByte: UInt8) {
@@ -384,7 +390,7 @@ struct ClientAccess {
     fileprivate(set) var regionGeneration = -1
     /// True once the client has received the region's file descriptors.
     fileprivate(set) var hasRegion = false
-    fileprivate var failedLogins = 0
+    fileprivate(set) var failedLogins = 0
     /// The time of the last invalid line (unknown or empty), and the count of consecutive ones.
     fileprivate var errorSecond: UInt32 = 0
     fileprivate var errorCount: UInt8 = 0

@@ -208,6 +208,8 @@ struct LoopClients: ~Copyable {
             streams.removeAll { $0 == connection }
         }
         memory.addUnreadBytes(router.disconnect(&connection.pointee.routing))
+        // Closing alone leaves the socket in epoll while a child process or systemd has a copy.
+        epoll_ctl(epoll, EPOLL_CTL_DEL, connection.pointee.descriptor, nil)
         Glibc.close(connection.pointee.descriptor)
         if let previous = connection.pointee.previous {
             previous.pointee.next = connection.pointee.next

@@ -22,6 +22,8 @@ protocol ReplyStream {
     var discardsInput: Bool { get }
     /// True if the stream needs to know when a waiting client disconnects.
     var watchesClient: Bool { get }
+    /// The command, if another process may execute it again after ``abandon(_:)``.
+    var repeatableCommand: [UInt8]? { get }
 
     /// Appends the next chunk of up to about ``StreamStep/pieceBytes`` bytes.
     mutating func produce(
@@ -38,6 +40,7 @@ protocol ReplyStream {
 extension ReplyStream {
     var discardsInput: Bool { false }
     var watchesClient: Bool { false }
+    var repeatableCommand: [UInt8]? { nil }
 
     func abandon(_ shared: NodeShared) {}
     func cancel(_ shared: NodeShared) { abandon(shared) }

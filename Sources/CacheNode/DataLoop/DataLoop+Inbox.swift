@@ -19,6 +19,7 @@ extension DataLoop {
             case .makeRoom: clients.makeRoom(&router)
             case .beginServing: acceptor.beginServing()
             case .stop: beginStop()
+            case .restart(let order): restart.obey(order, &acceptor, &clients, &router)
             case .describe(let survey): clients.describe(for: survey)
             case .resetMaxima: counters.resetMaxima()
             case .describeItems(let picture, let then): then(picture.described(shared, now))

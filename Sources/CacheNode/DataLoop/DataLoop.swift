@@ -57,6 +57,7 @@ struct DataLoop: ~Copyable {
     var traffic: PeerTraffic
     var sampling: LoopSampling
     var acceptor: Acceptor
+    var restart = LoopRestart()
 
     /// The size of the receive buffer that all connections share.
     ///
@@ -141,6 +142,7 @@ struct DataLoop: ~Copyable {
             guard let first = events.baseAddress else { return }
             while !isFinished { turn(first, maySleep: true) }
         }
+        guard !restart.hasEnded else { return }
         for connection in clients.all { clients.close(connection, &router) }
         clients.freeClosed()
     }
@@ -177,6 +179,7 @@ struct DataLoop: ~Copyable {
         if router.isActive { finishRouting(connections, isQuiet: isQuiet) }
         if !clients.tap.isEmpty { clients.publishEvents() }
         if isQuiet { beginDraining() }
+        if restart.isActive { restart.endTurn(&clients, &router) }
         growth.endTurn()
         counters.add(.turns, 1)
     }
@@ -186,7 +189,8 @@ struct DataLoop: ~Copyable {
         var pacing = pacing
         pacing.endTurn(
             connections: connections, hasFrames: traffic.hasFrames,
-            mayHold: !isQuiet && !hasPendingWork && !clients.isStopping, at: now.instant)
+            mayHold: !isQuiet && !hasPendingWork && !clients.isStopping && !restart.isActive,
+            at: now.instant)
         self.pacing = pacing
         traffic.finishTurn(holdsFrames: pacing.isHolding, &clients, &router)
     }
@@ -200,7 +204,7 @@ struct DataLoop: ~Copyable {
     /// Milliseconds until the loop's next timer is due.
     private var waitMilliseconds: Int32 {
         let left = (sampling.subWindowEnd.nanoseconds &- now.instant.nanoseconds) / 1_000_000 &+ 1
-        let wait = min(Self.tickMilliseconds, max(0, left))
+        let wait = min(restart.isActive ? 1 : Self.tickMilliseconds, max(0, left))
         return Int32(
             truncatingIfNeeded: router.isActive
                 ? router.waitMilliseconds(longest: wait) : wait)
@@ -292,7 +296,7 @@ struct DataLoop: ~Copyable {
     /// True once a stopping loop has no connections left or has reached its deadline.
     var isFinished: Bool {
         switch stage {
-        case .serving: false
+        case .serving: restart.hasEnded
         case .finishing(let end), .draining(let end):
             clients.latest == nil || now.instant >= end
         }

@@ -14,6 +14,8 @@ struct LockStream: ReplyStream {
     /// The client's opaque token, which the reply echoes.
     let opaque: String
     private var isAsked = false
+    /// The line of a request that may wait for the lock.
+    private(set) var repeatableCommand: [UInt8]?
 
     /// Parses a lock (`ml`) or unlock (`mu`) command whose arguments are in `bytes`.
     init(
@@ -30,6 +32,9 @@ struct LockStream: ReplyStream {
             action: Self.action(command, opaque))
         request = ControlRequest(.lock(lock), loop: loop)
         self.opaque = String(decoding: opaque, as: UTF8.self)
+        guard case .acquire(_, _, let wait) = lock.action, wait > 0 else { return }
+        let rest = bytes[command.key.lowerBound...].prefix { $0 != UInt8(ascii: "\n") }
+        repeatableCommand = Array("ml ".utf8) + rest + [UInt8(ascii: "\n")]
     }
 
     private static func action(

@@ -11,6 +11,8 @@ struct RegionStream: ReplyStream {
 
     init(for account: Account?) { self.account = account }
 
+    var repeatableCommand: [UInt8]? { Array("kiln region\r\n".utf8) }
+
     mutating func produce(
         _ shared: NodeShared, at now: ClockReading, into reply: inout ByteWriter
     ) -> StreamStep {

@@ -1,5 +1,6 @@
 // Authenticates users against the accounts file.
 internal import COpenSSL
+internal import Handover
 internal import NodeTransport
 internal import Synchronization
 internal import TextFiles
@@ -32,14 +33,22 @@ final class Accounts: Sendable {
     let generation = Atomic<Int>(0)
 
     /// Reads the accounts file; the node must not start if this fails.
-    init(file path: String) throws(NodeError) {
+    ///
+    /// `passwordKey` is the ``passwordKey`` of the previous process, if that has passed on logins.
+    init(file path: String, passwordKey: [UInt8]? = nil) throws(NodeError) {
         self.path = path
-        state = Mutex(State(list: try Self.read(path)))
+        state = Mutex(State(list: try Self.read(path, key: passwordKey ?? SecureRandom.bytes(32))))
     }
 
-    private static func read(
-        _ path: String, key: [UInt8] = SecureRandom.bytes(32)
-    ) throws(NodeError) -> AccountList {
+    /// The HMAC key for plain passwords.
+    var passwordKey: [UInt8] { state.withLock { $0.list.key } }
+
+    /// Returns the account of a login at the previous process, unless its password has changed.
+    func account(of login: HandedConnection.Login) -> Account? {
+        state.withLock { $0.list }.accounts.first { $0.name == login.name && $0.login == login }
+    }
+
+    private static func read(_ path: String, key: [UInt8]) throws(NodeError) -> AccountList {
         do throws(TextProblem) {
             let file = try TextFile(path: path, limitBytes: fileLimitBytes, isSecret: true)
             return try AccountList(file, key: key)
@@ -48,8 +57,7 @@ final class Accounts: Sendable {
 
     /// Reloads the file, keeping the current accounts if it is invalid.
     func reload() throws(NodeError) {
-        let key = state.withLock { $0.list.key }
-        let list = try Self.read(path, key: key)
+        let list = try Self.read(path, key: passwordKey)
         state.withLock { state in
             // Keep the cached logins whose passwords have not changed.
             state.remembered = state.remembered.compactMapValues { list.successor(of: $0) }

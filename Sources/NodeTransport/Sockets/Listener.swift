@@ -1,6 +1,7 @@
 // Opens listening sockets.
 internal import CLinux
 internal import Glibc
+package import Handover
 package import TLS
 
 /// Selects between listening on an address and only validating it.
@@ -9,6 +10,29 @@ package enum Opening {
     case listen(backlog: Int)
     /// Only check that the address is usable, without taking a port that a running node may hold.
     case lookUp
+    /// Check that this process can bind the address and its port now.
+    case probe
+    /// Use the previous process's socket if it has one for the address, and listen otherwise.
+    case inherit(InheritedSockets, HandedSocket.Role, backlog: Int)
+
+    /// Selects the sockets that a process inherits, if any.
+    package init(_ role: HandedSocket.Role, from sockets: InheritedSockets?, backlog: Int) {
+        self = sockets.map { .inherit($0, role, backlog: backlog) } ?? .listen(backlog: backlog)
+    }
+
+    /// The accept backlog; nil if the address is only validated.
+    package var backlog: Int? {
+        switch self {
+        case .listen(let backlog): backlog
+        case .lookUp, .probe: nil
+        case .inherit(let sockets, _, let backlog): sockets.isRehearsal ? nil : backlog
+        }
+    }
+
+    /// The previous process's sockets.
+    package var inherited: InheritedSockets? {
+        if case .inherit(let sockets, _, _) = self { sockets } else { nil }
+    }
 }
 
 /// A listening socket.
@@ -49,6 +73,9 @@ extension Listener {
     package static func openTCP(
         _ host: String, port: Int, _ opening: Opening
     ) throws(NodeError) -> [Listener] {
+        if case .inherit(let sockets, let role, let backlog) = opening {
+            return try sockets.openTCP(role, host, port: port, backlog: backlog)
+        }
         var hints = addrinfo()
         hints.ai_flags = AI_PASSIVE | AI_NUMERICSERV
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
@@ -66,7 +93,7 @@ extension Listener {
         var next = found
         while let address = next {
             next = address.pointee.ai_next
-            let known = open.first?.port ?? port
+            let known = opening.backlog == nil ? port : open.first?.port ?? port
             if let listener = openOne(address.pointee, host, port: known, opening, &lastError) {
                 open.append(listener)
                 continue

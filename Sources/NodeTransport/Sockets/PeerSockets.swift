@@ -22,9 +22,12 @@ package struct PeerSockets {
         while true {
             attempts -= 1
             listeners = try Listener.openTCP(address.host, port: port, opening)
-            if case .lookUp = opening { return }
+            if opening.backlog == nil { return }
             do throws(NodeError) {
-                for listener in listeners { datagrams.append(try Self.openDatagram(listener)) }
+                for listener in listeners {
+                    let inherited = opening.inherited?.datagram(of: listener)
+                    datagrams.append(try Self.openDatagram(listener, inherited))
+                }
                 return
             } catch {
                 for descriptor in listeners.map(\.descriptor) + datagrams.map(\.descriptor) {
@@ -36,13 +39,14 @@ package struct PeerSockets {
         }
     }
 
-    /// Opens a UDP socket on the same address as a TCP listener.
+    /// Opens a UDP socket on the same address as a TCP listener, unless one is `inherited`.
     private static func openDatagram(
-        _ listener: Listener
+        _ listener: Listener, _ inherited: Int32?
     ) throws(NodeError) -> DatagramSocket {
         var address = SocketAddress()
         let known = address.withMutablePointer { getsockname(listener.descriptor, $0, $1) }
         guard known == 0 else { throw .system(call: "getsockname", code: errno) }
+        if let inherited { return DatagramSocket(descriptor: inherited, family: address.family) }
         let type = Int32(SOCK_DGRAM.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
         let descriptor = socket(address.family, type, 0)
         guard descriptor >= 0 else { throw .system(call: "socket", code: errno) }

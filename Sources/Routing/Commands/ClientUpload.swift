@@ -44,6 +44,9 @@ public struct ClientUpload: ~Copyable {
     /// For a binary request, the parsed header and the raw bytes that precede the value.
     public let request: (head: BinaryHead, bytes: [UInt8])?
 
+    /// The bytes that the client sent before the value.
+    public var head: [UInt8] { request?.bytes ?? line }
+
     /// The memory for the value, without its line terminator.
     public var destination: UnsafeMutableRawBufferPointer { upload.destination }
 }

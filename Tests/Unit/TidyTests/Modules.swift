@@ -6,7 +6,7 @@ enum Modules {
         "CNearClient": 0, "COpenSSL": 0,
         "Primitives": 1,
         "MemcacheProtocol": 2, "Storage": 2, "HotKeys": 2, "Placement": 2, "SWIM": 2, "Raft": 2,
-        "Coherence": 2, "NearRegion": 2, "TextFiles": 2, "MigrationRules": 2,
+        "Coherence": 2, "NearRegion": 2, "TextFiles": 2, "MigrationRules": 2, "Handover": 2,
         "DataPlane": 3, "ControlPlane": 3, "TLS": 3,
         "Routing": 4,
         "NodeTransport": 5, "LoadGenerator": 5,

@@ -1,0 +1,110 @@
+// The heir's side of a restart in place: takes over what the previous process has passed on.
+internal import DataPlane
+internal import Glibc
+internal import Handover
+internal import Logging
+internal import NodeMemory
+internal import NodeTransport
+internal import Primitives
+internal import Storage
+internal import Synchronization
+
+/// The record of the previous process, with descriptors that are valid in this one.
+struct Inheritance {
+    /// The variable that holds the descriptor of the record after `exec`.
+    static let variable = "_KILN_HANDOVER"
+    /// The longest time for which clients wait while items are loaded.
+    ///
+    /// After that they are served, and miss the items that are not loaded yet.
+    private static let loadingTimeout: Duration = .seconds(2)
+
+    private(set) var record: HandoverRecord
+    let sockets: InheritedSockets
+
+    /// Returns the inheritance of this process, or nil after an ordinary start.
+    static func take(_ logger: Logger) -> Inheritance? {
+        guard let file = getenv(variable).flatMap({ Int32(String(cString: $0)) }) else {
+            return nil
+        }
+        unsetenv(variable)
+        return Inheritance(file: file, logger) { $0 }
+    }
+
+    /// Claims the record in `file`; `renumber` returns a descriptor's number in this process.
+    init?(file: Int32, _ logger: Logger, renumber: (Int32) -> Int32?) {
+        var file = HandoverFile(descriptor: file)
+        do throws(HandoverError) { record = try HandoverRecord.claim(from: &file) } catch {
+            logger.warning("starting without the previous connections: \(error)")
+            return nil
+        }
+        file.close()
+        record.renumber { renumber($0).flatMap { fcntl($0, F_SETFD, FD_CLOEXEC) == 0 ? $0 : nil } }
+        sockets = InheritedSockets(record.sockets, isRehearsal: false)
+        RestartMoment.heirBegins.reach()
+    }
+
+    /// The previous process's items.
+    var memory: InheritedMemory {
+        if record.items == .kept, let file = record.memory { return .kept(file) }
+        return .saved(record.items == .reloaded ? record.memory : nil)
+    }
+
+    /// Starts serving clients, first those of the previous process; the loops must be running.
+    mutating func resumeClients(_ shared: NodeShared) {
+        RestartMoment.heirHasItems.reach()
+        let end = shared.clock.now.advanced(by: Self.loadingTimeout)
+        if shared.cluster != nil { ClusterRestart.awaitServing(shared) }
+        while shared.shards.wereIndexesLost, shared.isLoading, shared.clock.now < end {
+            usleep(5_000)
+        }
+        let (count, connections) = (shared.inboxes.count, record.connections)
+        for (loop, inbox) in shared.inboxes.enumerated() {
+            let share = stride(from: loop, to: connections.count, by: count).map { connections[$0] }
+            inbox.post(.restart(.resume(share)))
+        }
+        (record.connections, record.shards, record.cluster) = ([], [], [])
+        report(shared.awaitRestartReports(), shared)
+    }
+
+    private func report(_ reports: RestartState.Reports, _ shared: NodeShared) {
+        var status = RestartStatus(attempt: record.attempt, state: .done, reason: record.failure)
+        let pause = NodeClock.machine.sinceBoot &- record.pauseStart
+        status.pauseMilliseconds = Int(pause / 1_000_000)
+        status.connections = reports.kept
+        status.closedConnections = record.closedConnections + reports.closed
+        status.items = shared.shards.file?.isWarm == true ? record.items : .lost
+        if record.failure.isEmpty {
+            shared.logger.notice(
+                "restarted in place",
+                metadata: [
+                    "version": "\(KilnVersion.current)", "pause_ms": "\(status.pauseMilliseconds)",
+                    "connections": "\(status.connections)", "items": "\(status.items.word)",
+                    "closed_connections": "\(status.closedConnections)",
+                ])
+        } else {
+            status.state = .failed
+            shared.logger.error("restarted with the previous executable: \(record.failure)")
+        }
+        shared.restart.status.withLock { [status] in $0 = status }
+    }
+}
+
+extension NodeShared {
+    /// True while the previous process's items are being loaded, or if a loop does not respond.
+    var isLoading: Bool {
+        LoopPause.run(self) {
+            (0..<shards.count).contains { shard in
+                shards.withShard(shard) { $0.store.isReopening }
+            }
+        } ?? true
+    }
+
+    /// Waits until every loop has reported on the last ``RestartOrder``, and returns the reports.
+    func awaitRestartReports() -> RestartState.Reports {
+        while restart.reports.withLock({ $0.loops }) < inboxes.count { usleep(200) }
+        return restart.reports.withLock { reports in
+            defer { reports = RestartState.Reports() }
+            return reports
+        }
+    }
+}

@@ -1,0 +1,104 @@
+// Runs the node's executable again: as a child for the checks, and in place of this process.
+internal import CLinux
+internal import Glibc
+internal import NodeTransport
+
+/// The executable, arguments and environment with which this node was started.
+struct NodeProgram {
+    /// The variables that name descriptors of this process, which mean nothing to another.
+    private static let ownVariables = ["LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES"]
+
+    /// The path by which the executable was started, before any symbolic link was followed.
+    var path: String
+    var arguments: [String]
+
+    /// Describes this process; `path` is given if a previous process knew it.
+    init(path: String?) {
+        let given = kiln_started_path().map { String(cString: $0) } ?? ""
+        // A process that was started from a descriptor has only the path of its mapping.
+        let isUsable = !given.isEmpty && !given.hasPrefix("/proc/") && !given.hasPrefix("/dev/fd/")
+        self.path = path ?? (isUsable ? given : Self.mappedPath)
+        arguments = CommandLine.arguments.isEmpty ? Self.kernelArguments : CommandLine.arguments
+    }
+
+    private static var mappedPath: String {
+        var bytes = [UInt8](repeating: 0, count: Int(PATH_MAX))
+        let count = readlink("/proc/self/exe", &bytes, bytes.count)
+        return String(decoding: bytes.prefix(max(0, count)), as: UTF8.self)
+    }
+
+    /// The command line from the kernel, for when a preloaded library has hidden it from Swift.
+    private static var kernelArguments: [String] {
+        guard let file = fopen("/proc/self/cmdline", "re") else { return [] }
+        defer { fclose(file) }
+        var bytes: [UInt8] = []
+        while case let byte = getc(file), byte >= 0 { bytes.append(UInt8(byte)) }
+        return bytes.split(separator: 0, omittingEmptySubsequences: false).dropLast()
+            .map { String(decoding: $0, as: UTF8.self) }
+    }
+
+    /// Numbers that change whenever the file at ``path`` is replaced or written.
+    var identity: [Int] {
+        var status = stat()
+        guard stat(path, &status) == 0 else { return [] }
+        return [
+            Int(truncatingIfNeeded: status.st_dev), Int(truncatingIfNeeded: status.st_ino),
+            status.st_size, status.st_mtim.tv_sec, status.st_mtim.tv_nsec,
+        ]
+    }
+
+    /// Replaces this process with the program, and returns an `errno` only if that fails.
+    func replaceProcess(adding variable: String) -> Int32 {
+        withVectors(adding: variable, removing: []) { arguments, environment in
+            execve(path, arguments, environment)
+            return errno
+        }
+    }
+
+    /// Starts the program as a child with `input` as standard input, and all output in `output`.
+    func start(
+        adding variable: String, input: Int32, output: Int32
+    ) throws(RestartFailure) -> pid_t {
+        var actions = posix_spawn_file_actions_t()
+        posix_spawn_file_actions_init(&actions)
+        defer { posix_spawn_file_actions_destroy(&actions) }
+        posix_spawn_file_actions_adddup2(&actions, input, STDIN_FILENO)
+        posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO)
+        posix_spawn_file_actions_adddup2(&actions, output, STDERR_FILENO)
+        var process: pid_t = 0
+        let code = withVectors(adding: variable, removing: ["NOTIFY_SOCKET"]) {
+            posix_spawn(&process, path, &actions, nil, $0, $1)
+        }
+        guard code == 0 else { throw RestartFailure("cannot run \(path)", code: code) }
+        return process
+    }
+
+    private typealias Vector = [UnsafeMutablePointer<CChar>?]
+
+    /// Calls `body` with the arguments and the environment as C arrays.
+    private func withVectors(
+        adding variable: String, removing names: [String], _ body: (Vector, Vector) -> Int32
+    ) -> Int32 {
+        var environment: Vector = []
+        var entry = kiln_environment()
+        while let text = entry?.pointee {
+            let name = String(String(cString: text).prefix { $0 != "=" })
+            if !(names + Self.ownVariables).contains(name) { environment.append(text) }
+            entry = entry?.successor()
+        }
+        let copies: Vector = ([variable] + arguments).map { strdup($0) }
+        defer { for copy in copies { free(copy) } }
+        return body(copies.dropFirst() + [nil], environment + [copies[0], nil])
+    }
+}
+
+/// The reason why a restart is given up, worded for the operator.
+struct RestartFailure: Error {
+    let reason: String
+
+    init(_ reason: String) { self.reason = reason }
+
+    init(_ reason: String, code: Int32) {
+        self.reason = "\(reason) (\(NodeError.text(code)))"
+    }
+}

@@ -1,0 +1,187 @@
+// Restarts a node in place; docs/restart-internals.md describes the steps.
+internal import CLinux
+internal import Glibc
+internal import Handover
+internal import Logging
+internal import NodeMemory
+internal import NodeTransport
+internal import Primitives
+internal import Storage
+internal import Synchronization
+
+/// The running process's side of a restart in place, which the main thread carries out.
+///
+/// The main thread takes no signal in the meantime, so a pending one reaches the heir.
+struct NodeRestart {
+    let shared: NodeShared
+    let program: NodeProgram
+    let sockets: [HandedSocket]
+    let loops: [pthread_t]
+    let cluster: ClusterRestart?
+    let manager: ServiceManager?
+    /// The thread that loads saved items; nil once it has been joined.
+    var reader: pthread_t?
+
+    /// Restarts the node, and returns only if that was given up and this process keeps serving.
+    mutating func run(by route: RestartState.Route) {
+        shared.logger.notice("restarting in place: checking \(program.path) and the settings")
+        // Loops wait for this thread, and the heir's threads inherit its time slice.
+        kiln_stop_giving_way()
+        defer { kiln_give_way() }
+        do throws(RestartFailure) {
+            guard let file = HandoverFile() else {
+                throw RestartFailure("cannot create a file for the heir", code: errno)
+            }
+            defer { file.close() }
+            let keepsMemory = try prepare()
+            leave(stopServing(keepsMemory: keepsMemory), in: file, by: route)
+        } catch {
+            shared.logger.error("not restarted: \(error.reason)")
+            shared.restart.status.withLock { ($0.state, $0.reason) = (.failed, error.reason) }
+        }
+    }
+
+    // MARK: While the node serves
+
+    /// Takes all steps that may fail, and returns true if the heir can use the memory in place.
+    private mutating func prepare() throws(RestartFailure) -> Bool {
+        let identity = program.identity
+        let plan = try HeirCheck.run(program, sockets: sockets, shared.clock, tend: tend)
+        RestartMoment.checked.reach()
+        shared.restart.status.withLock { $0.state = .preparing }
+        try finishLoading()
+        let keepsMemory = plan == shared.shards.plan
+        if keepsMemory { try moveMemory() }
+        guard program.identity == identity else {
+            throw RestartFailure("\(program.path) was replaced after its check: try again")
+        }
+        guard !Self.isStopPending else { throw RestartFailure("the node is stopping") }
+        if let reason = cluster?.prepare() { throw RestartFailure(reason) }
+        return keepsMemory
+    }
+
+    /// Keeps the service manager's watchdog from ending the process during a long step.
+    private func tend() {
+        manager?.pingWatchdog(
+            shared.counters.map { Int64(bitPattern: $0[.lastTurn]) },
+            at: shared.clock.now.nanoseconds)
+    }
+
+    private static var isStopPending: Bool {
+        var pending = sigset_t()
+        sigpending(&pending)
+        return [SIGTERM, SIGINT].contains { sigismember(&pending, $0) == 1 }
+    }
+
+    /// Waits until the items of the previous process are loaded.
+    private mutating func finishLoading() throws(RestartFailure) {
+        let end = shared.clock.now.advanced(by: .seconds(shared.configuration.saveSeconds))
+        while shared.isLoading {
+            guard shared.clock.now < end else {
+                throw RestartFailure("the node is still loading its items: try again later")
+            }
+            tend()
+            usleep(20_000)
+        }
+        shared.shards.file?.saved?.stopReading()
+        if let reader = reader.take() { pthread_join(reader, nil) }
+    }
+
+    /// Moves the items and the indexes into files, in pauses of a few milliseconds.
+    private func moveMemory() throws(RestartFailure) {
+        let code = shared.shards.moveToFiles(self)
+        guard code == 0 else { throw RestartFailure("cannot move the items to a file", code: code) }
+    }
+
+    // MARK: The pause
+
+    /// Stops serving, and returns the record for the heir.
+    private func stopServing(keepsMemory: Bool) -> HandoverRecord {
+        var record = HandoverRecord()
+        record.attempt = shared.restart.status.withLock {
+            $0.state = .pausing
+            return $0.attempt
+        }
+        record.pauseStart = NodeClock.machine.sinceBoot
+        for inbox in shared.inboxes { inbox.post(.restart(.hold)) }
+        let held = shared.awaitRestartReports()
+        RestartMoment.clientsHeld.reach()
+        record.cluster = cluster?.stopServing(closedWriters: held.closedWriters) ?? []
+        for inbox in shared.inboxes { inbox.post(.restart(.end)) }
+        for loop in loops { pthread_join(loop, nil) }
+        RestartMoment.loopsEnded.reach()
+        let ended = shared.restart.reports.withLock { $0 }
+        (record.executable, record.sockets) = (program.path, sockets)
+        record.connections = ended.connections
+        record.closedConnections = held.closed + ended.closed
+        record.accountKey = shared.accounts?.passwordKey ?? []
+        shared.shards.handOver(to: &record, keepsMemory: keepsMemory, at: shared.clock.now)
+        guard !keepsMemory, let memory = shared.shards.file else { return record }
+        if shared.configuration.memoryFile == ServiceManager.name { manager?.removeMemory() }
+        record.memory = memory.convert(
+            shared.segmentsToSave(memory), from: shared.shards.pool, shared.clock)
+        record.items = record.memory == nil ? .lost : .reloaded
+        return record
+    }
+
+    /// Passes the record and its descriptors to the heir.
+    private func leave(
+        _ record: HandoverRecord, in file: HandoverFile, by route: RestartState.Route
+    ) -> Never {
+        var code = file.write(record)
+        RestartMoment.recordWritten.reach()
+        if code == 0 {
+            switch route {
+            case .exec, .store: code = replaceProcess(record, file)
+            }
+        }
+        shared.logger.critical("\(RestartFailure("cannot start the heir", code: code).reason)")
+        _exit(75)
+    }
+
+    /// Runs the heir in this process, and returns an `errno` only if that is impossible.
+    private func replaceProcess(_ record: HandoverRecord, _ file: HandoverFile) -> Int32 {
+        for descriptor in record.descriptors + [file.descriptor] {
+            _ = fcntl(descriptor, F_SETFD, 0)
+        }
+        let variable = "\(Inheritance.variable)=\(file.descriptor)"
+        let failure = program.replaceProcess(adding: variable)
+        // The executable has gone since its check, but the running one can take over as well.
+        var (record, running) = (record, program)
+        record.failure = RestartFailure("cannot run \(program.path)", code: failure).reason
+        running.path = "/proc/self/exe"
+        let code = file.write(record)
+        return code == 0 ? running.replaceProcess(adding: variable) : code
+    }
+}
+
+extension NodeRestart: ShardPause {
+    func run(_ step: () -> Int32) -> Int32 {
+        let start = shared.clock.now
+        let code = LoopPause.run(shared, step) ?? ETIMEDOUT
+        RestartMoment.moving.reach()
+        tend()
+        // Leave the loops at least half of the time.
+        let pause = (shared.clock.now.nanoseconds - start.nanoseconds) / 1_000
+        usleep(useconds_t(min(pause, 100_000)))
+        return code
+    }
+}
+
+extension [HandedSocket] {
+    /// Lists the listening sockets of a node.
+    init(clients: [Listener], peers: PeerSockets?, pages: HTTPSockets?) {
+        func handed(_ role: HandedSocket.Role, _ listeners: [Listener]) -> [HandedSocket] {
+            listeners.map {
+                HandedSocket(
+                    role, descriptor: $0.descriptor, name: $0.name, port: $0.port,
+                    isLocal: $0.isLocal)
+            }
+        }
+        var peerSockets = handed(.peer, peers?.listeners ?? [])
+        for (index, datagram) in (peers?.datagrams ?? []).enumerated() {
+            peerSockets[index].datagram = datagram.descriptor
+        }
+        self = handed(.client, clients) + peerSockets + handed(.admin, pages?.listeners ?? [])
+    }
+}

@@ -1,0 +1,109 @@
+// Restarts a node in place, and waits for its heir.
+import Glibc
+
+/// The result of a restart in place.
+public struct RestartReport: Report {
+    /// The answer to `kiln restart` and `kiln restart status`.
+    private struct Status: Decodable {
+        let attempt: Int
+        let state, version: String
+        let reason, items: String?
+        let pauseMs, connections, closedConnections: Int?
+    }
+
+    /// The longest wait for a restart, most of which is for moving a large cache into a file.
+    private static let timeoutSeconds = 900
+    /// The pause between two queries of the status.
+    private static let pollMicroseconds: useconds_t = 20_000
+
+    /// The node's JSON reply.
+    public let json: JSONText
+    private let status: Status
+
+    private init(_ answer: [UInt8], from server: ServerAddress) throws(ConsoleError) {
+        json = .written(answer)
+        status = try Status(json: answer, from: server)
+    }
+
+    /// Restarts the node at `server`, and returns once its heir serves.
+    ///
+    /// - Throws: ``ConsoleError/restartFailed(server:reason:)`` if the node refuses or gives up.
+    public static func restart(at server: ServerAddress) throws(ConsoleError) -> RestartReport {
+        var client = try MemcachedClient(to: server)
+        var report = try begin(&client, server)
+        let (attempt, end) = (report.status.attempt, seconds + timeoutSeconds)
+        while report.status.state != "done" {
+            if report.status.state == "failed" {
+                let reason = report.status.reason ?? "it gives no reason"
+                throw failure(server, "\(reason); the node keeps serving")
+            }
+            guard seconds < end else {
+                throw .timedOut(server: server.description, seconds: timeoutSeconds)
+            }
+            usleep(pollMicroseconds)
+            do throws(ConsoleError) {
+                report = try RestartReport(client.ask(["restart", "status"]), from: server)
+            } catch {
+                // A restart closes TLS connections, and its pause may outlast the timeout.
+                guard error.exitCode == 75 else { throw error }
+                if let other = try reconnect(to: server) { client = other }
+            }
+            guard report.status.attempt >= attempt else {
+                throw failure(server, "its process ended and was started again; see its log")
+            }
+        }
+        return report
+    }
+
+    private static func begin(
+        _ client: inout MemcachedClient, _ server: ServerAddress
+    ) throws(ConsoleError) -> RestartReport {
+        do throws(ConsoleError) {
+            return try RestartReport(client.ask(["restart"]), from: server)
+        } catch {
+            guard case .refused(_, let reply) = error,
+                reply.hasPrefix("CLIENT_ERROR kiln: unknown verb")
+            else { throw error }
+            throw failure(
+                server,
+                "it runs an older release, which cannot restart in place; stop the node and start"
+                    + " it again")
+        }
+    }
+
+    /// Returns a new connection, or nil if the node is still pausing.
+    private static func reconnect(to server: ServerAddress) throws(ConsoleError) -> MemcachedClient?
+    {
+        do throws(ConsoleError) { return try MemcachedClient(to: server) } catch {
+            if error.exitCode == 75 { return nil }
+            guard case .cannotConnect(_, let reason) = error else { throw error }
+            throw failure(
+                server,
+                "it no longer accepts connections (\(reason)), so its address has changed or its"
+                    + " process has ended; see its log")
+        }
+    }
+
+    private static func failure(_ server: ServerAddress, _ reason: String) -> ConsoleError {
+        .restartFailed(server: server.description, reason: reason)
+    }
+
+    /// The seconds of a monotonic clock.
+    private static var seconds: Int {
+        var time = timespec()
+        clock_gettime(CLOCK_MONOTONIC, &time)
+        return time.tv_sec
+    }
+
+    /// Returns the version, the pause and what was passed on, ignoring `styled`.
+    public func table(styled: Bool) -> String {
+        let (kept, closed) = (status.connections ?? 0, status.closedConnections ?? 0)
+        return aligned(
+            [
+                ("restarted", "kiln \(printable(status.version))"),
+                ("pause", "\(status.pauseMs ?? 0) ms"),
+                ("connections", "\(kept) kept, \(closed) closed"),
+                ("items", printable(status.items ?? "-")),
+            ], to: 13)
+    }
+}

@@ -1,0 +1,30 @@
+import ArgumentParser
+import CacheNode
+import Console
+
+/// `kiln restart`: replaces a node's process while its clients stay connected.
+struct RestartCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "restart",
+        abstract: "Restart or upgrade a node without closing connections or losing items.",
+        discussion: """
+            The node checks the executable and the settings that are on disk now, and keeps \
+            serving if they fail. Otherwise it passes its connections and items to the new \
+            executable; only TLS connections are closed. Requires a local connection or the admin \
+            right.
+            """)
+
+    /// True if a running node asks whether this executable can take over from it.
+    @Flag(help: .private)
+    var checkSupport = false
+
+    @OptionGroup var options: QueryOptions
+
+    func run() throws {
+        try reporting { () throws(ConsoleError) in
+            guard !checkSupport else { return try Terminal.write(HeirCheck.supportLine + "\n") }
+            let server = try options.server.address(options.client)
+            try options.output.show(RestartReport.restart(at: server))
+        }
+    }
+}

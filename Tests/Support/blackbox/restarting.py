@@ -1,0 +1,51 @@
+"""Nodes that are restarted in place, and the executable on disk that they restart with."""
+
+import json
+import shutil
+from pathlib import Path
+from typing import Any
+
+from .cluster import run_kiln
+from .servers import Server, kiln_binary
+
+
+def restart(server: Server | str, *options: str) -> dict[str, Any]:
+    """Runs `kiln restart`, which must succeed, and returns its report."""
+    name = server if isinstance(server, str) else server.name
+    done = run_kiln("restart", "--server", name, "-o", "json", *options, timeout=900)
+    assert done.returncode == 0, done.stderr + ("" if isinstance(server, str) else server.log()[-2000:])
+    report: dict[str, Any] = json.loads(done.stdout)
+    return report
+
+
+def refusal(server: Server, *options: str) -> str:
+    """Runs `kiln restart`, which must fail, and returns its message."""
+    done = run_kiln("restart", "--server", server.name, *options, timeout=60)
+    assert done.returncode == 1, (done.returncode, done.stdout, done.stderr)
+    return done.stderr
+
+
+class InstalledServer(Server):
+    """A standalone node with an executable and a settings file of its own, which a test may replace."""
+
+    def __init__(self, folder: Path, settings: str = "", *flags: str, copies: bool = False, **options: Any):
+        self.executable = folder / "kiln"
+        self.settings = folder / "kiln.conf"
+        self.settings.write_text(settings)
+        self.install(kiln_binary(), copies=copies)
+        super().__init__("kiln", "--config", str(self.settings), *flags, **options)
+
+    def install(self, binary: Path, copies: bool = False) -> None:
+        """Replaces the executable by a rename, with a copy of ``binary`` or a link to it."""
+        new = self.executable.with_suffix(".new")
+        if copies:
+            shutil.copy(binary, new)
+        else:
+            new.symlink_to(binary.resolve())
+        new.replace(self.executable)
+
+    def running_executable(self) -> Path:
+        return Path(f"/proc/{self.process.pid}/exe").readlink()
+
+    def _command(self) -> list[str]:
+        return [str(self.executable), *super()._command()[1:]]
