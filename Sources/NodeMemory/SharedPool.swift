@@ -126,14 +126,17 @@ package final class SharedPool: Sendable {
         }
     }
 
+    /// The most bytes that ``populate(_:)`` faults in, because its caller holds a shard's lock.
+    private static let populatedBytes = 1 << 20
+
     /// Faults in the pages of slots with one system call, which costs less than a fault per page.
     ///
     /// If the call fails, as it does before Linux 5.14, the pages are faulted in on first use.
     private func populate(_ slots: Range<Int>) {
         guard !slots.isEmpty else { return }
         let start = address(of: slots.lowerBound) & ~UInt(MemoryShape.pageBytes - 1)
-        let end = address(of: slots.upperBound)
-        _ = kiln_populate(UnsafeMutableRawPointer(bitPattern: start), end - start)
+        let count = min(address(of: slots.upperBound) - start, UInt(Self.populatedBytes))
+        _ = kiln_populate(UnsafeMutableRawPointer(bitPattern: start), count)
     }
 
     /// Acquires slots like ``acquire(_:shard:_:)``, and also returns their address.
