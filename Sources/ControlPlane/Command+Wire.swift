@@ -25,6 +25,14 @@ extension Command {
             // safe because prefix flushes are refused while any member runs an older release.
             writer.presentBytes([], field: 51)
             writer.part(Flush(prefixes: prefixes, sweptThrough: number), field: 15)
+        case .followMode(let mode):
+            writer.message(field: 4) { _ in }
+            writer.presentVarint(UInt64(mode.rawValue), field: 17)
+        // Older releases cannot decode the next three and stop, because they could not find owners.
+        case .follow(let function, let homes):
+            writer.part(Followed(function: function, homes: homes), field: 18)
+        case .beginCrossing(let epoch): writer.presentVarint(epoch, field: 19)
+        case .endCrossing(let epoch): writer.presentVarint(epoch, field: 20)
         case .split(let mark): writer.part(mark, field: 5)
         case .arrange(let change): writer.part(change, field: 6)
         case .replicate(let mark, let replicas):
@@ -81,6 +89,12 @@ extension Command {
                 addresses.append(try reader.part(field))
             case 15: flush = (try reader.part(field) as Flush).command
             case 16: answer = .answer(softly: try reader.bool(field))
+            case 17:
+                let mode = UInt8(exactly: try reader.varint(field)).flatMap(FollowMode.init)
+                answer = mode.map { .followMode($0) }
+            case 18: command = (try reader.part(field) as Followed).command
+            case 19: command = .beginCrossing(asOf: try reader.varint(field))
+            case 20: command = .endCrossing(asOf: try reader.varint(field))
             case 50: command = .pin(try reader.part(field))
             case 51: command = .unpin(try reader.bytes(field, limit: Pin.keyBytes))
             case 55:
@@ -140,6 +154,20 @@ private struct Flush: ProtobufMessage {
     }
 
     var command: Command { .flushPrefixes(prefixes, sweptThrough: sweptThrough) }
+}
+
+private struct Followed: ProtobufMessage {
+    static var blank: Followed { Followed(function: .xxh3, homes: .none) }
+
+    var function: PositionFunction
+    var homes: ClientHomes
+
+    mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
+        try fields.part(1, &function)
+        try fields.part(2, &homes)
+    }
+
+    var command: Command { .follow(function, homes) }
 }
 
 private struct HandOffBeginning: ProtobufMessage {

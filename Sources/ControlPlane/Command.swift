@@ -22,6 +22,14 @@ public enum Command: Equatable, Sendable {
     case tell([ReportedAddress])
     /// Starts a new epoch in which soft answers are switched on or off.
     case answer(softly: Bool)
+    /// Starts a new epoch with another setting for following the clients.
+    case followMode(FollowMode)
+    /// Sets the clients' homes, and plans a crossing if their function is not the one in use.
+    case follow(PositionFunction, ClientHomes)
+    /// Begins the planned crossing; the owners have renewed their items as of this epoch.
+    case beginCrossing(asOf: UInt64)
+    /// Ends the crossing; the owners have renewed their items as of this epoch.
+    case endCrossing(asOf: UInt64)
     /// Splits an arc of the ring in two at the given position or key.
     case split(ArcMark)
     /// Splits key ranges, and assigns some of them to other members.

@@ -27,7 +27,7 @@ extension ControlPlaneInstance {
         guard !isGoverning else { return }
         if let command = removal(topology, at: now) ?? arrival(topology, at: now)
             ?? newAddresses(topology) ?? nextStep(topology, at: now)
-            ?? arrangement(topology, at: now)
+            ?? arrangement(topology, at: now) ?? crossingStep(topology, at: now)
             ?? nextHandOff(topology, at: now) ?? sweptFlushes(topology, at: now)
         {
             return propose(command, for: .governing, at: now, &effects)
@@ -128,7 +128,8 @@ extension ControlPlaneInstance {
             if known.bootID > member.bootID {
                 let isOnTrial = known.trialUntil.map { now < $0 } ?? false
                 let isRefused = leaderState.refused.contains { $0.id == member.id }
-                return isRefused || isOnTrial && !isFreshStart(known) ? .died : nil
+                return isRefused || isTooOld(known) || isOnTrial && !isFreshStart(known)
+                    ? .died : nil
             }
         }
         let last = leaderState.leaseless(since: member.id)
@@ -193,7 +194,7 @@ extension ControlPlaneInstance {
     /// Returns true if a node is ready to be added to the routing table.
     func mayArrive(_ known: SWIMInstance.Member, at now: Instant) -> Bool {
         if known.id == id { return leaving == nil }
-        if hasDeparted(known.id) { return false }
+        if hasDeparted(known.id) || isTooOld(known) { return false }
         if let trial = known.trialUntil, now < trial, !isFreshStart(known), !isLastOwner(known.id) {
             return false
         }

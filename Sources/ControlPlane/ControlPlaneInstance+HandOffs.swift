@@ -122,12 +122,14 @@ extension ControlPlaneInstance {
         func isReady(_ member: NodeID) -> Bool {
             alive.contains(member) && !scheduler.isPaused(member, at: now)
         }
+        // Every hand-off scans both nodes, so a crossing's cells are not cut into smaller ones.
+        let part = topology.crossing?.hasBegun == true ? 1 : scheduler.part
         // Balance request load only after every member owns its fair share of the keys.
         let next =
             rebalancing.isDone
             ? heat.next(topology, at: now, isReady)
             : rebalancing.next(
-                part: scheduler.part, drainsOnly: now < scheduler.returnEnd,
+                part: part, drainsOnly: now < scheduler.returnEnd,
                 after: scheduler.lastFailure, isReady)
         // Skip a hand-off that is invalid for the routing table, for example because a restarted
         // node has not rejoined. Otherwise it would be proposed forever and block other hand-offs.

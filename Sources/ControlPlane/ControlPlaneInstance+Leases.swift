@@ -34,7 +34,7 @@ extension ControlPlaneInstance {
             clock: now.nanoseconds, bootID: identity.bootID, installedEpoch: installedEpoch,
             settledEpoch: settled.epoch, mayVote: hasDisk && !identity.isVoteVoid,
             knownFlush: knownFlush, sweptFlush: min(sweptFlush, knownFlush),
-            willVote: hasDisk && identity.isVoteVoid)
+            willVote: hasDisk && identity.isVoteVoid, renewedEpoch: renewedEpoch)
         guard leader != id else { return receive(request, from: id, at: now, &effects) }
         send(.leaseRequest(request), to: leader, &effects)
     }

@@ -237,6 +237,9 @@ extension ControlPlaneInstance {
         guard reportedMembers.updateValue(told, forKey: member.id) != told else { return }
         effects.append(
             .happened(.memberChanged(name: member.metadata.name, member.status)))
+        if member.status == .alive, isTooOld(member) {
+            effects.append(.happened(.releaseRefused(name: member.metadata.name)))
+        }
     }
 
     // MARK: Messages

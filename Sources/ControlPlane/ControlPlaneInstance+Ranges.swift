@@ -10,7 +10,7 @@ extension ControlPlaneInstance {
     mutating func report(
         _ samples: [RangeSample], _ epoch: UInt64, at now: Instant, _ effects: inout [Effect]
     ) {
-        guard let topology = state.topology, topology.ring.kind == .range,
+        guard let topology = state.topology, topology.placement.hasRanges,
             topology.epoch == epoch, let leader = raft.leader
         else { return }
         let owners = topology.members.count { $0.weight > 0 }
@@ -31,7 +31,7 @@ extension ControlPlaneInstance {
 
     /// Returns the next change to the key ranges, if any range has grown too large.
     mutating func arrangement(_ topology: Topology, at now: Instant) -> Command? {
-        guard topology.ring.kind == .range, let counts = ranges.counts(topology, at: now),
+        guard topology.placement.hasRanges, let counts = ranges.counts(topology, at: now),
             counts.contains(where: { !$0.cuts.isEmpty }),
             let (change, expected) = try? topology.arrangement(
                 counts, moves: !settings.movesItems)

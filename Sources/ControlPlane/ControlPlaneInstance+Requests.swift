@@ -32,6 +32,12 @@ extension ControlPlaneInstance {
                 return refuse(reason)
             }
             command = .answer(softly: softly)
+        case .followMode(let mode):
+            if let reason = refusal(of: mode, topology) { return refuse(reason) }
+            command = .followMode(mode)
+        case .follow(let function, let homes):
+            if let reason = refusalToFollow(topology) { return refuse(reason) }
+            command = .follow(function, homes)
         case .split(let mark): command = .split(mark)
         case .replicate(let mark, let replicas): command = .replicate(mark, replicas)
         case .pin(let pin): command = .pin(pin)

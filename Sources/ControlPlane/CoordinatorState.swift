@@ -116,6 +116,10 @@ extension Topology {
         case .tell(let addresses): return try withReportedAddresses(addresses)
         // Start an epoch even if nothing changes, because older releases see a `renew`.
         case .answer(let softly): return try answering(softly: softly)
+        case .followMode(let mode): return try setting(mode)
+        case .follow(let function, let homes): return try following(function, homes)
+        case .beginCrossing(let epoch): return try beginningCrossing(asOf: epoch)
+        case .endCrossing(let epoch): return try endingCrossing(asOf: epoch)
         case .split(let mark): return try split(at: mark)
         case .arrange(let change): return try arranged(change)
         case .replicate(let mark, let replicas): return try replicating(mark, on: replicas)

@@ -26,6 +26,8 @@ public enum Event: Equatable, Sendable {
     /// The member was not added or updated, because the routing table cannot accommodate its
     /// weight.
     case memberRefused(Member)
+    /// The node cannot join, because the cluster follows its clients and the node's release cannot.
+    case releaseRefused(name: String)
     /// A member's SWIM status has changed.
     case memberChanged(name: String, SWIMInstance.Status)
     /// A member answers over TCP but not UDP (true), or UDP works again (false).

@@ -11,11 +11,13 @@ public enum HandOffReason: Hashable, Sendable {
     /// Lightly loaded arcs move in exchange for busy ones, so that each member keeps its share of
     /// the keys.
     case exchange
+    /// The cluster follows its clients, and the keys go to where they ask for them.
+    case clients
 
     /// True if the hand-off balances load rather than key shares.
     public var isForLoad: Bool {
         switch self {
-        case .balance, .drain: false
+        case .balance, .drain, .clients: false
         case .load, .exchange: true
         }
     }
@@ -30,6 +32,7 @@ extension HandOffReason {
         case .drain: 1
         case .load: 2
         case .exchange: 3
+        case .clients: 4
         }
     }
 
@@ -44,6 +47,7 @@ extension HandOffReason {
         case 1: self = .drain
         case 2: self = .load(percent: Int(clamping: percent))
         case 3: self = .exchange
+        case 4: self = .clients
         default: self = .balance
         }
     }

@@ -74,7 +74,7 @@ struct LoadBalancer: Sendable {
             calmAt = now.advanced(by: Self.pause)
             return nil
         }
-        guard topology.ring.kind == .xxh3 else { return nil }
+        guard topology.placement.movesByLoad else { return nil }
         if let command = nextPlanned(topology, at: now, isReady) { return command }
         guard now >= calmAt, let reports = reports(topology, at: now) else { return nil }
         let total = reports.reduce(0.0) { $0 + Double($1.operations) }

@@ -83,6 +83,7 @@ extension LeaseRequest: ProtobufMessage {
         try fields.varint(7, &swept)
         (knownFlush, sweptFlush) = (known ?? .max, swept ?? .max)
         try fields.bool(8, &willVote)
+        try fields.varint(17, &renewedEpoch)
     }
 }
 

@@ -91,6 +91,8 @@ public struct LeaseRequest: Equatable, Sendable {
     public var sweptFlush: UInt64 = 0
     /// True if the node has a disk and may vote once it has caught up; older releases omit it.
     public var willVote = false
+    /// The epoch of the latest renewal for a crossing that the node has completed.
+    public var renewedEpoch: UInt64 = 0
 }
 
 /// The leader's answer to a request for a lease.

@@ -4,7 +4,8 @@
 // overrides. It starts with every arc at its current owner. Arcs of draining members go to their
 // successors on the ring. The plan then moves as little as possible to bring every member near its
 // fair share. So a new member gets its share, and nothing moves between the other members. Ranges
-// are weighted by their item counts, and are never split by a move.
+// are weighted by their item counts, and are never split by a move. If the cluster follows its
+// clients, each arc goes to its home, and only the arcs without one are balanced.
 
 public import Placement
 public import Primitives
@@ -43,6 +44,8 @@ public struct Rebalancing: Equatable, Sendable {
     /// The transfers, most urgent first; empty if the cluster is balanced.
     public let transfers: [Transfer]
     private let handOffs: [HandOff]
+    /// The reason for transfers that drain no member.
+    private let reason: HandOffReason
 
     /// Computes the transfers that `topology` needs.
     ///
@@ -55,6 +58,7 @@ public struct Rebalancing: Equatable, Sendable {
         counts: [RangeCount] = []
     ) {
         handOffs = topology.handOffs
+        reason = topology.placement.followsClients ? .clients : .balance
         let draining = topology.members.filter {
             operatorOverrides.isDraining($0.id, bootID: $0.bootID)
                 || operatorOverrides.weight(of: $0.id) == 0
@@ -124,7 +128,7 @@ public struct Rebalancing: Equatable, Sendable {
         return next.map { transfer in
             .beginHandOff(
                 Self.first(part, of: transfer), from: transfer.from, to: transfer.to,
-                transfer.isDrain ? .drain : .balance)
+                transfer.isDrain ? .drain : reason)
         }
     }
 
@@ -151,18 +155,23 @@ public struct Rebalancing: Equatable, Sendable {
             members[index].weight = 0
         }
         // Planning fails if every owner is draining, in which case nothing moves.
+        guard !topology.placement.followsClients else {
+            let plan = try? OverridePlan(
+                following: topology, members: members, trigger: trigger, goal: goal)
+            return (plan?.moves ?? [], OverridePlan.wholeRing)
+        }
         let loads = topology.loads(of: counts)
         guard var plan = try? OverridePlan(topology, members: members, loads: loads) else {
             return ([], 1)
         }
-        guard topology.ring.kind != .range else {
+        guard !topology.placement.hasRanges else {
             if loads != nil && !plan.isWithin(RangeArrangement.bounds) {
                 plan.balance(RangeArrangement.bounds)
             }
             return (plan.moves, max(1, plan.loads.reduce(0, +)))
         }
         let isCrowded = topology.overrides.count > overrideLimit
-        if topology.ring.kind == .ketama || isCrowded { plan.returnHome() }
+        if topology.placement.clientsComputeOwners || isCrowded { plan.returnHome() }
         if !plan.isWithin(trigger) { plan.balance(goal) }
         return (plan.moves, OverridePlan.wholeRing)
     }

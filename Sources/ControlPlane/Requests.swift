@@ -18,6 +18,11 @@ public enum Request: Equatable, Sendable {
     case renew
     /// Switch soft answers on or off.
     case answer(softly: Bool)
+    /// Choose whether the cluster follows its clients.
+    case followMode(FollowMode)
+    /// Move the keys to where clients with this function ask for them; answered when that is
+    /// decided, not when the keys have moved.
+    case follow(PositionFunction, ClientHomes)
     /// Set the replicas of one of this node's arcs; an empty list removes them.
     case replicate(ArcMark, [NodeID])
     /// Pin a key, so that it has copies regardless of its traffic.
@@ -61,6 +66,8 @@ public enum Answer: Equatable, Sendable {
         case formerRelease
         /// This node or another member has just restarted, so a member's release is not known yet.
         case memberReturning
+        /// The follow mode is not `on`, or the placement is one that never follows the clients.
+        case notFollowing
     }
 }
 

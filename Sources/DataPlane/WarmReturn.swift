@@ -58,9 +58,9 @@ public struct WarmReturn: Sendable {
     ///
     /// If `returning` is empty, there are no old items to keep, so the source is not asked for
     /// changed keys.
-    public init(_ returning: [ReturningArcs], on kind: RingSettings.Kind) {
+    public init(_ returning: [ReturningArcs], on placement: KeyPlacement) {
         groups = returning.map {
-            Group(arcs: ArcSet($0.arcs, on: kind), minVersion: $0.minVersion, bound: $0.bound)
+            Group(arcs: ArcSet($0.arcs, on: placement), minVersion: $0.minVersion, bound: $0.bound)
         }
         keepsNothing = groups.isEmpty
     }

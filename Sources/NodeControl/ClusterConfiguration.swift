@@ -26,7 +26,7 @@ public struct ClusterConfiguration: Equatable, Sendable {
     /// The node's failure zone (`--zone`).
     public var zone = ""
     /// Key placement, used only when founding a cluster (`--placement`, `--range-splits`).
-    public var ring = RingSettings(answersSoftly: true)
+    public var ring = RingSettings(answersSoftly: true, followMode: .on)
     /// True if `--outage-answers` was given, so that a cluster with another setting is reported.
     public var choosesOutageAnswers = false
     /// The number of Raft voters (`--voters`); 0 chooses it by cluster size.

@@ -100,6 +100,7 @@ package final class ClusterStart {
         settings.prefixFlushVersion = PeerVersions.prefixFlushes
         settings.heritageVersion = PeerVersions.heritage
         settings.outageAnswersVersion = PeerVersions.outageAnswers
+        settings.clientHashingVersion = PeerVersions.clientHashing
         settings.drainMilliseconds = told.drainSeconds * 1_000
         var effects: [ControlPlaneInstance.Effect] = []
         do throws(ControlPlaneError) {

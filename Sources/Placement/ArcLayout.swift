@@ -69,10 +69,10 @@ struct ArcLayout: Equatable, Sendable {
     /// Returns the sorted arc boundaries before any override is applied: the ring points, or the
     /// keys at which ranges start.
     static func baseMarks(_ ring: HashRing, _ settings: RingSettings) -> [ArcMark] {
-        switch settings.kind {
-        case .xxh3, .ketama: ring.points.map { .position($0.position) }
-        case .range: [.boundary([])] + settings.splits.map { .boundary($0) }
+        guard settings.placement.hasRanges else {
+            return ring.points.map { .position($0.position) }
         }
+        return [.boundary([])] + settings.splits.map { .boundary($0) }
     }
 
     /// Returns the position of an arc on the ring; for a range, the hash of its boundary.
@@ -159,7 +159,7 @@ extension ArcLayout {
     ///
     /// The neighbor is the next arc on a hash ring, and the previous arc under range placement.
     private func inherit(_ values: inout [Int]) {
-        let isRange = settings.kind == .range
+        let isRange = settings.placement.hasRanges
         // The first arc visited may be part of a longer arc that wraps around.
         var value =
             (isRange ? values.last { $0 != Self.unknown } : values.first { $0 != Self.unknown })

@@ -19,14 +19,18 @@ public struct ArcSet: Equatable, Sendable {
         var end: [UInt8]?
     }
 
-    private let kind: RingSettings.Kind
+    /// The placement that the arcs belong to, kept because a purge can outlive its table.
+    private let placement: KeyPlacement
+    /// True if a key's hash is enough to tell whether the key is in the set.
+    public let isByHash: Bool
     /// `stretches` and `runs` are both sorted, and their elements do not overlap.
     private let stretches: [Stretch]
     private let runs: [Run]
 
-    /// Creates the set of `arcs`, which belong to a ring of the given kind.
-    public init(_ arcs: [Arc], on kind: RingSettings.Kind) {
-        self.kind = kind
+    /// Creates the set of `arcs`, which belong to a table with the given placement.
+    public init(_ arcs: [Arc], on placement: KeyPlacement) {
+        self.placement = placement
+        isByHash = placement.isByHash
         var stretches: [Stretch] = []
         var runs: [Run] = []
         for arc in arcs {
@@ -46,16 +50,12 @@ public struct ArcSet: Equatable, Sendable {
         self.runs = runs.sorted { $0.first.lexicographicallyPrecedes($1.first) }
     }
 
-    /// True if a key's hash is enough to tell whether the key is in the set.
-    public var isByHash: Bool { kind == .xxh3 }
-
     /// Returns true if a key is in the set.
     public func contains(_ key: RawSpan, _ hash: KeyHash) -> Bool {
-        switch kind {
-        case .xxh3: return contains(position: hash.value)
-        case .ketama: return contains(position: UInt64(KetamaRing.position(of: key)) &<< 32)
-        case .range: return key.withUnsafeBytes { contains($0) }
+        guard let position = isByHash ? hash.value : placement.position(of: key, hash) else {
+            return key.withUnsafeBytes { contains($0) }
         }
+        return contains(position: position)
     }
 
     /// Returns true if the position or key `mark` is in the set.
@@ -75,9 +75,9 @@ public struct ArcSet: Equatable, Sendable {
 
     /// Returns true if the two sets may have keys in common.
     ///
-    /// Sets from different kinds of ring cannot be compared, so they always count as overlapping.
+    /// Sets of different placements cannot be compared, so they always count as overlapping.
     public func overlaps(_ other: ArcSet) -> Bool {
-        guard kind == other.kind else { return true }
+        guard placement == other.placement else { return true }
         return stretches.contains { one in
             other.contains(position: one.first) || other.contains(position: one.last)
                 || other.stretches.contains { one.first <= $0.first && $0.first <= one.last }

@@ -41,10 +41,10 @@ public struct HashRing: Equatable, Sendable {
     public init(_ members: [Member], _ settings: RingSettings) throws(PlacementError) {
         try settings.check()
         try Self.check(members)
-        switch settings.kind {
-        case .xxh3, .range:
+        if settings.placement.clientsComputeOwners {
+            points = Self.ketamaPoints(of: members)
+        } else {
             points = try Self.hashedPoints(of: members, settings.virtualNodes)
-        case .ketama: points = Self.ketamaPoints(of: members)
         }
     }
 

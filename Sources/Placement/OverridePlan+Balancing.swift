@@ -20,7 +20,7 @@ extension OverridePlan {
     /// split, so a range whose load exceeds the cap stays where it is. Under `ketama` nothing
     /// moves, because clients compute the owners themselves.
     public mutating func balance(_ bounds: LoadBounds) {
-        guard topology.ring.kind != .ketama else { return }
+        guard !topology.placement.clientsComputeOwners else { return }
         var accounts = LoadLedger(members: topology.members, loads: loads, bounds)
         guard isDivisible else { return level(&accounts) }
         var held = piecesByOwner()

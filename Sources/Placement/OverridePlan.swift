@@ -79,8 +79,8 @@ public struct OverridePlan: Sendable {
         share(loads, of: before)
     }
 
-    /// True if an arc can be split at any position, which is the case only with `xxh3` placement.
-    var isDivisible: Bool { topology.ring.kind == .xxh3 }
+    /// True if an arc can be split at any position.
+    var isDivisible: Bool { topology.placement.isDivisible }
 
     /// The load of every member, in the order of the new topology's members.
     public var loads: [UInt64] {
@@ -128,7 +128,7 @@ public struct OverridePlan: Sendable {
 extension OverridePlan {
     /// Returns the piece that would absorb the piece at `index` if that piece's mark were removed.
     private func neighbour(of index: Int, in sorted: [Piece]) -> Piece {
-        let step = topology.ring.kind == .range ? sorted.count - 1 : 1
+        let step = topology.placement.hasRanges ? sorted.count - 1 : 1
         return sorted[(index + step) % sorted.count]
     }
 
@@ -166,7 +166,7 @@ extension OverridePlan {
     /// On a hash ring, the load is divided by length. Key ranges have no length, so their load is
     /// divided evenly.
     private mutating func share(_ loads: [UInt64]?, of before: ArcLayout) {
-        guard topology.ring.kind == .range else { return shareByLength(loads, of: before) }
+        guard topology.placement.hasRanges else { return shareByLength(loads, of: before) }
         let arcs = pieces.map { before.index(covering: $0.mark) }
         var counts = [UInt64](repeating: 0, count: before.marks.count)
         for arc in arcs { counts[arc] += 1 }

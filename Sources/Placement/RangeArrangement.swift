@@ -106,7 +106,7 @@ extension Topology {
     /// Returns nil if the counts do not match this topology's ranges. Each load is the item count
     /// plus one, so that the ranges of an empty cluster are spread out too.
     public func loads(of counts: [RangeCount]) -> [UInt64]? {
-        guard ring.kind == .range, counts.count == layout.marks.count else { return nil }
+        guard placement.hasRanges, counts.count == layout.marks.count else { return nil }
         var loads = [UInt64](repeating: 0, count: counts.count)
         for count in counts {
             guard let index = layout.marks.index(of: count.mark) else { return nil }
@@ -127,7 +127,7 @@ extension Topology {
     public func arrangement(
         _ counts: [RangeCount], moves: Bool = true
     ) throws(PlacementError) -> (change: RangeArrangement, expected: [RangeCount])? {
-        guard ring.kind == .range else { return nil }
+        guard placement.hasRanges else { return nil }
         var loads = [UInt64](repeating: 0, count: layout.marks.count)
         var cuts: [[UInt8]] = []
         var room = min(
@@ -158,7 +158,7 @@ extension Topology {
     ///
     /// - Throws: ``PlacementError`` if the change does not produce a valid table.
     public func arranged(_ change: RangeArrangement) throws(PlacementError) -> Topology? {
-        guard change.epoch == epoch, ring.kind == .range else { return nil }
+        guard change.epoch == epoch, placement.hasRanges else { return nil }
         return try changing(overrides: change.overrides, splits: merged(change.cuts))
     }
 

@@ -22,7 +22,7 @@ public struct RingSettings: Hashable, Sendable {
     /// The maximum number of points per unit of weight.
     public static let virtualNodeLimit = 1_024
 
-    /// The method for computing key positions.
+    /// The method that was chosen when the cluster was created; ``placement`` has its properties.
     public var kind: Kind
     /// The number of ring points per unit of weight; ignored with ketama placement.
     public var virtualNodes: Int
@@ -38,17 +38,30 @@ public struct RingSettings: Hashable, Sendable {
     ///
     /// Operators can change this later. It is false in clusters that an older release created.
     public var answersSoftly: Bool
+    /// Whether the cluster follows its clients; nil in clusters that an older release created.
+    public var followMode: FollowMode?
+    /// The clients' function and homes, or nil if the cluster follows nothing.
+    var following: Following?
 
     /// Creates settings.
     public init(
         _ kind: Kind = .xxh3, virtualNodes: Int = defaultVirtualNodes, splits: [[UInt8]] = [],
-        servesStale: Bool = false, answersSoftly: Bool = false
+        servesStale: Bool = false, answersSoftly: Bool = false, followMode: FollowMode? = nil
     ) {
         self.kind = kind
         self.virtualNodes = virtualNodes
         self.splits = splits
         self.servesStale = servesStale
         self.answersSoftly = answersSoftly
+        self.followMode = followMode
+    }
+
+    /// The way in which keys get their positions.
+    public var placement: KeyPlacement { KeyPlacement(kind, following: following) }
+
+    /// Makes a cluster that is founded with these settings place its keys by `function`.
+    public mutating func start(with function: PositionFunction) {
+        following = Following(function, .none)
     }
 
     /// Checks that the settings are in range and consistent.
@@ -56,7 +69,10 @@ public struct RingSettings: Hashable, Sendable {
         guard (1...Self.virtualNodeLimit).contains(virtualNodes) else {
             throw .virtualNodesOutOfRange(count: virtualNodes, limit: Self.virtualNodeLimit)
         }
-        guard kind == .range else {
+        guard placement.mayFollow || following == nil else {
+            throw .invalidRule("only a cluster with xxh3 placement can follow its clients")
+        }
+        guard placement.hasRanges else {
             guard splits.isEmpty else { throw .splitsWithoutRanges }
             return
         }

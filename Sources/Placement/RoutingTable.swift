@@ -42,8 +42,10 @@ public struct RoutingTable: Sendable {
     /// The number of arcs.
     public let arcCount: Int
 
-    /// The key placement method.
-    public let kind: RingSettings.Kind
+    /// The way in which keys get their positions.
+    public let placement: KeyPlacement
+    /// True if a key's position is its hash, stored so that the usual lookup reads no more.
+    @usableFromInline let isByHash: Bool
     /// One slot per arc, sorted by end position, plus a sentinel for the positions after the last
     /// arc.
     ///
@@ -74,7 +76,8 @@ public struct RoutingTable: Sendable {
         epoch = topology.epoch
         ownIndex = topology.memberIndex(of: own)
         arcCount = layout.marks.count
-        kind = topology.ring.kind
+        placement = topology.placement
+        isByHash = placement.isByHash
         marks = layout.marks
         slots = Self.slots(layout)
         index = PointIndex(layout.positions)
@@ -98,8 +101,7 @@ public struct RoutingTable: Sendable {
     /// The caller passes the key's hash because it has already computed it.
     @inlinable
     public func route(_ key: RawSpan, _ hash: KeyHash) -> Route {
-        if kind == .xxh3 { return route(at: hash.value) }
-        return otherRoute(key)
+        isByHash ? route(at: hash.value) : otherRoute(key, hash)
     }
 
     /// Returns the arc and the owner of a ring position.
@@ -107,7 +109,7 @@ public struct RoutingTable: Sendable {
     /// Do not call this under range placement.
     @inlinable
     public func route(at position: UInt64) -> Route {
-        assert(kind != .range, "cannot route by ring position under range placement")
+        assert(!placement.hasRanges, "cannot route by ring position under range placement")
         var place = index.start(position)
         while slots[place].end < position { place &+= 1 }
         return slots[place].route
@@ -115,11 +117,7 @@ public struct RoutingTable: Sendable {
 
     /// Returns the position of a key on the ring, or nil under range placement.
     public func position(of key: RawSpan, _ hash: KeyHash) -> UInt64? {
-        switch kind {
-        case .xxh3: hash.value
-        case .ketama: UInt64(KetamaRing.position(of: key)) &<< 32
-        case .range: nil
-        }
+        placement.position(of: key, hash)
     }
 
     /// Returns true if this node owns the arc of `route`.
@@ -166,8 +164,7 @@ public struct RoutingTable: Sendable {
     ///
     /// Under range placement, all arcs count as equally large.
     public func share(ofArc index: Int) -> Double {
-        kind == .range
-            ? 1 / Double(arcCount) : arc(index).share
+        placement.hasRanges ? 1 / Double(arcCount) : arc(index).share
     }
 
     /// Each member's number of arcs and share of the ring, in member order.
@@ -202,10 +199,10 @@ public struct RoutingTable: Sendable {
 }
 
 extension RoutingTable {
-    /// Returns the arc and the owner of a key under `ketama` or `range` placement.
+    /// Returns the arc and the owner of a key whose position is not its hash.
     @usableFromInline
-    func otherRoute(_ key: RawSpan) -> Route {
-        if kind == .ketama { return route(at: UInt64(KetamaRing.position(of: key)) &<< 32) }
+    func otherRoute(_ key: RawSpan, _ hash: KeyHash) -> Route {
+        if let position = position(of: key, hash) { return route(at: position) }
         return slots[ranges.index(ofKey: key)].route
     }
 

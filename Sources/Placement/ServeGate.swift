@@ -51,7 +51,8 @@ public struct ServeGate: Sendable {
     @usableFromInline var isHeld = false
     @usableFromInline var settled: UInt64 = 0
     @usableFromInline var delivered: UInt64 = 0
-    @usableFromInline var servesAll = false
+    /// True if this node may serve all keys that it owns.
+    public private(set) var servesAll = false
 
     @usableFromInline let servesStale: Bool
 
@@ -116,10 +117,25 @@ public struct ServeGate: Sendable {
     public static func route(
         _ gate: UnsafePointer<ServeGate>, _ key: RawSpan, _ hash: KeyHash
     ) -> RoutingTable.Route {
-        guard gate.pointee.table.kind == .xxh3 else { return gate.pointee.table.otherRoute(key) }
-        var place = gate.pointee.table.index.start(hash.value)
-        while gate.pointee.table.slots[place].end < hash.value { place &+= 1 }
+        gate.pointee.table.isByHash ? route(gate, at: hash.value) : otherRoute(gate, key, hash)
+    }
+
+    @inlinable @inline(__always)
+    static func route(_ gate: UnsafePointer<ServeGate>, at position: UInt64) -> RoutingTable.Route {
+        var place = gate.pointee.table.index.start(position)
+        while gate.pointee.table.slots[place].end < position { place &+= 1 }
         return gate.pointee.table.slots[place].route
+    }
+
+    /// Returns the arc and the owner of a key whose position is not its hash.
+    @usableFromInline @inline(never)
+    static func otherRoute(
+        _ gate: UnsafePointer<ServeGate>, _ key: RawSpan, _ hash: KeyHash
+    ) -> RoutingTable.Route {
+        guard let position = gate.pointee.table.placement.position(of: key, hash) else {
+            return gate.pointee.table.slots[gate.pointee.table.ranges.index(ofKey: key)].route
+        }
+        return route(gate, at: position)
     }
 
     /// Returns the reason to refuse a forwarded request, or nil if it may proceed.

@@ -39,8 +39,8 @@ extension Topology {
         let ends = (arrived + broken).flatMap(\.marks).sorted()
         let marks = ArcLayout.union(before.marks, after.marks, ends)
         let (past, owners) = (records.indices(covering: marks), owners(of: marks, in: unfinished))
-        let (hasArrived, former) = (ArcSet(arrived, on: ring.kind), before.indices(covering: marks))
-        let isBroken = ArcSet(broken, on: ring.kind)
+        let (hasArrived, former) = (ArcSet(arrived, on: placement), before.indices(covering: marks))
+        let isBroken = ArcSet(broken, on: placement)
         let updated = marks.indices.map { index in
             let (mark, record) = (marks[index], records[past[index]])
             if isBroken.contains(mark) {
@@ -112,6 +112,7 @@ extension Topology {
         _ mark: ArcMark, on replicas: [NodeID]
     ) throws(PlacementError) -> Topology? {
         guard layout.marks[layout.index(covering: mark)] == mark else { return nil }
+        guard !placement.followsClients || replicas.isEmpty else { return nil }
         var item = overrides.index(of: mark).map { overrides[$0] } ?? Override(mark)
         guard item.replicas != replicas else { return nil }
         item.replicas = replicas
@@ -122,8 +123,10 @@ extension Topology {
 
     /// Returns true if member `id` keeps all its arcs in `after` and all their items stay valid.
     ///
-    /// In that case, other nodes' copies of those items stay valid too.
+    /// In that case, other nodes' copies of those items stay valid too. The result is false if keys
+    /// have other positions in `after`, because the tables that lie between are unknown.
     public func keepsAll(of id: NodeID, in after: Topology) -> Bool {
+        guard placement == after.placement else { return false }
         guard let index = memberIndex(of: id), let later = after.memberIndex(of: id),
             members[index].bootID == after.members[later].bootID
         else { return false }
@@ -139,8 +142,11 @@ extension Topology {
         }
     }
 
-    /// Returns the sorted IDs of the members that lose arcs or have restarted in `after`.
+    /// Returns the sorted IDs of the members that lose arcs or have restarted in `after`, the
+    /// next topology.
     public func losers(to after: Topology) -> [NodeID] {
+        // The beginning and the end of a crossing change no key's owner.
+        guard placement == after.placement else { return [] }
         let marks = ArcLayout.union(layout.marks, after.layout.marks)
         let owners = owners(of: marks, in: after)
         var isLoser = [Bool](repeating: false, count: members.count)

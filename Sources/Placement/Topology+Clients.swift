@@ -68,7 +68,7 @@ extension Topology {
             told[address.member] = address
         }
         let listed = members.filter {
-            $0.weight > 0 || ring.kind != .ketama && (withNear || !$0.isNear)
+            $0.weight > 0 || !placement.clientsComputeOwners && (withNear || !$0.isNear)
         }
         return listed.map { member in
             let host = member.client.host

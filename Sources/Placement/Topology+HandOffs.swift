@@ -140,7 +140,7 @@ extension Topology {
                 isSourceThere || item.phase == .switched,
                 targets.insert(item.target).inserted,
                 (1...HandOff.arcLimit).contains(item.arcs.count),
-                item.arcs.allSatisfy({ $0.isOfRanges == (ring.kind == .range) })
+                item.arcs.allSatisfy({ $0.isOfRanges == placement.hasRanges })
             else { throw .invalidHandOff(id: item.id) }
         }
     }
@@ -170,7 +170,7 @@ extension OverridePlan {
     /// No piece may straddle the end of one of those arcs.
     mutating func give(_ arcs: [Arc], to member: NodeID) {
         guard let owner = topology.memberIndex(of: member) else { return }
-        let given = ArcSet(arcs, on: topology.ring.kind)
+        let given = ArcSet(arcs, on: topology.placement)
         for index in pieces.indices where given.contains(pieces[index].mark) {
             pieces[index].owner = owner
         }

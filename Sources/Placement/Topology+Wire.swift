@@ -60,18 +60,50 @@ private struct TopologyParts: ProtobufMessage {
     }
 }
 
+/// The kind of a ring on the wire.
+private enum WrittenKind: UInt8 {
+    case xxh3 = 1
+    case ketama, range
+    /// An `xxh3` ring that follows its clients; an older release must stop, not skip that part.
+    case following
+
+    init(_ ring: RingSettings) {
+        switch ring.kind {
+        case .xxh3: self = ring.following == nil ? .xxh3 : .following
+        case .ketama: self = .ketama
+        case .range: self = .range
+        }
+    }
+
+    var kind: RingSettings.Kind {
+        switch self {
+        case .xxh3, .following: .xxh3
+        case .ketama: .ketama
+        case .range: .range
+        }
+    }
+}
+
 extension RingSettings: ProtobufMessage {
     package static var blank: Self { Self(.xxh3, virtualNodes: 0) }
 
     package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         // An unknown placement kind is an error, because this node could not tell which member owns
         // a key. Such a kind comes from a later release.
-        try fields.code(1, &kind)
+        var written = WrittenKind(self)
+        try fields.code(1, &written)
+        kind = written.kind
         try fields.int(2, &virtualNodes, limit: Self.virtualNodeLimit)
         try fields.bytes(
             3, &splits, limit: RangeMap.splitLimit, length: RangeMap.splitBytesLimit)
         try fields.bool(4, &servesStale)
         try fields.bool(5, &answersSoftly)
+        var mode = UInt64(followMode?.rawValue ?? 0)
+        try fields.varint(17, &mode)
+        followMode = UInt8(exactly: mode).flatMap { FollowMode(rawValue: $0) }
+        var followed = fields.isWriting ? following.map(WrittenFollowing.init) : nil
+        try fields.part(18, &followed)
+        if let followed, !fields.isWriting { following = try followed.validated(at: fields.offset) }
         try fields.require(1)
     }
 }

@@ -140,7 +140,7 @@ extension Topology {
         guard records.count <= Self.recordLimit else {
             throw .tooManyRecords(count: records.count, limit: Self.recordLimit)
         }
-        guard ring.kind != .range || first.mark == ring.firstMark else { throw .incompleteRecords }
+        guard !placement.hasRanges || first.mark == ring.firstMark else { throw .incompleteRecords }
         for record in records {
             // Reject a minimum version from a future epoch, because it would make every item a
             // miss.
@@ -155,8 +155,8 @@ extension Topology {
     private func checkMarks(_ marks: [ArcMark]) throws(PlacementError) {
         for mark in marks {
             switch mark {
-            case .position where ring.kind != .range: continue
-            case .boundary(let bytes) where ring.kind == .range:
+            case .position where !placement.hasRanges: continue
+            case .boundary(let bytes) where placement.hasRanges:
                 guard bytes.count <= RangeMap.splitBytesLimit else {
                     throw .splitLengthOutOfRange(
                         count: bytes.count, limit: RangeMap.splitBytesLimit)
@@ -174,6 +174,6 @@ extension RingSettings {
     /// The mark of an arc that covers the whole key space: the last ring position, or the empty key
     /// under range placement.
     var firstMark: ArcMark {
-        kind == .range ? .boundary([]) : .position(.max)
+        placement.hasRanges ? .boundary([]) : .position(.max)
     }
 }

@@ -229,9 +229,9 @@ public struct ClusterRouter: ~Copyable {
     /// The epoch of the routing table, or 0 if there is none.
     public var epoch: UInt64 { forwarder.epoch }
 
-    /// Returns the index of a key's arc, or 0 if the placement has no arcs.
+    /// Returns the index of a key's arc, or 0 if the load of arcs is not counted.
     public func arc(of key: RawSpan, _ hash: KeyHash) -> Int {
-        guard let gate, gate.pointee.table.kind != .ketama else { return 0 }
+        guard let gate, gate.pointee.table.placement.replicatesArcs else { return 0 }
         return Int(ServeGate.route(gate, key, hash).arc)
     }
 

@@ -18,6 +18,17 @@ extension RingSettings.Kind: ExpressibleByArgument {
     public static var allValueStrings: [String] { allCases.map { "\($0)" } }
 }
 
+extension FollowMode: ExpressibleByArgument {
+    /// Parses the value of `--follow`.
+    public init?(argument: String) {
+        guard let mode = Self.allCases.first(where: { "\($0)" == argument }) else { return nil }
+        self = mode
+    }
+
+    /// The valid values of `--follow`, for help texts and shell completions.
+    public static var allValueStrings: [String] { allCases.map { "\($0)" } }
+}
+
 extension PeerTLSSettings.Mode: ExpressibleByArgument {}
 
 /// The way a node handles requests for its own keys while it cannot reach a quorum.
@@ -195,6 +206,22 @@ struct ClusterOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
+            "Whether keys move to the nodes at which hashing clients ask for them. Applies when"
+                + " the cluster is created; `kiln follow` changes it. (default: on for a new"
+                + " cluster)",
+            valueName: "mode"))
+    var follow: FollowMode?
+
+    @Option(
+        help: ArgumentHelp(
+            "How the clients choose a server, such as crc32-mod-3 or md5-ring, so that keys are"
+                + " placed by it from the start. Applies only when the cluster is created."
+                + " (default: learned from the traffic)",
+            valueName: "rule"))
+    var clientHash: String?
+
+    @Option(
+        help: ArgumentHelp(
             "What a node does when it cannot reach a quorum. refuse: reject requests for its"
                 + " keys; serve-stale: let plain reads return stale values."
                 + " Applies only when the cluster is created. (default: refuse)",
@@ -237,6 +264,7 @@ struct ClusterOptions: ParsableArguments {
                 || peerListen != nil || dataDirectory != nil || clusterKeyFile != nil
                 || weight != nil
                 || zone != nil || placement != nil || rangeSplits != nil || voters != nil
+                || follow != nil || clientHash != nil
                 || withoutQuorum != nil || outageAnswers != nil || isPeerTLSGiven
             guard isGiven else { return nil }
             var cluster = ClusterConfiguration()
@@ -254,7 +282,8 @@ struct ClusterOptions: ParsableArguments {
             cluster.drainSeconds = drainTimeout ?? cluster.drainSeconds
             cluster.ring = RingSettings(
                 placement ?? .xxh3, splits: try splits, servesStale: withoutQuorum == .serveStale,
-                answersSoftly: outageAnswers != .errors)
+                answersSoftly: outageAnswers != .errors, followMode: follow ?? .on)
+            cluster.ring.start(with: try positionFunction)
             cluster.choosesOutageAnswers = outageAnswers != nil
             return cluster
         }
@@ -292,6 +321,18 @@ struct ClusterOptions: ParsableArguments {
             settings.certificates = PeerTLSSettings.Certificates(
                 certificate: peerCertificate, key: peerKey, authorities: peerAuthorities)
             return settings
+        }
+    }
+
+    private var positionFunction: PositionFunction {
+        get throws {
+            guard let clientHash else { return .xxh3 }
+            guard RingSettings(placement ?? .xxh3).placement.mayFollow, follow ?? .on == .on else {
+                throw ValidationError("--client-hash requires --placement xxh3 and --follow on")
+            }
+            do throws(PlacementError) { return try PositionFunction(text: clientHash) } catch {
+                throw ValidationError("--client-hash: \(error)")
+            }
         }
     }
 

@@ -105,6 +105,7 @@ final class LoopHost: RouterHost {
             shared.logger.warning(
                 "\(handOff) was aborted: the target is not accepting items, so the keys stay here"
             )
+        case .itemsRenewed(let epoch): clustered.cluster.post(.itemsRenewed(epoch: epoch))
         case .sentHandOffBytes(let count): shared.counters[loop].add(.handOffBytes, count)
         case .copyStored, .copyEnded:
             if let regions = shared.regions { mirror.follow(news, in: regions.all, of: self) }

@@ -54,7 +54,7 @@ extension PeerTraffic {
     /// Runs one step of the background count of items in each key range that this node owns.
     mutating func countRanges(_ router: borrowing ClusterRouter, at now: Instant) {
         guard let cluster = shared.cluster, let table = router.table,
-            table.topology.ring.kind == .range,
+            table.placement.hasRanges,
             now >= nextCensus
         else { return }
         if census?.tallies.epoch != table.epoch {

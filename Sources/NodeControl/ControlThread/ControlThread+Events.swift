@@ -95,6 +95,8 @@ extension ControlThread {
         case .memberRefused(let member):
             "the ring has no room for \(member.name) with weight \(member.weight): reduce the"
                 + " weights of all nodes"
+        case .releaseRefused(let name):
+            "\(name) cannot join: its release cannot place keys by the clients' hash; upgrade it"
         case .memberChanged(let name, let status): "\(name) is \(status)"
         case .datagramsBlocked(let name, let address, let isBlocked):
             isBlocked
@@ -131,6 +133,11 @@ extension ControlThread {
         case .renew: "started a new epoch because item versions were running out"
         case .tell: "the list of members for clients was updated"
         case .answer(let softly): "outage answers are now \(softly ? "soft" : "errors")"
+        case .followMode(let mode): "following the clients is now set to \(mode)"
+        case .follow(.xxh3, _): "keys will return to placement by xxh3"
+        case .follow(let function, _): "keys will move to where clients ask for them by \(function)"
+        case .beginCrossing: "the crossing to another placement of keys has begun"
+        case .endCrossing: "the crossing to another placement of keys is complete"
         case .split(let mark): "an arc of the ring is split in two at \(mark)"
         case .arrange(let change):
             "key ranges were split at \(change.cuts.count) keys;"
@@ -164,7 +171,12 @@ extension ControlThread {
         if let move = move(command, epoch: epoch, unixSeconds: unixSeconds) {
             cluster.moves.withLock { $0.add(move) }
         }
-        if case .abortHandOff(let id) = command { cluster.moves.withLock { $0.forget(id) } }
+        switch command {
+        case .abortHandOff(let id): cluster.moves.withLock { $0.forget(id) }
+        // The arcs of earlier hand-offs no longer tell which keys they moved.
+        case .beginCrossing, .endCrossing: cluster.moves.withLock { $0 = [] }
+        default: break
+        }
     }
 
     /// The keys that a command hands off, and the reason; nil for other commands.
@@ -224,7 +236,7 @@ extension Event {
     fileprivate var isWarning: Bool {
         switch self {
         case .voteGivenUp, .removalsFrozen(true), .leaseHeld(false), .memberRefused, .deaf(true),
-            .datagramsBlocked(_, _, true):
+            .datagramsBlocked(_, _, true), .releaseRefused:
             true
         default: false
         }
@@ -235,7 +247,7 @@ extension Event {
         switch self {
         case .founded, .clusterLearnt, .caughtUp, .tableRestored: .cluster
         case .memberAdmitted, .memberRefused, .memberChanged, .removalsFrozen, .datagramsBlocked,
-            .deaf:
+            .deaf, .releaseRefused:
             .member
         case .leaderChanged, .votersChanged, .voteGivenUp: .leader
         case .leaseHeld: .serving
@@ -247,7 +259,7 @@ extension Event {
             switch command {
             case .join, .admit, .remove: .member
             case .flush, .flushPrefixes: .flush
-            case .renew, .tell, .answer: .cluster
+            case .renew, .followMode, .tell, .answer: .cluster
             case .pin, .unpin: .hotKey
             case .lock: .lock
             default: .move

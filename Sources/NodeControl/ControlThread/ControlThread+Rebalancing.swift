@@ -180,7 +180,7 @@ extension ControlThread {
 
     /// Returns the arcs' fraction of the ring, or of all ranges under `range` placement.
     private func share(of arcs: [Arc], of topology: Topology) -> Double {
-        topology.ring.kind == .range
+        topology.placement.hasRanges
             ? Double(arcs.count) / Double(topology.ring.splits.count + 1)
             : arcs.reduce(0) { $0 + $1.share }
     }

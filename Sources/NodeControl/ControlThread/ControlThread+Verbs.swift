@@ -137,6 +137,8 @@ extension ControlThread {
         case .noCluster: "this node belongs to no cluster yet"
         case .formerRelease: "a node of the cluster runs a release that can't do that: upgrade it"
         case .memberReturning: "a node is just coming back, try again"
+        case .notFollowing:
+            "the cluster does not follow its clients: that needs xxh3 placement and kiln follow on"
         }
     }
 
@@ -326,7 +328,7 @@ extension ControlThread {
         guard let topology = instance.topology,
             let table = try? RoutingTable(topology, for: instance.id)
         else { return complete(request, .unavailable(text(.noCluster))) }
-        if topology.ring.kind == .ketama {
+        if topology.placement.clientsComputeOwners {
             return refuse(
                 request, "ring split: under ketama the ring is what clients compute; nothing is cut"
             )

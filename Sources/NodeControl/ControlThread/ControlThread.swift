@@ -223,6 +223,7 @@ final class ControlThread {
             case .copiesRecalled: endRecall()
             case .linkClosed(let id): step(.linkClosed(id))
             case .handOff(let report): step(.handOff(report))
+            case .itemsRenewed(let epoch): step(.itemsRenewed(epoch: epoch))
             case .request(let request): handleRequest(request)
             case .abandoned(let request): abandon(request)
             case .replicate(let mark, let replicas): replicate(mark, replicas)
@@ -249,7 +250,7 @@ final class ControlThread {
     /// Passes the event loops' per-range counts to the control plane.
     private func collectRanges() {
         guard !tables.isBusy, let table = cluster.table.withLock({ $0 })?.gate.table,
-            table.topology.ring.kind == .range, let samples = cluster.ranges.take(table)
+            table.placement.hasRanges, let samples = cluster.ranges.take(table)
         else { return }
         step(.rangesCounted(samples, epoch: table.epoch))
     }

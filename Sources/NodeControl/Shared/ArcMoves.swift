@@ -20,6 +20,7 @@ package struct ArcMove: Sendable {
         case .drain: "drain"
         case .load: "load"
         case .exchange: "exchange"
+        case .clients: "clients"
         }
     }
 
@@ -27,6 +28,7 @@ package struct ArcMove: Sendable {
     package var because: String {
         switch reason {
         case .balance: return "rebalancing"
+        case .clients: return "following the clients"
         case .drain: return "draining \(from)"
         case .load(let percent):
             let rest = percent % 100

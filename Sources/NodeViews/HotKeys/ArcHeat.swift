@@ -55,8 +55,7 @@ package struct ArcHeat: Sendable {
         hot: [PromotionPolicy.Tracked], _ table: RoutingTable
     ) -> Change? {
         counted = nil
-        // With ketama, clients connect to the owner directly, so replicas would get no reads.
-        guard let index = table.ownIndex, table.topology.ring.kind != .ketama else { return nil }
+        guard let index = table.ownIndex, table.placement.replicatesArcs else { return nil }
         let loads = loads(own, reports, judged, hot, table)
         counted = census.add(loads, own)
         let nodes = table.topology.members.count { $0.weight > 0 }

@@ -56,12 +56,12 @@ public struct HandOffProgress: Sendable {
     ///
     /// `returning` lists those of the hand-off's arcs that this node has owned before.
     mutating func expect(
-        _ handOff: HandOff, _ returning: [ReturningArcs], on kind: RingSettings.Kind,
+        _ handOff: HandOff, _ returning: [ReturningArcs], on placement: KeyPlacement,
         at now: Instant
     ) {
         if arrival?.id != handOff.id {
             arrival = Arrival(
-                id: handOff.id, warmReturn: WarmReturn(returning, on: kind), lastHeard: now)
+                id: handOff.id, warmReturn: WarmReturn(returning, on: placement), lastHeard: now)
         }
         if handOff.phase == .switched && arrival?.switched == nil { arrival?.switched = now }
     }

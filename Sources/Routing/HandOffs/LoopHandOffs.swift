@@ -61,6 +61,8 @@ public struct LoopHandOffs {
     private var changesNotedSince: UInt64?
     /// True while the event loop's shards may have items to purge.
     var isPurging = false
+    /// The renewal of items for a crossing, which shares the hand-offs' time slices.
+    private var renewal = LoopRenewal()
     /// The number of slices so far, used to start each slice with a different shard.
     private var sliceCount = 0
     private var budget = HandOffBudget()
@@ -75,8 +77,8 @@ public struct LoopHandOffs {
         self.loops = loops
     }
 
-    /// True if there is any hand-off or purge in progress.
-    var isActive: Bool { !departures.isEmpty || incoming != nil || isPurging }
+    /// True if there is any hand-off, purge or renewal in progress.
+    var isActive: Bool { !departures.isEmpty || incoming != nil || isPurging || renewal.isActive }
 
     /// The longest time the event loop may block.
     var waitMilliseconds: Int64 {
@@ -106,6 +108,7 @@ public struct LoopHandOffs {
         }
         changesNotedSince = own.inheritedSince
         sources = own.sources
+        renewal.install(own)
         guard isActive || !own.isEmpty else { return }
         begin(own, in: shards)
         for item in own.outgoing {
@@ -126,11 +129,11 @@ public struct LoopHandOffs {
         incoming = own.incoming
         isPurging = true
         budget.skipPause(at: now)
-        let kind = own.table.topology.ring.kind
+        let placement = own.table.placement
         progress.use { progress in
             progress.keep(own.outgoing.map(\.handOff.id))
             if let item = own.incoming {
-                progress.expect(item.handOff, item.returning, on: kind, at: now)
+                progress.expect(item.handOff, item.returning, on: placement, at: now)
             }
         }
     }
@@ -194,6 +197,7 @@ public struct LoopHandOffs {
                 place, over: way, output: &output.bytes, sent: output.sent, epoch: forwarder.epoch,
                 in: host, host, at: now, clock, effects: &effects)
         }
+        if renewal.isActive, renewal.step(host, at: now, within: budget) { isBusy = true }
         if loop == 0 { watch(in: host, host, at: now, effects: &effects) }
         endSlice(clock)
         host.notify(.sentHandOffBytes(sentBytes - sentBefore))

@@ -27,6 +27,8 @@ public struct OwnHandOffs: Sendable {
     private(set) var incoming: Incoming?
     /// The epoch in which this node took over arcs from a node that may yet return, or nil if none.
     let inheritedSince: UInt64?
+    /// The renewal of this node's items that a crossing waits for, if any.
+    private(set) var renewal: Renewal?
     /// The ID and sending node of every hand-off in the routing table.
     let sources: [(id: UInt64, node: NodeID)]
     /// The routing table, which determines the lowest valid version of each key.
@@ -47,11 +49,12 @@ public struct OwnHandOffs: Sendable {
         }
         let own = topology.members[index]
         inheritedSince = topology.inheritance(of: own.id)
+        renewal = topology.renewals[index]
         for handOff in topology.handOffs {
             let isSource = handOff.source == own.id && handOff.sourceBootID == own.bootID
             let isTarget = handOff.target == own.id && handOff.targetBootID == own.bootID
             guard isSource || isTarget else { continue }
-            let arcs = ArcSet(handOff.arcs, on: topology.ring.kind)
+            let arcs = ArcSet(handOff.arcs, on: topology.placement)
             let returning = topology.returningArcs(of: handOff)
             if isSource {
                 outgoing.append(

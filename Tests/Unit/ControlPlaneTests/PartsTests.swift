@@ -222,7 +222,14 @@ import Testing
         #expect(present.topology?.members.last?.isNear == true)
     }
 
-    static let commands: [Command] =
+    private static let following: [Command] = [
+        .followMode(.on), .followMode(.off), .follow(.xxh3, .none), .beginCrossing(asOf: 0),
+        .endCrossing(asOf: 7),
+    ]
+
+    static let commands = following + others
+
+    private static let others: [Command] =
         [.join(member("a", weight: 3, bootID: 77)), .flush, .renew, .split(.position(.max))]
         + [.split(.boundary([0, 255]))]
         + [.replicate(.position(5), [a]), .replicate(.boundary([]), [])]
@@ -238,7 +245,7 @@ import Testing
             .beginHandOff([.positions(after: 0, through: .max)], from: a, to: NodeID(0)),
             .beginHandOff([.keys(from: [], to: [1]), .keys(from: [3], to: nil)], from: a, to: a),
         ]
-        + [HandOffReason.drain, .load(percent: 296), .exchange].map {
+        + [HandOffReason.drain, .load(percent: 296), .exchange, .clients].map {
             .beginHandOff([.positions(after: 1, through: 2)], from: a, to: NodeID(5), $0)
         }
         + [.switchHandOff(0), .endHandOff(1), .abortHandOff(.max), .beginCold(3)]
@@ -284,7 +291,7 @@ import Testing
         .leaseRequest(
             LeaseRequest(
                 clock: -5, bootID: 2, installedEpoch: 3, settledEpoch: 4, mayVote: true,
-                knownFlush: 10, sweptFlush: 9, willVote: true)),
+                knownFlush: 10, sweptFlush: 9, willVote: true, renewedEpoch: 6)),
         .leaseResponse(
             LeaseResponse(
                 clock: .max, bootID: 2, milliseconds: 1_800, settledEpoch: 3, spreadEpoch: 4,

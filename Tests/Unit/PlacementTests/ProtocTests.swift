@@ -25,6 +25,7 @@ import Testing
         near.restartedInPlace = true
         (ring.servesStale, ring.answersSoftly) = (true, true)
         samples.append(try Topology(founding: members(1) + [near], ring: ring))
+        samples.append(try CrossingTests.begun().setting(.on))
         for topology in samples {
             let bytes = try schema.pass(topology.protobuf, as: "Topology")
             #expect(try Topology(protobuf: bytes) == topology)

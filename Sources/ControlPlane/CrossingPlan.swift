@@ -1,0 +1,33 @@
+// The leader's choice of a crossing's next step. It depends only on the table and on what the
+// members report with their lease requests, so a new leader continues where the last one stopped.
+import Placement
+import Primitives
+
+/// The rules by which the leader begins and ends crossings.
+enum CrossingPlan {
+    /// Returns the command that leads back to XXH3 if the operator has switched following off.
+    static func departure(from topology: Topology) -> Command? {
+        guard topology.followMode == .off, topology.crossing?.hasBegun != true,
+            topology.crossing?.function ?? topology.function != .xxh3
+        else { return nil }
+        return .follow(.xxh3, .none)
+    }
+
+    /// Returns the command that begins or ends the table's crossing, once all items are renewed.
+    static func step(_ topology: Topology, _ leaderState: LeaderState) -> Command? {
+        guard let crossing = topology.crossing else { return nil }
+        for case (let member, let renewal?) in zip(topology.members, topology.renewals) {
+            guard let entry = leaderState.entry(member.id), entry.bootID == member.bootID,
+                entry.renewedEpoch >= renewal.epoch
+            else { return nil }
+        }
+        // A command that the table refuses would be proposed forever, and block all others.
+        let epoch = topology.epoch
+        guard crossing.hasBegun else {
+            let next = try? topology.beginningCrossing(asOf: epoch)
+            return next == nil ? nil : .beginCrossing(asOf: epoch)
+        }
+        let next = try? topology.endingCrossing(asOf: epoch)
+        return next == nil ? nil : .endCrossing(asOf: epoch)
+    }
+}

@@ -1,0 +1,70 @@
+// Gives a shard's old items new versions, so that they outlive the merging of arc records at the
+// beginning and the end of a crossing.
+import Coherence
+public import Primitives
+import Storage
+
+/// An incremental scan that renews the valid items below a version.
+///
+/// An item is changed in place, so its CAS rises once, as after a write. The scan cannot make an
+/// invalid item valid: it renews only what may be served now, and any later flush or change of
+/// owner ends the new version too.
+public struct RenewalScan {
+    /// The number of buckets scanned per step, about 150 items; the shard is locked meanwhile.
+    private static let bucketsPerStep = 32
+
+    private var bucket = 0
+    private var hold: ScanHold?
+
+    /// Creates a scan that starts at the first bucket.
+    public init() {}
+
+    /// Scans the next batch of buckets.
+    ///
+    /// - Parameters:
+    ///   - shard: The shard, which must issue versions at or above `floor`.
+    ///   - floor: The lowest version that needs no renewal.
+    ///   - now: The current time.
+    ///   - notBefore: Returns a key's lowest valid version, or nil if this node may not serve it.
+    /// - Returns: True once the whole shard has been scanned.
+    public mutating func step(
+        in shard: inout ShardInstance, below floor: Version, at now: Instant,
+        notBefore: (RawSpan, KeyHash) -> Version?
+    ) -> Bool {
+        let last = min(shard.store.scanEnd, bucket + Self.bucketsPerStep)
+        var old: [(key: [UInt8], hash: KeyHash)] = []
+        while bucket < last {
+            shard.store.prefetch(bucket: bucket + 2)
+            shard.store.visit(bucket: bucket, at: now) { item in
+                let (key, version) = (item.keyBytes, item.attributes.version)
+                guard version < floor, case let hash = KeyHash(of: key.bytes),
+                    let bound = notBefore(key.bytes, hash), version >= bound
+                else { return }
+                old.append((Array(key), hash))
+            }
+            bucket += 1
+        }
+        for (key, hash) in old { Self.renew(key.span.bytes, hash, in: &shard, at: now) }
+        hold = bucket < shard.store.scanEnd ? shard.store.scanHold : nil
+        return hold == nil
+    }
+
+    private static func renew(
+        _ key: RawSpan, _ hash: KeyHash, in shard: inout ShardInstance, at now: Instant
+    ) {
+        guard let item = shard.store.find(key, hash: hash, at: now, notBefore: .lowest) else {
+            return
+        }
+        var attributes = item.attributes
+        // Copies show the old CAS, and a fill lease has it as its token.
+        if attributes.state.isLeased || shard.rounds.isKept(hash) {
+            attributes.clientCAS = attributes.cas
+        }
+        attributes.version = shard.mint()
+        do {
+            try shard.store.setAttributes(item, key, hash: hash, to: attributes, at: now)
+        } catch {
+            // There is no memory for the CAS field. The item stays as it is, and becomes a miss.
+        }
+    }
+}
