@@ -16,6 +16,8 @@ struct Arguments {
           --seconds S      simulated seconds of disturbances per seed (default 60)
           --fault NAME     plant this bug, or all in turn: each must be found, and the seed that
                            finds it must pass without it; list prints the names
+          --follow KIND    every cluster follows functions of this kind: ring, mod, jump,
+                           rendezvous or rules (default: the seed decides, also on none)
           --trace          print the journal of each seed that fails, or of a single seed
           --first          stop at the first seed that fails
           --twice          run each seed twice and compare the digests
@@ -30,6 +32,7 @@ struct Arguments {
     var sizes = [5]
     var seconds = 60
     var fault: String?
+    var followedKind: FollowedKind?
     var isTraced = false
     var runsTwice = false
     var measures = false
@@ -76,6 +79,9 @@ struct Arguments {
         case "--seconds": seconds = try Self.number(value, name)
         case "--jobs": jobs = try Self.number(value, name)
         case "--fault": fault = value
+        case "--follow":
+            followedKind = FollowedKind(rawValue: value)
+            guard followedKind != nil else { throw UsageError(reason: "there is no kind \(value)") }
         default: throw UsageError(reason: "\(name) is unknown")
         }
     }
@@ -89,8 +95,10 @@ struct Arguments {
 
     /// Returns the options for the run of `seed`.
     func options(_ seed: UInt64, bug: PlantedBug?, isTraced: Bool) -> SimulationOptions {
-        SimulationOptions(
+        var options = SimulationOptions(
             seed: seed, nodes: sizes[Int(seed % UInt64(sizes.count))], seconds: seconds, bug: bug,
             isTraced: isTraced)
+        options.followedKind = followedKind
+        return options
     }
 }

@@ -26,7 +26,11 @@ struct SeedRunner {
             tell(report, bug: nil)
             return report.violation == nil || !arguments.stopsAtFirst
         }
-        let missing = arguments.simulated.expectedCoverage.filter { coverage[$0] == 0 }
+        // A forced kind of function rules out older releases, replicas and some other events.
+        let required = arguments.followedKind == nil ? nil : CoverageEvent.following
+        let missing = (required ?? arguments.simulated.expectedCoverage).filter {
+            coverage[$0] == 0
+        }
         say("coverage:")
         for event in arguments.simulated.expectedCoverage { say("  \(event) \(coverage[event])") }
         say("digest of all seeds: \(String(digest, radix: 16))")
@@ -110,10 +114,11 @@ struct SeedRunner {
         }
         let options = arguments.options(report.seed, bug: nil, isTraced: true)
         let planted = bug.map { " --fault \($0.rawValue)" } ?? ""
+        let followed = options.followedKind.map { " --follow \($0.rawValue)" } ?? ""
         say("seed \(report.seed) FAILED at \(violation)")
         say(
             "  replay: kiln-simulate --protocol \(arguments.simulated.rawValue) --seeds "
                 + "\(report.seed)-\(report.seed) --nodes \(options.nodes) --seconds "
-                + "\(options.seconds)\(planted) --trace")
+                + "\(options.seconds)\(planted)\(followed) --trace")
     }
 }

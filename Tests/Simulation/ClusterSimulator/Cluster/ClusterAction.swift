@@ -93,6 +93,8 @@ enum ClusterAction {
     case answer(ClusterAnswer)
     /// A control plane receives a hand-off progress report.
     case handOff(machine: Int, bootID: UInt64, HandOffReport)
+    /// A control plane learns that its node has renewed its items for a crossing.
+    case itemsRenewed(LoopAddress, epoch: UInt64)
     case link(LinkEvent)
     case replies(ClusterReplies)
     /// A client's flush reaches its node's control plane.
@@ -136,6 +138,7 @@ extension ClusterAction {
         case .answer(let answer): 9 &<< 32 ^ answer.bytes.summary
         case .handOff(let machine, _, let report):
             24 &<< 32 ^ UInt64(machine) ^ report.id &<< 8
+        case .itemsRenewed(let loop, let epoch): 70 &<< 32 ^ loop.summary ^ epoch &<< 40
         case .link(let event): 10 &<< 32 ^ event.owner.summary ^ event.connection &<< 40
         case .replies(let replies):
             11 &<< 32 ^ UInt64(replies.connection.client) ^ UInt64(replies.bytes.count) &<< 16

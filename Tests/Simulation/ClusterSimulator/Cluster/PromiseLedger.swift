@@ -66,6 +66,11 @@ struct PromiseLedger {
         stored[key]?.version = item.version
     }
 
+    /// Records that an owner has renewed an item, which changes its CAS and not its value.
+    mutating func renewed(_ key: Int, from old: UInt64, to new: UInt64) {
+        if stored[key]?.version == old { stored[key]?.version = new }
+    }
+
     /// Records that a shard executed a command.
     mutating func executed(
         _ operation: ClusterOperation, _ before: StoredValue?, _ after: StoredValue?,

@@ -111,7 +111,7 @@ extension WholeCluster {
 
     /// Records that a hand-off's target has received all of the source's tokens.
     mutating func noteTokens(of handOff: HandOff) {
-        let arcs = ArcSet(handOff.arcs, on: ring.kind)
+        let arcs = arcSet(of: handOff)
         for key in keys.indices {
             let bytes = keys[key]
             guard arcs.contains(bytes.span.bytes, KeyHash(of: bytes.span.bytes)) else { continue }

@@ -236,6 +236,7 @@ extension WholeCluster {
         guard let index = choices.pick(nodes.indices.filter { nodes[$0].process != nil }) else {
             return
         }
+        try follow(at: index)
         switch choices.below(1_000) {
         case 0..<25:
             try flush(nil, at: index)
@@ -303,7 +304,9 @@ extension WholeCluster {
     /// Splits an arc at a key, as an operator would for a hot key.
     private mutating func split(at index: Int) throws(Finding) {
         let number = choices.below(keys.count)
-        guard ring.kind != .ketama, let table = nodes[index].process?.table else { return }
+        guard !ring.placement.clientsComputeOwners, let table = nodes[index].process?.table else {
+            return
+        }
         let key = keys[number]
         let position = table.position(of: key.span.bytes, KeyHash(of: key.span.bytes))
         world.note("operator: split at key-\(number), \(nodes[index].name)")

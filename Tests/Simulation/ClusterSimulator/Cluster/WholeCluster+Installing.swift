@@ -12,9 +12,11 @@ extension WholeCluster {
     mutating func install(
         _ news: TableUpdate, on node: ClusterNode, _ process: ClusterProcess
     ) throws(Finding) {
+        try judgeCrossing(in: news.topology, on: node)
         try judgeBounds(of: news.topology, on: node)
         try judgeHeirs(in: news.topology)
         try judge(news.topology, of: node)
+        guard !stopIfTooOld(node, for: news.topology) else { return }
         guard let next = process.tables.add(news) else { return world.coverage.add(.tablesQueued) }
         try tellLoops(next, on: node, process)
     }

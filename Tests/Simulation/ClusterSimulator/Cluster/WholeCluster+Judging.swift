@@ -160,7 +160,7 @@ extension WholeCluster {
         guard wanted.members.count == nodes.count else {
             return "members are \(wanted.members.map(\.name))"
         }
-        return nil
+        return nodes[leader].process.flatMap { unfinishedFollowing($0.control) }
     }
 
     /// Describes a node as the leader sees it.

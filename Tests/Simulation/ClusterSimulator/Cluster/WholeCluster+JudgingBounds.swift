@@ -25,7 +25,7 @@ extension WholeCluster {
                 after.minVersion(route) < Version(epoch: topology.epoch, counter: 0)
             else { continue }
             let handOff = previous.handOffs.first {
-                ArcSet($0.arcs, on: ring.kind).contains(bytes.span.bytes, hashes[key])
+                ArcSet($0.arcs, on: previous.placement).contains(bytes.span.bytes, hashes[key])
             }
             let isHandedOver = topology.handOffs.contains {
                 $0.id == handOff?.id && $0.phase == .switched && $0.target == owner.id

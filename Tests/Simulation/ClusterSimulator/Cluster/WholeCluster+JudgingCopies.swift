@@ -70,7 +70,7 @@ extension WholeCluster {
         // For handed-off arcs, delivery of the last changes replaces a settled epoch.
         let awaited = table.topology.handOffs.first { handOff in
             handOff.phase == .switched && handOff.target == nodes[index].id
-                && ArcSet(handOff.arcs, on: table.topology.ring.kind)
+                && ArcSet(handOff.arcs, on: table.placement)
                     .contains(word, KeyHash(of: word))
         }
         let isFree =

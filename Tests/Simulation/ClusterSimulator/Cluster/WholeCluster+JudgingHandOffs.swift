@@ -28,6 +28,11 @@ extension WholeCluster {
         }
     }
 
+    /// Returns a hand-off's keys, by the positions of the table in which it began.
+    func arcSet(of handOff: HandOff) -> ArcSet {
+        ArcSet(handOff.arcs, on: topologies[handOff.id]?.placement ?? ring.placement)
+    }
+
     /// Records the incoming hand-off that a loop's new table describes.
     mutating func noteArrival(by table: RoutingTable, on index: Int, _ process: ClusterProcess) {
         let coming = table.topology.handOffs.first {
@@ -70,7 +75,7 @@ extension WholeCluster {
             !table.topology.handOffs.contains(where: { $0.id == arrival.handOff.id })
         else { return }
         process.arrival?.isAbandoned = false
-        let arcs = ArcSet(arrival.handOff.arcs, on: ring.kind)
+        let arcs = arcSet(of: arrival.handOff)
         for key in keys.indices {
             let word = keys[key]
             guard arcs.contains(word.span.bytes, hashes[key]),
@@ -116,7 +121,7 @@ extension WholeCluster {
     private mutating func judgeKeptItems(
         of arrival: ClusterArrival, _ process: ClusterProcess, _ loop: ClusterLoop
     ) throws(Finding) {
-        let arcs = ArcSet(arrival.handOff.arcs, on: ring.kind)
+        let arcs = arcSet(of: arrival.handOff)
         for key in keys.indices {
             let word = keys[key]
             // Other arcs may hold items left over from earlier hand-offs.
@@ -134,7 +139,7 @@ extension WholeCluster {
     mutating func judgeDelivery(_ process: ClusterProcess, _ loop: ClusterLoop) throws(Finding) {
         guard let arrival = process.arrival else { return }
         let handOff = arrival.handOff
-        let arcs = ArcSet(handOff.arcs, on: ring.kind)
+        let arcs = arcSet(of: handOff)
         let source = nodes.first { $0.id == handOff.source }
         for key in keys.indices where !arrival.evicted.contains(key) {
             let word = keys[key]

@@ -115,8 +115,10 @@ extension WholeCluster {
         // Advance the clock, so that a hand-off's time slice may end before it sends anything and
         // changes in between arrive late.
         loop.host.clock.pace = delays.within(10_000...120_000)
+        let items = itemsAtRisk(loop, process)
         loop.router.finishTurn()
         try carryOut(loop)
+        try judgeUpkeep(of: items, loop, process)
         try judgeWaiting(process, loop)
         try judgeReceived(process, loop)
         process.shards[loop.number].maintain(at: loop.clock)

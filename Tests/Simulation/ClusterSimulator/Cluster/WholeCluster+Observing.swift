@@ -208,6 +208,9 @@ extension WholeCluster {
             world.schedule(
                 .handOff(machine: loop.address.machine, bootID: process.bootID, report),
                 after: delays.within(5_000...500_000))
+        case .itemsRenewed(let epoch):
+            world.schedule(
+                .itemsRenewed(loop.address, epoch: epoch), after: delays.within(5_000...500_000))
         case .flushedCopies: if !has(.copiesOutliveFlushes) { process.hasFlushedCopies = true }
         case .admitted:
             process.items.recordOwner(process.control.identity.cluster, bootID: process.bootID)

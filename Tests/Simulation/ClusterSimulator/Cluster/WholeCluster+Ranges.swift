@@ -10,7 +10,7 @@ extension WholeCluster {
 
     /// Reports a node's range contents by its newest table, as if every key were stored.
     mutating func countRanges(on index: Int) throws(Finding) {
-        guard ring.kind == .range, let process = nodes[index].process,
+        guard ring.placement.hasRanges, let process = nodes[index].process,
             let table = process.loops.first?.gate?.table
         else { return }
         var contents = [[[UInt8]]](repeating: [], count: table.arcCount)

@@ -71,6 +71,7 @@ struct WholeCluster {
 
     var plan: FaultPlan
     var founding: FoundingPlan
+    var following: FollowPlan
     /// True once nodes that stop are not started again.
     var isShuttingDown = false
     var troubles: [Trouble?] = []
@@ -92,7 +93,7 @@ struct WholeCluster {
         var draw = SeededGenerator(seed: options.seed, purpose: 22)
         var settings = Self.drawSettings(&draw)
         var moving = SeededGenerator(seed: options.seed, purpose: 30)
-        settings.movesItems = moving.chance(permille: 850)
+        settings.movesItems = moving.chance(permille: 850) || options.followedKind != nil
         settings.returnMilliseconds = Int(moving.within(0...4_000))
         self.settings = settings
         founding = FoundingPlan(options)
@@ -103,6 +104,8 @@ struct WholeCluster {
             Self.drawRing(&draw, keys: count), SeededGenerator(seed: options.seed, purpose: 60)
         )
         ring.answersSoftly = outages.chance(permille: 600)
+        following = FollowPlan(options)
+        following.prepare(&ring, movesItems: settings.movesItems)
         self.ring = ring
         keepsOrder = draw.chance(permille: 500)
         passesWire = draw.chance(permille: 250)
@@ -138,6 +141,7 @@ struct WholeCluster {
         assignFounders()
         assignItemFiles()
         assignReleases()
+        assignReleasesToFollow()
     }
 
     /// Draws small limits and short timeouts, so that a short run reaches all of them.
@@ -220,6 +224,9 @@ struct WholeCluster {
                 return
             }
             try step(.handOff(report), on: index)
+        case .itemsRenewed(let loop, let epoch):
+            guard process(loop) != nil, !postponeControl(action, for: loop.machine) else { return }
+            try step(.itemsRenewed(epoch: epoch), on: loop.machine)
         case .link(let event): try handle(event, action)
         case .replies(let replies): try deliver(replies)
         case .clientFlush(let flush): try ask(flush, action)

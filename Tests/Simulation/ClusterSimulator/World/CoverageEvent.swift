@@ -49,6 +49,9 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case restartsWithItems, clustersStopped, memoryFilesReopened, savedItemsLoaded
     case savedItemsRepacked, itemFilesRefused, changesWhileLoading, wrongHeirs, flushesMissed
     case flushFloods, keptInMemoryServed, keptOnDiskServed, keptWhileAwayServed, keptItemsDemanded
+    // Whole nodes: following the clients.
+    case homesChanged, crossingsBegun, crossingsEnded, crossingsBack, membersLostInCrossings
+    case itemsRenewed, renewedKeepingCAS, itemsCrossed
     // Whole nodes: older releases.
     case olderLinks, olderHandOffMessages, upgrades, flushesRefusedForOlder
     // Whole nodes: fill leases.
@@ -87,6 +90,12 @@ extension CoverageEvent {
         .datagramBlocks, .blindnesses, .streamPings, .datagramsFoundBlocked, .deafMembers,
         .pings, .pingRequests, .acks, .nacks, .suspicions, .refutations, .deaths, .leaves, .joins,
         .pushPulls, .rejoins, .partialPartitions, .messagesEncoded,
+    ]
+
+    /// The events of a cluster that follows its clients.
+    public static let following: [CoverageEvent] = [
+        .homesChanged, .crossingsBegun, .crossingsEnded, .crossingsBack, .membersLostInCrossings,
+        .itemsRenewed, .renewedKeepingCAS, .itemsCrossed,
     ]
 
     /// Events of a near node and its programs.

@@ -40,7 +40,7 @@ public enum SimulatedProtocol: String, CaseIterable, Sendable {
         switch self {
         case .raft: CoverageEvent.world + CoverageEvent.raft
         case .swim: CoverageEvent.world + CoverageEvent.swim
-        case .cluster: CoverageEvent.world + CoverageEvent.cluster
+        case .cluster: CoverageEvent.world + CoverageEvent.cluster + CoverageEvent.following
         case .near: CoverageEvent.near
         }
     }

@@ -12,6 +12,8 @@ public struct SimulationOptions: Sendable {
     public var bug: PlantedBug?
     /// True if a readable journal is kept.
     public var isTraced: Bool
+    /// The kind of function that every simulated cluster follows; nil to let the seed decide.
+    public var followedKind: FollowedKind?
 
     /// Creates the options for one run.
     public init(
