@@ -31,6 +31,14 @@ enum LoopCounter: Int, CaseIterable {
     /// Invalidations of a key's copies, and the times that one had to wait for a read lease to
     /// expire.
     case copyRounds, copyRoundsSuspended
+    /// A near node's reads that asked for a copy, and those that the owner refused one.
+    case nearFetches, nearFetchesRefused
+    /// A near node's copies that an owner invalidated, and those that it gave up by itself.
+    case nearInvalidations, nearReleases
+    /// The entries in the directory of near nodes' copies, and its memory in bytes.
+    case nearHeldKeys, directoryBytes
+    /// Near nodes' fetches that were refused by the accounts, and by a full directory.
+    case copiesUnprofitable, copiesWithoutRoom
     /// Connections closed for being idle.
     case idleKicks
     /// Connections closed because the client stalled or sent too many invalid lines.

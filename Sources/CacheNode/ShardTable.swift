@@ -192,6 +192,10 @@ struct ShardTable: Sendable {
         instance.checksFences = !UnsafeSwitches.active.contains(.ignoresFences)
         instance.remoteCopies.byteLimit = shape.limitBytes / copyPart
         instance.remoteCopies.budget = copies
+        instance.rounds = InvalidationRounds(
+            near: NearHolders(
+                byteLimit: shape.limitBytes / NearHolders.memoryPart / shape.shards,
+                secret: .random(in: 0 ... .max)))
         if configuration.cluster != nil && configuration.fillLimit > 0 {
             // Keys spread evenly over shards, so each shard can enforce its own part of
             // `--fill-limit`.

@@ -33,6 +33,8 @@ extension CoherenceMessage {
             writer.part(Fill(hash: hash, number: wasHeld ? 1 : 0), field: 16)
         case .fillGivenUp(let hash, let request):
             writer.part(Fill(hash: hash, number: request), field: 17)
+        case .release(let release): writer.part(release, field: 47)
+        case .retained(let release): writer.part(release, field: 48)
         }
         return writer.bytes
     }
@@ -67,6 +69,8 @@ extension CoherenceMessage {
             case 17:
                 let fill: Fill = try reader.part(field)
                 body = .fillGivenUp(fill.hash, request: fill.number)
+            case 47: body = .release(try reader.part(field))
+            case 48: body = .retained(try reader.part(field))
             default: try reader.skip(field)
             }
         }
@@ -126,6 +130,7 @@ extension CoherenceMessage.Renewal: ProtobufMessage {
         try fields.varint(1, &bootID)
         try fields.varint(2, &session)
         try fields.zigZag(3, &clock.nanoseconds)
+        try fields.bool(47, &isNear)
     }
 }
 
@@ -149,6 +154,7 @@ extension CoherenceMessage.Invalidation: ProtobufMessage {
         try fields.varint(1, &session)
         try fields.varint(2, &id)
         try fields.fixed64(3, &hash.value)
+        try fields.count(47, &reads)
     }
 }
 

@@ -49,6 +49,10 @@ public struct CoherenceMessage: Equatable, Sendable {
         case fillOver(KeyHash, wasHeld: Bool)
         /// A node tells the owner that the client holding a fill lease has disconnected.
         case fillGivenUp(KeyHash, request: UInt64)
+        /// A near node has dropped these copies.
+        case release(NearRelease)
+        /// The owner still lists the near node for these keys of a release, which came too late.
+        case retained(NearRelease)
     }
 
     /// A holder's request for a read lease.
@@ -59,6 +63,8 @@ public struct CoherenceMessage: Equatable, Sendable {
         public var session: UInt64
         /// The holder's clock reading when it sent the request.
         public var clock: Instant
+        /// True if the holder is a near node that keeps its session when it acknowledges late.
+        public var isNear = false
 
         /// Creates a request.
         public init(bootID: UInt64, session: UInt64, clock: Instant) {
@@ -90,6 +96,8 @@ public struct CoherenceMessage: Equatable, Sendable {
         public var id: UInt64
         /// The key's hash.
         public var hash: KeyHash
+        /// In a near node's acknowledgement, the number of reads that its copy answered.
+        public var reads = 0
 
         /// Creates a request.
         public init(session: UInt64, id: UInt64, hash: KeyHash) {

@@ -33,6 +33,8 @@ public struct QueuedCommand: Equatable, Sendable {
 ///
 /// Keys are identified only by their 64-bit hash. Two keys with the same hash are tracked and
 /// invalidated together.
+///
+/// Near nodes hold too many keys for an entry each, so ``near`` lists them until a round begins.
 public struct InvalidationRounds: Sendable {
     /// Nanoseconds that holders have to acknowledge an invalidation before their sessions are
     /// closed.
@@ -81,6 +83,9 @@ public struct InvalidationRounds: Sendable {
         /// iteration. Otherwise holders would be blamed if this node's event loop stalled before
         /// sending.
         var isAwaited = false
+        /// The number of near copies that the round ends, and the reads that they have answered.
+        var nearCopies = 0
+        var nearReads = 0
 
         func isOver(at now: Instant) -> Bool {
             guard waiting.isEmpty else { return false }
@@ -103,9 +108,16 @@ public struct InvalidationRounds: Sendable {
     /// The hashes of the keys whose copies are being invalidated, oldest invalidation first.
     private var rounds: [UInt64] = []
     private var nextID: UInt64 = 1
+    /// The number of entries in `keys` for each value of a hash's low bits; empty until needed.
+    ///
+    /// It spares most commands the slower lookup in `keys`.
+    private var keyCounts: [UInt32] = []
+    private static let keyCountMask: UInt64 = 511
+    /// The keys that near nodes hold, and the accounts of their copies.
+    public private(set) var near: NearHolders
 
     /// Creates a table with no copied keys.
-    public init() {}
+    public init(near: NearHolders = NearHolders()) { self.near = near }
 
     /// True if any key has copies, is being invalidated, or has a value still being received.
     ///
@@ -131,9 +143,24 @@ public struct InvalidationRounds: Sendable {
     /// This includes temporary copies. Their nodes are not listed as holders, but the key's
     /// invalidation stays in progress until they expire.
     public func contains(where isMeant: (KeyHash) -> Bool) -> Bool {
-        keys.contains { value, key in
+        let isListed = keys.contains { value, key in
             (!key.holders.isEmpty || key.round != nil) && isMeant(KeyHash(value: value))
         }
+        return isListed || near.directory.table.contains(where: isMeant)
+    }
+
+    /// Returns false if a key certainly has no copies and no invalidation in progress.
+    ///
+    /// Every write asks this, so it takes no lock and few instructions. It is `mutating` because a
+    /// borrowed `self` would be copied.
+    public mutating func mayBeKept(_ hash: KeyHash) -> Bool {
+        if !keys.isEmpty, keyCounts[Int(hash.value & Self.keyCountMask)] > 0 { return true }
+        return near.directory.table.mayContain(hash.value) && isInDirectory(hash)
+    }
+
+    @inline(never)
+    private mutating func isInDirectory(_ hash: KeyHash) -> Bool {
+        near.directory.table.contains(hash.value)
     }
 
     // MARK: Copies
@@ -152,6 +179,45 @@ public struct InvalidationRounds: Sendable {
         set(key, hash)
         return true
     }
+
+    /// Lists a near node as a holder of a key, or returns the reason why it must not keep a copy.
+    ///
+    /// - Precondition: ``ReadSessions/mayKeep(_:session:at:)`` returned true, and the caller has
+    ///   held the shard's lock since then.
+    public mutating func keep(
+        _ fetch: NearFetch, _ hash: KeyHash, by id: NodeID, at now: Instant,
+        effects: inout [Effect]
+    ) -> NearRefusal? {
+        if let key = keys[hash.value], key.round != nil || key.uploads > 0 { return .changing }
+        guard fetch.isHot || near.accounts.admits(hash) else {
+            near.unprofitableCount &+= 1
+            return .unprofitable
+        }
+        let holder = Holder(id: id, session: fetch.session)
+        guard near.directory.add(holder, for: hash, fetch: fetch.number) else {
+            near.fullCount &+= 1
+            if fetch.isHot || near.fullCount.isMultiple(of: NearHolders.refusalsPerEviction),
+                let other = near.directory.table.key(after: hash.value)
+            {
+                var key = keys[other] ?? Key()
+                begin(&key, KeyHash(value: other), at: now, &effects)
+                set(key, KeyHash(value: other))
+            }
+            return .directoryFull
+        }
+        isActive = true
+        return nil
+    }
+
+    /// Stops listing a near node for one key of its release; returns false if it remains listed.
+    public mutating func release(_ hash: KeyHash, by id: NodeID, _ release: NearRelease) -> Bool {
+        if release.reads > 0 { near.accounts.credit(hash, reads: release.reads) }
+        let holder = Holder(id: id, session: release.session)
+        return near.directory.remove(holder, for: hash, release: release.number)
+    }
+
+    /// Returns the holders of a key among the near nodes, and its account.
+    public func nearFacts(_ hash: KeyHash) -> NearKeyFacts { near.facts(of: hash) }
 
     /// Allows a temporary copy of the old value while an invalidation waits for unresponsive
     /// holders.
@@ -183,15 +249,17 @@ public struct InvalidationRounds: Sendable {
     public mutating func mustWait(
         _ hash: KeyHash, _ sessions: borrowing ReadSessions, at now: Instant
     ) -> Bool {
-        guard var key = keys[hash.value] else { return false }
+        let isNear = near.directory.isHeld(hash, sessions, at: now)
+        guard var key = keys[hash.value] else { return isNear }
         if key.round != nil { return true }
         key.holders.removeAll { sessions.end(of: $0.session, $0.id, at: now) == nil }
         set(key, hash)
-        return !key.holders.isEmpty
+        return isNear || !key.holders.isEmpty
     }
 
     /// Returns true if other nodes may have copies of the key, or its copies are being invalidated.
     public func isKept(_ hash: KeyHash) -> Bool {
+        if near.directory.table.contains(hash.value) { return true }
         guard let key = keys[hash.value] else { return false }
         return !key.holders.isEmpty || key.round != nil
     }
@@ -243,6 +311,8 @@ public struct InvalidationRounds: Sendable {
     }
 
     /// Invalidates all copies of a key that is no longer hot, unless that is already in progress.
+    ///
+    /// A key that only the directory lists keeps its copies, because they do not depend on heat.
     public mutating func recall(_ hash: KeyHash, at now: Instant, effects: inout [Effect]) {
         guard var key = keys[hash.value], key.round == nil, !key.holders.isEmpty else { return }
         begin(&key, hash, at: now, &effects)
@@ -269,6 +339,23 @@ public struct InvalidationRounds: Sendable {
         return round.waiting.isEmpty && !round.hasLent
     }
 
+    /// Records an acknowledgement as ``acknowledge(_:id:by:session:)`` does, and also the time that
+    /// it took and the reads that it reports.
+    public mutating func acknowledge(
+        _ copy: CoherenceMessage.Invalidation, by holder: NodeID, _ sessions: inout ReadSessions,
+        at now: Instant
+    ) -> Bool {
+        guard let key = keys[copy.hash.value], let round = key.round, round.id == copy.id,
+            round.waiting.contains(Holder(id: holder, session: copy.session))
+        else { return false }
+        if round.suspendedUntil != nil { sessions.excuse(copy.session, holder) }
+        if !key.queue.isEmpty {
+            sessions.noteWait(now.nanoseconds - round.began.nanoseconds, for: holder)
+        }
+        keys[copy.hash.value]?.round?.nearReads += min(copy.reads, Int(UInt16.max))
+        return acknowledge(copy.hash, id: copy.id, by: holder, session: copy.session)
+    }
+
     /// Checks for timeouts, and returns the keys whose invalidation is complete.
     ///
     /// If a holder does not acknowledge in time, its session is closed, and the invalidation
@@ -280,7 +367,14 @@ public struct InvalidationRounds: Sendable {
             assert(keys[value]?.round != nil, "a key in `rounds` has no invalidation in progress")
             guard var key = keys[value], var round = key.round else { continue }
             let hash = KeyHash(value: value)
-            round.waiting.removeAll { sessions.end(of: $0.session, $0.id, at: now) == nil }
+            let waited = key.queue.isEmpty ? nil : now.nanoseconds - round.began.nanoseconds
+            round.waiting.removeAll { holder in
+                guard sessions.end(of: holder.session, holder.id, at: now) == nil else {
+                    return false
+                }
+                if let waited { sessions.noteWait(waited, for: holder.id) }
+                return true
+            }
             if round.suspendedUntil == nil, !round.waiting.isEmpty,
                 round.isAwaited,
                 now.nanoseconds - round.began.nanoseconds >= Self.acknowledgementTimeout
@@ -313,6 +407,15 @@ public struct InvalidationRounds: Sendable {
     /// Otherwise a key that is never written would keep its holders forever.
     public mutating func sweep(_ sessions: borrowing ReadSessions, at now: Instant) {
         for value in Array(keys.keys) { prune(KeyHash(value: value), sessions, at: now) }
+        near.directory.review(sessions, at: now)
+    }
+
+    /// Frees a part of the directory from the sessions that ``sweep(_:at:)`` found to have expired.
+    ///
+    /// Calls `visit` with the keys in that part that near nodes still hold.
+    public mutating func sweepDirectory(visit: (KeyHash) -> Void) {
+        near.directory.sweep(visit: visit)
+        isActive = !keys.isEmpty || near.directory.table.capacity > 0
     }
 
     /// Drops a key's holders whose sessions have expired.
@@ -342,6 +445,9 @@ public struct InvalidationRounds: Sendable {
     mutating func endRound(_ hash: KeyHash) -> [QueuedCommand] {
         guard var key = keys[hash.value] else { return [] }
         let queue = key.queue
+        if let round = key.round, round.nearCopies > 0, !queue.isEmpty {
+            near.accounts.record(hash, reads: round.nearReads, invalidations: round.nearCopies)
+        }
         key.queue = []
         key.queuedBytes = 0
         // All holders have acknowledged, or their sessions have expired.
@@ -377,7 +483,10 @@ public struct InvalidationRounds: Sendable {
         assert(key.round == nil, "the key is already being invalidated")
         rounds.append(hash.value)
         roundCount &+= 1
+        let listed = near.directory.take(hash).filter { !key.holders.contains($0) }
+        key.holders += listed
         key.round = Round(id: nextID, waiting: key.holders, began: now)
+        key.round?.nearCopies = listed.count
         for holder in key.holders {
             effects.append(
                 .invalidate(
@@ -400,7 +509,14 @@ public struct InvalidationRounds: Sendable {
             "a temporary copy was given out before the invalidation timed out")
         let isNeeded =
             !key.holders.isEmpty || key.round != nil || !key.queue.isEmpty || key.uploads > 0
+        let before = keys.count
         keys[hash.value] = isNeeded ? key : nil
-        isActive = !keys.isEmpty
+        if keys.count != before {
+            if keyCounts.isEmpty {
+                keyCounts = Array(repeating: 0, count: Int(Self.keyCountMask) + 1)
+            }
+            keyCounts[Int(hash.value & Self.keyCountMask)] &+= isNeeded ? 1 : .max
+        }
+        isActive = !keys.isEmpty || near.directory.table.capacity > 0
     }
 }

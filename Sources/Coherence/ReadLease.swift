@@ -28,6 +28,11 @@ public struct ReadLease: Equatable, Sendable {
         session == self.session && now < end
     }
 
+    /// The time at which the next request is due.
+    public var nextRequest: Instant {
+        Instant(nanoseconds: askedAt.nanoseconds + ReadSessions.renewalInterval)
+    }
+
     /// Returns true if it is time to renew the lease, and records that a request is being sent.
     public mutating func isDue(at now: Instant) -> Bool {
         guard now.nanoseconds - ReadSessions.renewalInterval >= askedAt.nanoseconds else {
@@ -52,6 +57,11 @@ public struct ReadLease: Equatable, Sendable {
             echo.nanoseconds <= .max - ReadSessions.longestLease
         else { return }
         latestEcho = echo
+        if grant.nanoseconds == 0 {
+            // The owner waits for an acknowledgement, which is probably on its way.
+            let early = ReadSessions.renewalInterval - ReadSessions.retryInterval
+            askedAt = min(askedAt, Instant(nanoseconds: echo.nanoseconds &- early))
+        }
         let nanoseconds = min(max(0, grant.nanoseconds), ReadSessions.longestLease)
         let counted = nanoseconds - nanoseconds * ReadSessions.driftPercent / 100
         let end = Instant(nanoseconds: echo.nanoseconds + counted)

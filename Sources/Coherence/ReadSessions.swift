@@ -15,6 +15,8 @@ public struct ReadSessions: Sendable {
     public static let longestLease: Int64 = 500_000_000
     /// The interval at which a holder renews its lease, in nanoseconds.
     public static let renewalInterval: Int64 = 167_000_000
+    /// The nanoseconds after which a near node asks again for a lease that was not extended.
+    static let retryInterval: Int64 = 20_000_000
     /// The assumed maximum clock drift, in percent.
     ///
     /// The owner lengthens each lease by this much, and the holder shortens it.
@@ -53,6 +55,12 @@ public struct ReadSessions: Sendable {
         /// True if the session was closed for a missed acknowledgement, but its holder is not yet
         /// banned.
         var isLate = false
+        /// True if the holder is a near node, which would lose many copies with its session.
+        var isNear = false
+        /// The number of invalidations that a near node has not acknowledged in time.
+        ///
+        /// The session is not extended until it has acknowledged them all.
+        var overdue = 0
     }
 
     private struct Holder {
@@ -90,6 +98,8 @@ public struct ReadSessions: Sendable {
     private let bans: ClosedRange<Int64>
     /// The sessions that this node has recalled and that may still be in use.
     private var recalled: [(holder: NodeID, session: UInt64)] = []
+    /// The time that writes have waited for each holder.
+    public private(set) var waits: [HolderWaits] = []
 
     /// Creates an owner without sessions.
     ///
@@ -126,9 +136,11 @@ public struct ReadSessions: Sendable {
     ///   - now: The owner's clock when the request was received, or later. The owner measures the
     ///     lease from this time, and the holder from when it sent the request.
     ///   - serveUntil: The end of the owner's own serve lease, which no read lease outlives.
+    ///   - isNear: True if the holder is a near node.
     /// - Returns: The grant, or nil if the request is denied.
     public mutating func renew(
-        _ id: NodeID, bootID: UInt64, session: UInt64, at now: Instant, serveUntil: Instant
+        _ id: NodeID, bootID: UInt64, session: UInt64, at now: Instant, serveUntil: Instant,
+        isNear: Bool = false
     ) -> Grant? {
         observe(now)
         let now = latest
@@ -144,7 +156,7 @@ public struct ReadSessions: Sendable {
             for index in holders[place].sessions.indices {
                 holders[place].sessions[index].isClosed = true
             }
-            holders[place].sessions.append(Session(number: nextNumber, end: now))
+            holders[place].sessions.append(Session(number: nextNumber, end: now, isNear: isNear))
             nextNumber &+= 1
         }
         let last = holders[place].sessions.count - 1
@@ -154,20 +166,23 @@ public struct ReadSessions: Sendable {
             holders[place].sessions[..<last].allSatisfy {
                 $0.isClosed && $0.number < holders[place].sessions[last].number
             }, "only a holder's newest session may be open")
+        guard holders[place].sessions[last].overdue == 0 else {
+            return Grant(session: holders[place].sessions[last].number, nanoseconds: 0)
+        }
         let counted = nanoseconds + nanoseconds * Self.driftPercent / 100 + 1
         let end = Instant(nanoseconds: now.nanoseconds + counted)
         holders[place].sessions[last].end = max(holders[place].sessions[last].end, end)
         return Grant(session: holders[place].sessions[last].number, nanoseconds: nanoseconds)
     }
 
-    /// Answers a holder's request for a lease, as ``renew(_:bootID:session:at:serveUntil:)`` does.
+    /// Answers a holder's request for a lease, with the grant that it gets, if any.
     public mutating func answer(
         _ renewal: CoherenceMessage.Renewal, of holder: NodeID, at now: Instant,
         serveUntil: Instant
     ) -> CoherenceMessage.Body? {
         renew(
             holder, bootID: renewal.bootID, session: renewal.session, at: now,
-            serveUntil: serveUntil
+            serveUntil: serveUntil, isNear: renewal.isNear
         ).map { .lease(.init(grant: $0, echo: renewal.clock)) }
     }
 
@@ -195,6 +210,7 @@ public struct ReadSessions: Sendable {
             let current = holder.sessions.last
         else { return false }
         return current.number == session && !current.isClosed && now < current.end
+            && current.overdue == 0
     }
 
     /// Returns the nodes that are temporarily denied copies because they did not acknowledge an
@@ -215,11 +231,16 @@ public struct ReadSessions: Sendable {
 
     /// Closes a session whose holder did not acknowledge in time, and briefly stops giving the
     /// holder copies.
+    ///
+    /// A near node's session stays open, but is not extended until the acknowledgement arrives.
     public mutating func close(_ session: UInt64, _ id: NodeID, at now: Instant) {
         guard let place = holders.firstIndex(where: { $0.id == id }),
             let index = holders[place].sessions.firstIndex(where: { $0.number == session }),
             !holders[place].sessions[index].isClosed
         else { return }
+        guard !holders[place].sessions[index].isNear else {
+            return holders[place].sessions[index].overdue += 1
+        }
         holders[place].sessions[index].isClosed = true
         holders[place].sessions[index].isLate = true
         holders[place].pausedUntil = Instant(
@@ -233,12 +254,30 @@ public struct ReadSessions: Sendable {
             holders[place].sessions[index].isLate
         else { return }
         assert(holders[place].sessions[index].isClosed, "a timed-out session is still open")
-        assert(bans.contains(holders[place].ban), "invalid ban length: \(holders[place].ban) ns")
         holders[place].sessions[index].isLate = false
+        ban(place, at: now)
+    }
+
+    private mutating func ban(_ place: Int, at now: Instant) {
+        assert(bans.contains(holders[place].ban), "invalid ban length: \(holders[place].ban) ns")
         if holders[place].isForgiven(at: now, bans) { holders[place].ban = bans.lowerBound }
         holders[place].bannedUntil = Instant(
             nanoseconds: now.nanoseconds + holders[place].ban)
         holders[place].ban = min(bans.upperBound, holders[place].ban * 2)
+    }
+
+    /// Records that a holder has acknowledged an invalidation after its timeout.
+    mutating func excuse(_ session: UInt64, _ id: NodeID) {
+        guard let place = holders.firstIndex(where: { $0.id == id }),
+            let index = holders[place].sessions.firstIndex(where: { $0.number == session }),
+            holders[place].sessions[index].overdue > 0
+        else { return }
+        holders[place].sessions[index].overdue -= 1
+    }
+
+    /// Records that a write has waited for a holder.
+    mutating func noteWait(_ nanoseconds: Int64, for id: NodeID) {
+        HolderWaits.record(nanoseconds, for: id, in: &waits)
     }
 
     /// Returns true if any session is unexpired.
@@ -292,6 +331,12 @@ public struct ReadSessions: Sendable {
     /// Drops expired sessions, and then the holders that have no sessions left.
     private mutating func forgetEnded(at now: Instant) {
         for place in holders.indices {
+            // A near node that never acknowledged has made writes wait for its whole lease.
+            if let last = holders[place].sessions.last, last.end <= now, last.overdue > 0,
+                !last.isClosed
+            {
+                ban(place, at: last.end)
+            }
             holders[place].sessions.removeAll { $0.end <= now }
         }
         // Keep the record of a recently banned holder, so that its next ban can be doubled.

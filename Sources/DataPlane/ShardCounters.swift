@@ -48,6 +48,12 @@ public struct ShardCounters: Equatable, Sendable {
     /// Values rejected for lack of memory.
     public var storeNoMemory: UInt64 = 0
 
+    /// Counts a read that a near node answered without the shard.
+    public mutating func countRead(isHit: Bool) {
+        cmdGet &+= 1
+        if isHit { getHits &+= 1 } else { getMisses &+= 1 }
+    }
+
     /// Creates zeroed counters.
     public init() {}
 

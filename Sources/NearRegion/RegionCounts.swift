@@ -28,6 +28,9 @@ public struct RegionCounts {
         setPeriod(1)
     }
 
+    /// The readers' estimate of all their reads so far.
+    public var reads: UInt64 { near_load_relaxed(counts + Int(NEAR_COUNTS_READS)) }
+
     /// Asks readers to sample one read in `period` from now on.
     public mutating func setPeriod(_ period: Int) {
         self.period = min(max(period, 1), Self.longestPeriod)

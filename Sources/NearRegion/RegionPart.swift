@@ -22,6 +22,8 @@ public struct RegionCopy: Equatable, Sendable {
     public var flags: UInt32 = 0
     /// True if the client sent the key in base64.
     public var hasBinaryKey = false
+    /// True if the key is known to be absent, so the copy has no value.
+    public var isMiss = false
 
     /// Creates the metadata of a copy that never expires.
     public init(_ hash: KeyHash, session: UInt64, cell: Int) {
@@ -33,6 +35,19 @@ public struct RegionCopy: Equatable, Sendable {
 
 /// The only writer of one partition of a shared-memory region.
 public struct RegionPart: ~Copyable {
+    /// A copy that has left the region without an invalidation.
+    public struct Eviction: Equatable, Sendable {
+        /// The key's hash.
+        public let hash: KeyHash
+        /// The index of the owner's read lease.
+        public let cell: Int
+        /// True if the copy was read recently.
+        public let wasRead: Bool
+    }
+
+    /// The maximum number of evictions that wait for ``takeEvicted()``, more than a segment holds.
+    static let evictedLimit = 1 << 15
+
     private let buckets: UnsafeMutableRawPointer
     private let log: UnsafeMutableRawPointer
     /// A read counter for each hash table entry, untrusted because client processes write it.
@@ -45,6 +60,9 @@ public struct RegionPart: ~Copyable {
     private var head = 0
     /// The offsets of the items to keep while a segment is being recycled.
     private var kept: [Int] = []
+    private var evicted: [Eviction] = []
+    /// The bucket at which the next sweep begins.
+    private var cursor = 0
     /// The number of copies stored in this part of the region.
     public private(set) var count = 0
     /// The number of copies evicted.
@@ -96,7 +114,8 @@ public struct RegionPart: ~Copyable {
         let place = head * Int(NEAR_SEGMENT_BYTES) + filled[head]
         filled[head] += byteCount
         let item = log + place
-        let kind = copy.hasBinaryKey ? UInt32(NEAR_KIND_BINARY_KEY) : 0
+        let kind = UInt32(
+            (copy.hasBinaryKey ? NEAR_KIND_BINARY_KEY : 0) | (copy.isMiss ? NEAR_KIND_MISS : 0))
         store(copy.hash.value, in: item, at: Int(NEAR_ITEM_HASH))
         store(copy.session, in: item, at: Int(NEAR_ITEM_SESSION))
         store(copy.expiry, in: item, at: Int(NEAR_ITEM_EXPIRY))
@@ -144,6 +163,75 @@ public struct RegionPart: ~Copyable {
         body(key.bytes, Int(near_load_relaxed(item + Int(NEAR_ITEM_VALUE_BYTES))))
     }
 
+    /// Calls `body` with a key's copy and its value, and counts a read if `body` returns true.
+    public func use(_ key: RawSpan, _ hash: KeyHash, _ body: (RegionCopy, RawSpan) -> Bool) {
+        let bucket = bucket(of: hash)
+        guard let slot = slot(of: hash, in: bucket) else { return }
+        let item = item(bucket, slot)
+        let about = near_load_relaxed(item + Int(NEAR_ITEM_ABOUT))
+        let stored = UnsafeRawBufferPointer(
+            start: item + Int(NEAR_ITEM_BYTES), count: Int(near_about_key_bytes(about)))
+        guard key.withUnsafeBytes({ $0.elementsEqual(stored) }) else { return }
+        let value = UnsafeRawBufferPointer(
+            start: item + Int(NEAR_ITEM_BYTES) + Self.padded(stored.count),
+            count: Int(near_load_relaxed(item + Int(NEAR_ITEM_VALUE_BYTES))))
+        guard body(copy(at: item), value.bytes), case let seen = seenByte(bucket, slot),
+            case let reads = near_load_byte(seen), reads < NEAR_SEEN_MOST
+        else { return }
+        near_store_byte(seen, reads + 1)
+    }
+
+    /// Returns the recent reads of a key's copy, up to 15, or nil if there is no copy.
+    public func reads(of hash: KeyHash) -> Int? {
+        let bucket = bucket(of: hash)
+        return slot(of: hash, in: bucket).map {
+            min(Int(near_load_byte(seenByte(bucket, $0))), Int(NEAR_SEEN_MOST))
+        }
+    }
+
+    private func copy(at item: UnsafeMutableRawPointer) -> RegionCopy {
+        let about = near_load_relaxed(item + Int(NEAR_ITEM_ABOUT))
+        var copy = RegionCopy(
+            KeyHash(value: near_load_relaxed(item + Int(NEAR_ITEM_HASH))),
+            session: near_load_relaxed(item + Int(NEAR_ITEM_SESSION)),
+            cell: Int(near_about_cell(about)))
+        copy.expiry = near_load_relaxed(item + Int(NEAR_ITEM_EXPIRY))
+        copy.cas = near_load_relaxed(item + Int(NEAR_ITEM_CAS))
+        copy.flags = near_about_flags(about)
+        copy.hasBinaryKey = near_about_kind(about) & UInt32(NEAR_KIND_BINARY_KEY) != 0
+        copy.isMiss = near_about_kind(about) & UInt32(NEAR_KIND_MISS) != 0
+        return copy
+    }
+
+    // MARK: Evictions
+
+    /// Evicts the copies that match `isVoid` from the next buckets; `steps` calls cover the part.
+    public mutating func sweep(steps: Int, isVoid: (RegionCopy) -> Bool) {
+        guard count > 0 else { return }
+        let end = min(shape.buckets, cursor + shape.buckets / steps + 1)
+        for number in cursor..<end {
+            let bucket = buckets + number * Int(NEAR_BUCKET_BYTES)
+            for slot in 0..<Int(NEAR_BUCKET_WORDS)
+            where word(bucket, slot) != 0 && isVoid(copy(at: item(bucket, slot))) {
+                noteEviction(bucket, slot)
+                change(bucket, slot, to: 0)
+                count -= 1
+            }
+        }
+        cursor = end % shape.buckets
+    }
+
+    /// Returns the copies that were evicted since the last call.
+    public mutating func takeEvicted() -> [Eviction] { exchange(&evicted, with: []) }
+
+    private mutating func noteEviction(_ bucket: UnsafeMutableRawPointer, _ slot: Int) {
+        evictions += 1
+        guard evicted.count < Self.evictedLimit, case let copy = copy(at: item(bucket, slot))
+        else { return }
+        let wasRead = near_load_byte(seenByte(bucket, slot)) > 0
+        evicted.append(Eviction(hash: copy.hash, cell: copy.cell, wasRead: wasRead))
+    }
+
     // MARK: Index words
 
     private func bucket(of hash: KeyHash) -> UnsafeMutableRawPointer {
@@ -185,9 +273,10 @@ public struct RegionPart: ~Copyable {
         var slot = slot(of: hash, in: bucket)
         if slot == nil {
             slot = (0..<Int(NEAR_BUCKET_WORDS)).first { word(bucket, $0) == 0 }
-            if slot == nil { evictions += 1 } else { count += 1 }
+            if slot != nil { count += 1 }
         }
         let chosen = slot ?? leastRead(bucket)
+        if slot == nil { noteEviction(bucket, chosen) }
         near_store_byte(seenByte(bucket, chosen), 0)
         let tag = near_tag_of(near_mixed(hash.value, secret))
         change(bucket, chosen, to: near_word(tag, UInt64(place)))
@@ -230,7 +319,7 @@ public struct RegionPart: ~Copyable {
                     kept.append(place)
                     keptBytes += byteCount
                 } else {
-                    evictions += 1
+                    noteEviction(bucket, slot)
                 }
                 change(bucket, slot, to: 0)
                 count -= 1

@@ -63,6 +63,8 @@ public struct RegionShape: Equatable, Sendable {
     var logBytes: Int { segments * Int(NEAR_SEGMENT_BYTES) }
     var partBytes: Int { logOffset + logBytes }
 
+    /// The number of copies that the region holds if they are of a usual size.
+    public var usualCopies: Int { parts * logBytes / Self.bytesPerBucket }
     /// The size of the region's file.
     public var regionBytes: Int { Self.firstPart + parts * partBytes }
     /// The size of the file in which clients record their reads.

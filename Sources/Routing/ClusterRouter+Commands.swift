@@ -73,6 +73,7 @@ extension ClusterRouter {
         _ command: borrowing PeerCommand, _ text: UnsafeRawBufferPointer, to member: Int,
         of connection: ConnectionNumber, behind reply: inout ReplyBuffer
     ) {
+        copies.near?.prepare(command, to: member, forwarder)
         if reply.count > 0 {
             forwarder.replies.append(&reply, to: connection, host)
         } else if command.failure == .end,
@@ -139,8 +140,13 @@ extension ClusterRouter {
     /// Returns the owner and lease of a key that this node may hold a copy of, otherwise nil.
     public func heldKey(_ key: RawSpan, _ hash: KeyHash) -> HeldKey? {
         guard !copies.roles.isEmpty, let gate else { return nil }
-        return copies.heldKey(key, hash, gate)
+        return copies.heldKey(key, hash, gate, forwarder.links)
     }
+
+    /// Answers a read from a near node's shared memory; if this returns nil, forward it next.
+    public mutating func answer(
+        _ read: NearRead, of connection: ConnectionNumber?, into reply: inout ReplyBuffer
+    ) -> CommandResult? { copies.answer(read, of: connection, forwarder, into: &reply.bytes) }
 
     /// Calls `read` to answer from a local copy, unless the read would overtake an earlier command.
     ///

@@ -26,7 +26,7 @@ extension ClusterRouter {
             let payload = UnsafeRawBufferPointer(start: base + start, count: frame.payloadCount)
             switch frame.kind {
             case .refused: throw .refused(String(decoding: payload, as: UTF8.self))
-            case .coherence: answers.append(try Self.message(payload, of: node))
+            case .coherence: answers.append(try CoherenceMessage(payload, of: node))
             case .handOff:
                 var effects: [LoopHandOffs.Effect] = []
                 guard
@@ -34,22 +34,15 @@ extension ClusterRouter {
                 else { throw .unreadable }
                 tell(effects)
             default:
-                if let request = try forwarder.receive(frame, payload, over: link, at: heardAt) {
+                let text = try copies.takeNote(frame, payload, over: link, forwarder)
+                if let request = try forwarder.receive(frame, text, over: link, at: heardAt) {
                     fills.handleReply(
-                        PeerReply(payload), to: request, frame.identifier, from: node, &forwarder)
+                        PeerReply(text), to: request, frame.identifier, from: node, &forwarder)
                 }
             }
             used = start + frame.payloadCount
         }
         return used
-    }
-
-    private static func message(
-        _ payload: UnsafeRawBufferPointer, of node: NodeID
-    ) throws(PeerFrameError) -> CoherenceMessage {
-        guard let message = try? CoherenceMessage(protobuf: Array(payload)), message.sender == node
-        else { throw .unreadable }
-        return message
     }
 
     /// Handles the queued replies from other nodes about copies and fill leases.
@@ -60,16 +53,12 @@ extension ClusterRouter {
         for message in answers {
             let (sender, time) = (message.sender, now.instant)
             switch message.body {
-            case .lease(let lease): host.useLeases(of: sender) { _ = $0.apply(lease, from: sender) }
+            case .lease(let lease): copies.apply(lease, from: sender)
+            case .retained(let release): copies.near?.releaseLater(release.hashes, of: sender)
             case .copy(let copy): copies.store(copy, at: now)
             case .acknowledged(let copy):
-                if deferred.acknowledge(copy, by: sender) { runQueue(copy.hash) }
-            case .forgotten(let session):
-                let isDone = host.useSessions(at: time) { sessions in
-                    sessions.forgotten(session, by: sender)
-                    return sessions.isRecallDone(at: time)
-                }
-                if isDone { host.notify(.copiesRecalled) }
+                if deferred.acknowledge(copy, by: sender, at: time) { runQueue(copy.hash) }
+            case .forgotten(let session): deferred.noteForgotten(session, by: sender, at: time)
             case .fillOver(let hash, wasHeld: true): fills.endings.note(hash)
             case .fillOver(let hash, wasHeld: false): fills.reads.leaseIsUnknown(hash, at: time)
             // A hot key query is answered on this link only if the peer has detection disabled.
@@ -88,7 +77,7 @@ extension ClusterRouter {
         over connection: ConnectionNumber, answer output: inout ByteWriter
     ) throws(PeerFrameError) {
         guard frame.kind == .handOff else {
-            let message = try Self.message(payload, of: node)
+            let message = try CoherenceMessage(payload, of: node)
             guard let body = answer(message, epoch: frame.epoch, connection) else { return }
             let bytes = CoherenceMessage(sender: forwarder.id, body: body).protobuf
             return PeerFrame(.coherence, epoch: forwarder.epoch).encode(with: bytes, into: &output)
@@ -111,11 +100,8 @@ extension ClusterRouter {
     ) -> CoherenceMessage.Body? {
         let (sender, time) = (message.sender, now.instant)
         switch message.body {
-        case .renewal(let renewal):
-            let end = host.lease.end
-            return host.useSessions(at: time) {
-                $0.answer(renewal, of: sender, at: time, serveUntil: end)
-            }
+        case .renewal(let renewal): return deferred.answer(renewal, of: sender, at: time)
+        case .release(let release): return deferred.apply(release, of: sender)
         case .fetch(let fetch):
             return .copy(deferred.answer(fetch, of: sender, epoch: epoch, gate?.pointee, at: time))
         case .invalidation(let request): return copies.invalidate(request, of: sender, at: time)
@@ -149,6 +135,13 @@ extension ClusterRouter {
             epoch: forwarder.epoch, at: now.instant, into: &output)
     }
 
+    /// Applies the note of the request that begins next, after all earlier requests have run.
+    public mutating func takeNote(
+        _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, of node: NodeID
+    ) throws(PeerFrameError) {
+        deferred.take(try NearNote(frame, payload), of: node, in: frame, gate?.pointee, at: now)
+    }
+
     /// Starts the reply to another node's request, before the event loop executes its commands.
     public mutating func beginRequest(
         _ identifier: UInt64, deadline: Instant, isUnordered: Bool, into reply: inout ReplyBuffer
@@ -158,7 +151,8 @@ extension ClusterRouter {
         let isOverdue = !isUnordered && host.now > deadline
         served = ServedRequest(
             identifier, deadline: deadline, isUnordered: isUnordered, isOverdue: isOverdue,
-            epoch: forwarder.epoch, at: now.instant, into: &reply)
+            epoch: forwarder.epoch, at: now.instant,
+            note: deferred.takeReplyNote(identifier, deadline: deadline), into: &reply)
     }
 
     /// Returns the request being executed, if `connection` is a link from another node.

@@ -9,7 +9,7 @@
 //     FlushBarrier      commands that wait for an earlier flush
 //     LoopOutages       soft answers and owed deletes, while a key has no owner
 //     GatheredLine      a multi-key retrieval whose keys have several owners
-//     CopyKeeper        copies of other nodes' keys
+//     CopyKeeper        copies of other nodes' keys; on a near node, through its `NearKeeper`
 //     DeferredCommands  writes that wait until copies of this node's keys are invalidated
 //     LoopFills         fill leases, and the reads that wait for them
 //     LoopHandOffs      incoming and outgoing arcs; `SlowedClients` throttles their writers
@@ -209,9 +209,7 @@ public struct ClusterRouter: ~Copyable {
     public func sweepCopies() {
         guard let leases = host.leaseCells, case let now = now.instant else { return }
         host.forEach(of: host.loop, among: host.loops) { shard in
-            if shard.rounds.isActive {
-                host.useSessions(at: now) { shard.rounds.sweep($0, at: now) }
-            }
+            deferred.sweep(&shard, at: now)
             if shard.remoteCopies.count > 0 {
                 shard.sweepCopies(at: now) { !leases.covers($0, $1, at: now) }
             }

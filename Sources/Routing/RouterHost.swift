@@ -34,6 +34,8 @@ public protocol RouterHost: AnyObject, ShardSet, SharedHandOffProgress {
     var leaseCells: LeaseCells? { get }
     /// False if hot key copying is disabled, so the node neither holds nor provides copies.
     var copiesHotKeys: Bool { get }
+    /// The node's shared memory, or nil if it shares none.
+    var near: (any NearHost)? { get }
 
     /// True if the node's ``OutageLedger`` lists any owed delete; reading this takes no lock.
     var owesDeletes: Bool { get }

@@ -1,6 +1,7 @@
 // Fuzzes the peer port with the first message of a TLS handshake, or with frames, whose payloads go
 // to the decoder for their kind.
 
+import Coherence
 import Primitives
 import Routing
 import Storage
@@ -29,7 +30,9 @@ func fuzzPeerFrames(_ start: UnsafePointer<UInt8>, _ count: Int) -> CInt {
         // The last frame may be incomplete, because a fuzzer rarely guesses the right length.
         let end = offset + min(frame.payloadCount, count - offset)
         // Copy the payload, so that the sanitizer detects a read past its end.
-        Array(stream[offset..<end]).withUnsafeBytes { check(frame.kind, $0) }
+        let text = min(offset + frame.noteCount, end)
+        checkNote(Array(stream[offset..<text]))
+        Array(stream[text..<end]).withUnsafeBytes { check(frame.kind, $0) }
         offset = end
     }
     return 0
@@ -41,7 +44,27 @@ private func check(_ kind: PeerFrame.Kind, _ payload: UnsafeRawBufferPointer) {
     case .hello: checkGreeting(payload)
     case .challenge: checkChallenge(payload)
     case .handOff: checkHandOff(payload)
+    case .reply: checkValues(payload)
     default: break
+    }
+}
+
+// MARK: Near nodes
+
+private func checkNote(_ bytes: [UInt8]) {
+    guard let note = try? NearNote(protobuf: bytes) else { return }
+    precondition((try? NearNote(protobuf: note.protobuf)) == note, "\(note) is read differently")
+}
+
+/// Checks that the values found in a reply lie within it, in order.
+private func checkValues(_ payload: UnsafeRawBufferPointer) {
+    guard let start = payload.baseAddress else { return }
+    var end = 0
+    for (_, value) in PeerReply(payload).values {
+        let offset = (value.baseAddress ?? start) - start
+        precondition(
+            offset > end && offset + value.count <= payload.count - 2, "a value is outside")
+        end = offset + value.count
     }
 }
 

@@ -162,10 +162,9 @@ static inline int near_read(
         uint64_t const now = NEAR_NOW(), end = NEAR_LOAD(acquire, cell + NEAR_CELL_END);
         if (now >= end || now >= expiry || NEAR_LOAD(relaxed, cell + NEAR_CELL_SESSION) != session) return NEAR_ASK;
         *item = (struct near_item){.cas = cas, .flags = near_about_flags(about), .bytes = (uint32_t)bytes};
-        if (near_about_kind(about) & NEAR_KIND_MISS) return NEAR_KNOWN_MISS;
         if (bytes > capacity) return NEAR_SMALL;
         near_count(view, 8 * (part * view->buckets + number) + (uint64_t)word, hash, now);
-        return NEAR_HIT;
+        return near_about_kind(about) & NEAR_KIND_MISS ? NEAR_KNOWN_MISS : NEAR_HIT;
     }
     return NEAR_ASK;
 }

@@ -76,6 +76,18 @@ extension LoopClients {
         return region(of: connection, regions)
     }
 
+    /// Returns the region of a connection's account, which the account's first read creates.
+    func provideRegion(for connection: ConnectionPointer) -> SharedRegion? {
+        if let region = region(of: connection) { return region }
+        let account = connection.state.access.account
+        // An account that was just removed or changed must not get a new region.
+        guard !connection.pointee.isPeer,
+            account.map({ shared.accounts?.successor(of: $0) != nil }) ?? true,
+            case .region(let region)? = shared.regions?.region(for: account, isAsked: false)
+        else { return nil }
+        return region
+    }
+
     @inline(never)
     private func region(
         of connection: ConnectionPointer, _ regions: SharedRegions

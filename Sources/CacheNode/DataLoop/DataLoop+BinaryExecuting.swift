@@ -40,6 +40,11 @@ extension DataLoop {
         if isRead && answerFromCopy(entry, command, connection) {
             return counters.add(.clientKeys, 1)
         }
+        if sharesMemory, isRead, let member,
+            answerFromRegion(entry, command, to: member, isToHolder: request.isToHolder, connection)
+        {
+            return
+        }
         if member != nil { countForward(of: entry) }
         if isRead {
             let head = batch.heads[Int(request.command)]

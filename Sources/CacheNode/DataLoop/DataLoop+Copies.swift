@@ -1,4 +1,4 @@
-// Reads answered from copies of other nodes' hot keys.
+// Reads answered from copies of other nodes' keys.
 internal import Coherence
 internal import DataPlane
 internal import HotKeys
@@ -81,13 +81,61 @@ extension DataLoop {
             if let region { host.mirror.expect(hash, in: region) }
         }
         guard route == nil else { return route }
-        if sampling.detector.countDown() {
-            takeSample(entry, key, CommandResult(.hit), replyStart: before)
-        }
-        counters.add(.copyReads, 1)
+        noteCopyRead(entry, key, CommandResult(.hit), replyStart: before)
         if let region {
             host.show(key, hash, in: region, at: now.instant)
         }
         return nil
+    }
+
+    /// Answers a read that is routed to `member` from a near node's shared memory.
+    ///
+    /// If this returns false, the caller must forward the read, whose frame may ask for a copy.
+    @inline(never)
+    mutating func answerFromRegion(
+        _ entry: UnsafeMutablePointer<BatchEntry>, _ command: KeyedCommand, to member: Int,
+        isToHolder: Bool, _ connection: ConnectionPointer
+    ) -> Bool {
+        guard let region = clients.provideRegion(for: connection) else { return false }
+        var read = NearRead(command, in: region, to: member)
+        read.isToHolder = isToHolder
+        read.waitsAfterMiss =
+            hasFillRules && shared.configuration.fillRules.rule(for: command.key) != nil
+        let before = clients.reply.count
+        guard let result = router.answer(read, of: connection.pointee.routed, into: &clients.reply)
+        else { return false }
+        noteCopyRead(entry, command.key, result, replyStart: before)
+        // A read that looked for a copy in its shard is among the batch's lookups.
+        if entry.pointee.shard < 0 { counters.add(.clientKeys, 1) }
+        return true
+    }
+
+    /// Answers a meta get that is about to be forwarded from a near node's shared memory.
+    @inline(never)
+    mutating func answerFromRegion(
+        _ entry: UnsafeMutablePointer<BatchEntry>, _ forwarded: ForwardedCommand,
+        _ connection: ConnectionPointer
+    ) -> Bool {
+        let line = received(entry, forwarded.command, forwarded.start)
+        guard line.command.pointee.isAnsweredByCopy else { return false }
+        var key = UnsafeRawBufferPointer(rebasing: line.input[line.command.pointee.key])
+        if line.command.pointee.meta.keyIsBase64 {
+            let space = batch.decodedKey(Int(forwarded.command))
+            guard let count = Base64.decode(key.bytes, into: space) else { return false }
+            key = UnsafeRawBufferPointer(rebasing: space[..<count])
+        }
+        return answerFromRegion(
+            entry, KeyedCommand(.text(line), key: key, hash: entry.pointee.hash),
+            to: Int(forwarded.node), isToHolder: forwarded.isToHolder, connection)
+    }
+
+    /// Counts a read that a copy has answered; its reply begins at `replyStart`.
+    @inline(__always)
+    private mutating func noteCopyRead(
+        _ entry: UnsafeMutablePointer<BatchEntry>, _ key: UnsafeRawBufferPointer,
+        _ result: CommandResult, replyStart: Int
+    ) {
+        if sampling.detector.countDown() { takeSample(entry, key, result, replyStart: replyStart) }
+        counters.add(.copyReads, 1)
     }
 }

@@ -155,6 +155,13 @@ extension DataLoop {
         _ connection: ConnectionPointer
     ) {
         let (verb, hash, node) = (entry.pointee.verb, entry.pointee.hash, Int(key.node))
+        if sharesMemory, verb == .get || verb == .gets {
+            let read = KeyedCommand(
+                .retrieval(verb, exptime: 0, isPart: !key.isOnly), key: key.key.bytes, hash: hash)
+            if answerFromRegion(entry, read, to: node, isToHolder: key.isToHolder, connection) {
+                return skip(entry, isLast: key.isLast)
+            }
+        }
         countForward(of: entry)
         guard key.isOnly else {
             router.gather(
@@ -181,8 +188,9 @@ extension DataLoop {
     ) {
         let text = bytes(forwarded.start, forwarded.byteCount, entry)
         let command = batch.commands + Int(forwarded.command)
-        countForward(of: entry)
         noteExecuted(entry.pointee.verb)
+        if sharesMemory, answerFromRegion(entry, forwarded, connection) { return }
+        countForward(of: entry)
         if command.pointee.meta.waitMilliseconds > 0,
             router.awaitFill(
                 command.pointee, Array(text), lostFrom: nil,

@@ -43,7 +43,7 @@ extension DataLoop {
                 continue
             }
             if mustWaitForTable(frame, connection) { return }
-            windows[window].parsed = start + PeerFrame.headerBytes
+            windows[window].parsed = start + PeerFrame.headerBytes + frame.noteCount
             windows[window].count = start + total
             serve(frame, window)
             windows[window].count = end
@@ -66,23 +66,24 @@ extension DataLoop {
     /// The sender may have a higher limit. The link stays open because many clients share it.
     private mutating func refuseValue(_ frame: PeerFrame, _ window: Int) -> Bool {
         let connection = windows[window].connection
-        let start = windows[window].parsed + PeerFrame.headerBytes
+        let headerBytes = PeerFrame.headerBytes + frame.noteCount
+        let start = windows[window].parsed + headerBytes
         let windowEnd = windows[window].count
-        let end = min(windowEnd, start + frame.payloadCount)
+        let end = min(windowEnd, start + frame.textCount)
         guard end - start >= ProtocolLimits.lineBytes else {
-            connection.state.awaitCommand(bytes: PeerFrame.headerBytes + ProtocolLimits.lineBytes)
+            connection.state.awaitCommand(bytes: headerBytes + ProtocolLimits.lineBytes)
             return false
         }
         if mustWaitForTable(frame, connection) { return false }
         var line = frame
-        line.payloadCount = 0
+        line.payloadCount = frame.noteCount
         windows[window].parsed = start
         windows[window].count = end
         serve(line, window)
         windows[window].count = windowEnd
         guard connection.state.readsCommands else { return false }
         windows[window].parsed = end
-        let left = frame.payloadCount - (end - start)
+        let left = frame.textCount - (end - start)
         guard left > 0 else { return true }
         connection.state.beginSwallowing(bytes: left)
         return false
@@ -109,7 +110,7 @@ extension DataLoop {
 
     private mutating func serve(_ frame: PeerFrame, _ window: Int) {
         let connection = windows[window].connection
-        if batch.isFull { runBatch() }
+        if batch.isFull || frame.noteCount > 0 { runBatch() }
         var frame = frame
         if UnsafeSwitches.active.contains(.ignoresDeadlines) {
             frame.deadline = Instant(nanoseconds: .max)
@@ -121,6 +122,14 @@ extension DataLoop {
                 window, .get)
         }
         let start = windows[window].parsed
+        if frame.noteCount > 0 {
+            guard connection.state.readsCommands, let node = connection.pointee.node else { return }
+            let note = UnsafeRawBufferPointer(
+                start: windows[window].base + (start - frame.noteCount), count: frame.noteCount)
+            do throws(PeerFrameError) {
+                try router.takeNote(frame, note, of: node)
+            } catch { return refusePeer(connection, error) }
+        }
         let isOfReads = windows[window].isAtRead
         let request = PeerRequestStart(
             identifier: frame.identifier, deadline: frame.deadline,
@@ -150,7 +159,7 @@ extension DataLoop {
             }
         }
         if batch.isFull { runBatch() }
-        let end = PeerRequestEnd(start: UInt32(start), byteCount: UInt32(frame.payloadCount))
+        let end = PeerRequestEnd(start: UInt32(start), byteCount: UInt32(frame.textCount))
         appendStep(.requestEnd(end), window, .get)
     }
 

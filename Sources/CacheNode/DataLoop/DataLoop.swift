@@ -79,6 +79,8 @@ struct DataLoop: ~Copyable {
     let isClustered: Bool
     /// True if a plain `get` that misses may wait for another client to store the key.
     let hasFillRules: Bool
+    /// True if the node keeps copies in shared memory.
+    let sharesMemory: Bool
 
     var number: Int { clients.number }
 
@@ -112,6 +114,7 @@ struct DataLoop: ~Copyable {
         clients.memory.bufferBytes = arenaBytes
         windows = .allocate(capacity: Self.eventLimit)
         isClustered = shared.cluster != nil
+        sharesMemory = shared.regions != nil
         hasFillRules = !shared.configuration.fillRules.isEmpty
     }
 

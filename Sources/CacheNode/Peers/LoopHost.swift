@@ -31,6 +31,7 @@ final class LoopHost: RouterHost {
     var lease: ServeLease { shared.cluster?.lease ?? ServeLease() }
     var leaseCells: LeaseCells? { shared.coherence?.leases.cells }
     var copiesHotKeys: Bool { shared.hotKeys.mode == .on }
+    var near: (any NearHost)? { shared.regions }
     var count: Int { shards.count }
     var owesDeletes: Bool { shared.cluster?.outages.owesDeletes ?? false }
 

@@ -73,12 +73,29 @@ extension PeerTraffic {
         guard leases != nil else { return }
         router.sweepCopies()
         var (copies, keys, rounds, suspensions) = (0, 0, UInt64(0), UInt64(0))
+        var (entries, bytes, unprofitable, withoutRoom) = (0, 0, UInt64(0), UInt64(0))
         shards.forEach(of: number, among: shared.configuration.threads) { instance in
             copies += instance.remoteCopies.count
             keys += instance.rounds.count
             rounds &+= instance.rounds.roundCount
             suspensions &+= instance.rounds.suspensions
+            entries += instance.rounds.near.count
+            bytes += instance.rounds.near.byteCount
+            unprofitable &+= instance.rounds.near.unprofitableCount
+            withoutRoom &+= instance.rounds.near.fullCount
         }
+        if number == 0, let regions = shared.regions {
+            let statistics = regions.useFetches { $0.statistics }
+            copies += regions.copyCount
+            clients.counters.set(.nearFetches, to: statistics.fetches)
+            clients.counters.set(.nearFetchesRefused, to: statistics.refusals)
+            clients.counters.set(.nearInvalidations, to: statistics.invalidations)
+            clients.counters.set(.nearReleases, to: statistics.releases)
+        }
+        clients.counters.set(.nearHeldKeys, to: UInt64(entries))
+        clients.counters.set(.directoryBytes, to: UInt64(bytes))
+        clients.counters.set(.copiesUnprofitable, to: unprofitable)
+        clients.counters.set(.copiesWithoutRoom, to: withoutRoom)
         clients.counters.set(.copies, to: UInt64(copies))
         clients.counters.set(.heldKeys, to: UInt64(keys))
         clients.counters.set(.copyRounds, to: rounds)

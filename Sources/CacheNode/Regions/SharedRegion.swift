@@ -63,6 +63,11 @@ final class SharedRegion: MirroredRegion, @unchecked Sendable {
     var isClosed: Bool { closed.load(ordering: .acquiring) }
 
     var clockDistance: Int64 { clock.systemDistance }
+    var reportedReads: UInt64 { counts.reads }
+
+    func forEachPart(_ body: (inout RegionPart) -> Void) {
+        for part in parts { part.withWriter(body) }
+    }
 
     func withPart(of hash: KeyHash, _ body: (inout RegionPart) -> Void) {
         parts[RegionPart.number(of: hash, in: files.shape, secret: secret)].withWriter(body)

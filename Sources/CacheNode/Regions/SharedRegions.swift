@@ -1,15 +1,17 @@
-// The shared-memory regions from which local clients read hot keys, one per account.
+// The shared-memory regions from which local clients read copies, one per account.
+internal import Coherence
 internal import NearRegion
 internal import NodeControl
 internal import NodeMemory
 internal import NodeTransport
 internal import Primitives
+internal import Routing
 internal import Synchronization
 
 /// All shared-memory regions of a node.
 ///
-/// Lock order: take this lock before the ``ReadLeases`` lock or any region's partition lock.
-final class SharedRegions: Sendable {
+/// Lock order: the fetches, then the list of regions, then ``ReadLeases`` or a region's partition.
+final class SharedRegions: NearHost, Sendable {
     private struct State {
         var regions: [SharedRegion] = []
         /// Memory for the next region, allocated ahead so that no loop stalls.
@@ -33,6 +35,7 @@ final class SharedRegions: Sendable {
     /// Incremented whenever the list changes, so that connections look up their region again.
     let generation = Atomic<Int>(0)
     private let state: Mutex<State>
+    private let fetches: Mutex<NearFetches>
     private let shape: RegionShape
     private let bootID: UInt64
     private let clock: NodeClock
@@ -45,6 +48,7 @@ final class SharedRegions: Sendable {
     ) throws(NodeError) {
         shape = RegionShape(
             byteCount: configuration.nearMemoryBytes, writers: configuration.threads)
+        fetches = Mutex(NearFetches(window: shape.usualCopies, secret: .random(in: 0 ... .max)))
         var first = State()
         first.spare = try RegionFiles(shape)
         state = Mutex(first)
@@ -56,13 +60,28 @@ final class SharedRegions: Sendable {
     /// The regions that are open.
     var all: [SharedRegion] { state.withLock { $0.regions } }
 
+    func useFetches<Result: Sendable>(_ body: (inout NearFetches) -> Result) -> Result {
+        fetches.withLock { body(&$0) }
+    }
+
+    func forEachRegion(_ body: (any MirroredRegion) -> Void) { for region in all { body(region) } }
+
+    /// The number of copies in all regions.
+    var copyCount: Int {
+        var count = 0
+        for region in all { region.forEachPart { count += $0.count } }
+        return count
+    }
+
     /// The region of an account, if it has asked for one.
     func find(_ account: Account?) -> SharedRegion? {
         state.withLock { state in state.regions.first { $0.isOf(account) } }
     }
 
     /// Returns an account's region, and creates it if necessary.
-    func region(for account: Account?) -> Answer {
+    ///
+    /// After a failed allocation, only a request for the memory (`isAsked`) causes another.
+    func region(for account: Account?, isAsked: Bool = true) -> Answer {
         state.withLock { state in
             if let known = state.regions.first(where: { $0.isOf(account) }) {
                 return .region(known)
@@ -71,7 +90,10 @@ final class SharedRegions: Sendable {
                 return .refused("\(RegionShape.regionLimit) accounts share memory already")
             }
             guard let files = state.spare.take() else {
-                if let failure = state.failure.take() { return .refused(failure) }
+                if let failure = state.failure {
+                    if isAsked { state.failure = nil }
+                    return .refused(failure)
+                }
                 state.isAwaited = true
                 return .awaited
             }

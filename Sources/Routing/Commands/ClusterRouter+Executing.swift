@@ -115,7 +115,9 @@ extension ClusterRouter {
         }
         let moment = Moment(now, notBefore: notBefore)
         if let result = command.read(in: &shard, at: moment, reply: &reply) { return .done(result) }
-        if isClustered && shard.rounds.isActive && mustWait(command, in: &shard, at: moment) {
+        if isClustered && shard.rounds.isActive && shard.rounds.mayBeKept(command.hash),
+            mustWait(command, in: &shard, at: moment)
+        {
             return enqueue(command, of: &connection, in: &shard)
         }
         let start = reply.bytes.count

@@ -8,6 +8,7 @@
 // 3. A holder that recently had no copy is skipped, because a refusal costs an extra round trip.
 internal import Coherence
 internal import DataPlane
+internal import MemcacheProtocol
 internal import Placement
 internal import Primitives
 
@@ -26,6 +27,8 @@ struct CopyKeeper: ~Copyable {
     var hotKeys: [(owner: NodeID, keys: [CoherenceMessage.HotKey])] = []
     /// Records, for each hot key, whether this node holds a copy and which nodes can be read from.
     private(set) var roles = CopyRoles()
+    /// The copies in shared memory, or nil if this is not a near node.
+    private(set) var near: NearKeeper?
     /// Chooses among the nodes that may answer a read.
     private var choice: ReadChoice
     /// The time at which the next lease has to be renewed.
@@ -34,6 +37,7 @@ struct CopyKeeper: ~Copyable {
     init(_ host: any RouterHost, _ balance: ReadBalance) {
         self.host = host
         choice = ReadChoice(balance)
+        near = NearKeeper(host)
     }
 
     /// Recomputes which copies this node should hold after the hot keys or routing table changed.
@@ -42,6 +46,7 @@ struct CopyKeeper: ~Copyable {
         roles = CopyRoles(hotKeys, table, own: forwarder.id) { [host] owner in
             host.useLeases(of: owner) { $0.slot(of: owner) }
         }
+        near?.install(table)
         nextRenewal = forwarder.now
     }
 
@@ -49,14 +54,42 @@ struct CopyKeeper: ~Copyable {
 
     /// Returns the owner and lease of a key that this node may hold a copy of, otherwise nil.
     ///
-    /// The result is also nil if the node that announced the key as hot no longer owns it.
+    /// The result is also nil if the node that announced the key as hot no longer owns it, or if
+    /// the copy belongs in shared memory only.
     func heldKey(
-        _ key: RawSpan, _ hash: KeyHash, _ gate: UnsafePointer<ServeGate>
+        _ key: RawSpan, _ hash: KeyHash, _ gate: UnsafePointer<ServeGate>,
+        _ links: borrowing LinkTable
     ) -> HeldKey? {
         guard !roles.isEmpty, let role = roles.role(of: key, hash, gate), role.isHolder,
-            Int(ServeGate.route(gate, key, hash).owner) == role.owner
+            Int(ServeGate.route(gate, key, hash).owner) == role.owner,
+            near?.directory(at: role.owner, links) == nil || near?.large.contains(hash) == true
         else { return nil }
         return HeldKey(owner: Int32(role.owner), lease: role.lease)
+    }
+
+    /// Answers a near node's read from shared memory, unless it would overtake an earlier command.
+    mutating func answer(
+        _ read: NearRead, of connection: ConnectionNumber?, _ forwarder: borrowing Forwarder,
+        into output: inout ByteWriter
+    ) -> CommandResult? {
+        let hash = read.command.hash
+        if let connection, forwarder.replies.mustFollow(hash, of: connection) { return nil }
+        let isHot = roles.holds(hot: hash)
+        return near?.answer(read, isHot: isHot, forwarder, into: &output)
+    }
+
+    /// Stores the copies that a reply's note grants, and returns the reply without the note.
+    mutating func takeNote(
+        _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, over link: Int,
+        _ forwarder: borrowing Forwarder
+    ) throws(PeerFrameError) -> UnsafeRawBufferPointer {
+        guard frame.noteCount > 0, let link = forwarder.links[link] else { return payload }
+        let note = try NearNote(frame, payload)
+        let text = UnsafeRawBufferPointer(rebasing: payload[frame.noteCount...])
+        let request = link.pointee.state.open?.pointee.request(frame.identifier)
+        let asked = request?.verb.mayReturnValue == true ? request?.hash : nil
+        near?.store(note.grants, from: PeerReply(text), asked: asked, of: link.pointee.member.id)
+        return text
     }
 
     /// Chooses the node to read a key from: its owner, or a node that holds a copy.
@@ -113,6 +146,8 @@ struct CopyKeeper: ~Copyable {
         _ request: CoherenceMessage.Invalidation, of owner: NodeID, at now: Instant
     ) -> CoherenceMessage.Body? {
         let wasGiven = host.useLeases(of: owner) { $0.wereGiven(request.session, by: owner) }
+        var request = request
+        if wasGiven, let near { request.reads = near.invalidate(request.hash) }
         let answer = host.use(request.hash) {
             $0.invalidateCopy(request, wasGiven: wasGiven, at: now)
         }
@@ -135,20 +170,38 @@ struct CopyKeeper: ~Copyable {
     /// The time of the next read lease renewal, or nil if this node needs no leases.
     ///
     /// Event loop 0 renews the leases for the whole node.
-    var renewalDue: Instant? { !roles.wanted.isEmpty && host.loop == 0 ? nextRenewal : nil }
+    var renewalDue: Instant? {
+        let needsLeases = !roles.wanted.isEmpty || near?.cells.isEmpty == false
+        return needsLeases && host.loop == 0 ? nextRenewal : nil
+    }
+
+    /// Applies an owner's grant of a read lease.
+    mutating func apply(_ lease: CoherenceMessage.Lease, from owner: NodeID) {
+        let next = host.useLeases(of: owner) { leases in
+            leases.apply(lease, from: owner).map { leases.entries[$0].lease.nextRequest }
+        }
+        if let next { nextRenewal = min(nextRenewal, next) }
+    }
 
     /// Sends renewal requests for the leases that are due.
     mutating func renewLeases(bootID: UInt64, _ forwarder: inout Forwarder) {
         let now = forwarder.now
         guard let due = renewalDue, now >= due, let table = forwarder.table else { return }
         nextRenewal = now.advanced(by: .nanoseconds(ReadSessions.renewalInterval))
-        for (place, lease) in roles.wanted {
-            let owner = table.topology.members[place].id
-            guard forwarder.openLink(to: owner) != nil,
-                let renewal = host.useLeases(
-                    of: owner, { $0.renewal(lease, bootID: bootID, at: now) })
+        for (place, member) in table.topology.members.enumerated() {
+            // A near node keeps a lease with every owner, so that any second read can fetch.
+            let cell = near?.directory(at: place, forwarder.links)?.cell
+            guard let slot = cell ?? roles.wanted.first(where: { $0.owner == place })?.lease,
+                forwarder.openLink(to: member.id) != nil
             else { continue }
-            forwarder.sendMessage(.renewal(renewal), to: owner)
+            let (renewal, next) = host.useLeases(of: member.id) {
+                ($0.renewal(slot, bootID: bootID, at: now), $0.entries[Int(slot)].lease.nextRequest)
+            }
+            nextRenewal = min(nextRenewal, next)
+            guard var renewal else { continue }
+            renewal.isNear = cell != nil
+            forwarder.sendMessage(.renewal(renewal), to: member.id)
         }
+        near?.tend(&forwarder)
     }
 }

@@ -101,6 +101,11 @@ struct CopyRoles {
         return arcs.isEmpty ? nil : arcs[Int(ServeGate.route(gate, key, hash).arc)]
     }
 
+    /// Returns true if a key is hot or pinned, and this node should hold a copy.
+    func holds(hot hash: KeyHash) -> Bool {
+        !isEmpty && set.index(of: hash).map { roles[$0].isHolder } == true
+    }
+
     /// Returns true if a key is not hot, and so is copied only if its whole arc is replicated.
     func isOfArc(_ hash: KeyHash) -> Bool { set.index(of: hash) == nil }
 }

@@ -17,6 +17,7 @@ internal import DataPlane
 internal import MemcacheProtocol
 internal import Placement
 internal import Primitives
+internal import Storage
 
 /// A connection's command that is waiting on this node for its key's copies to be invalidated.
 struct DeferredCommand: Equatable, Sendable {
@@ -33,15 +34,17 @@ struct DeferredCommands: ~Copyable {
     /// The interval at which unacknowledged invalidations are checked for timeouts.
     static let stepMilliseconds: Int64 = 5
 
-    private let host: any RouterHost
+    let host: any RouterHost
     /// The reply destination of each deferred command, keyed by ticket.
     private(set) var replies: [UInt64: DeferredReply] = [:]
     private var nextNumber: UInt64 = 0
     /// The invalidations to send to holders at the end of the event loop iteration.
-    private var effects: [InvalidationRounds.Effect] = []
+    var effects: [InvalidationRounds.Effect] = []
     /// The indexes of the shards whose pending invalidations this event loop checks for timeouts.
     private var shards: [Int] = []
     private var nextStep = Instant(nanoseconds: 0)
+    /// The answer to the note of the request that is about to be executed.
+    var replyNote: (request: PeerFrame, bytes: [UInt8])?
 
     init(_ host: any RouterHost) { self.host = host }
 
@@ -49,6 +52,36 @@ struct DeferredCommands: ~Copyable {
     var isWaiting: Bool { !shards.isEmpty }
 
     // MARK: Holders
+
+    /// Answers a holder's request for a read lease.
+    func answer(
+        _ renewal: CoherenceMessage.Renewal, of holder: NodeID, at now: Instant
+    ) -> CoherenceMessage.Body? {
+        let end = host.lease.end
+        return host.useSessions(at: now) {
+            $0.answer(renewal, of: holder, at: now, serveUntil: end)
+        }
+    }
+
+    /// Records that a holder has dropped the copies of a recalled session.
+    func noteForgotten(_ session: UInt64, by holder: NodeID, at now: Instant) {
+        let isDone = host.useSessions(at: now) { sessions in
+            sessions.forgotten(session, by: holder)
+            return sessions.isRecallDone(at: now)
+        }
+        if isDone { host.notify(.copiesRecalled) }
+    }
+
+    /// Removes the records of expired holders from a shard, and protects some held items.
+    ///
+    /// An item that near nodes answer for looks unused, and would otherwise be evicted first.
+    func sweep(_ shard: inout ShardInstance, at now: Instant) {
+        guard shard.rounds.isActive else { return }
+        host.useSessions(at: now) { shard.rounds.sweep($0, at: now) }
+        var held: [KeyHash] = []
+        shard.rounds.sweepDirectory { held.append($0) }
+        for hash in held { shard.store.noteUse(of: hash) }
+    }
 
     /// Answers a holder's request for a copy; `epoch` is the epoch of the holder's routing table.
     func answer(
@@ -188,9 +221,11 @@ struct DeferredCommands: ~Copyable {
     }
 
     /// Records that a holder invalidated its copy, and returns true if no other holder is awaited.
-    func acknowledge(_ copy: CoherenceMessage.Invalidation, by holder: NodeID) -> Bool {
-        host.use(copy.hash) {
-            $0.rounds.acknowledge(copy.hash, id: copy.id, by: holder, session: copy.session)
+    func acknowledge(_ copy: CoherenceMessage.Invalidation, by holder: NodeID, at now: Instant)
+        -> Bool
+    {
+        host.use(copy.hash) { shard in
+            host.useSessions(at: now) { shard.rounds.acknowledge(copy, by: holder, &$0, at: now) }
         }
     }
 
@@ -219,7 +254,7 @@ struct DeferredCommands: ~Copyable {
     }
 
     /// Starts checking a shard's pending invalidations for timeouts.
-    private mutating func watch(_ shard: Int) {
+    mutating func watch(_ shard: Int) {
         if !shards.contains(shard) { shards.append(shard) }
     }
 }

@@ -13,15 +13,36 @@ public import Primitives
 
 /// A shared-memory region, as its node writes it.
 public protocol MirroredRegion: AnyObject {
+    /// A number that no other region of this process has.
+    var number: Int { get }
     /// The writer of the region's leases; the caller serializes its use.
     var header: RegionHeader { get }
     /// The nanoseconds by which the region's clock is ahead of the node's.
     var clockDistance: Int64 { get }
     /// True once the region accepts no more copies.
     var isClosed: Bool { get }
+    /// The programs' estimate of their reads so far; only event loop 0 uses it.
+    var reportedReads: UInt64 { get }
 
     /// Calls `body` with exclusive access to the part that a key belongs to.
     func withPart(of hash: KeyHash, _ body: (inout RegionPart) -> Void)
+
+    /// Calls `body` with exclusive access to each part in turn.
+    func forEachPart(_ body: (inout RegionPart) -> Void)
+}
+
+extension MirroredRegion {
+    /// Converts a time on the node's clock to the region's.
+    func time(at instant: Instant) -> UInt64 {
+        let distance = clockDistance
+        let (sum, isBeyond) = instant.nanoseconds.addingReportingOverflow(distance)
+        return isBeyond ? (distance < 0 ? 0 : UInt64.max) : UInt64(clamping: sum)
+    }
+
+    /// Returns true if a copy is unexpired and its session has a lease, as programs check it.
+    package func serves(_ copy: RegionCopy, under leases: LeaseCells, at now: Instant) -> Bool {
+        time(at: now) < copy.expiry && leases.covers(Int32(copy.cell), copy.session, at: now)
+    }
 }
 
 /// One event loop's rules for writing copies and read leases to shared memory.
@@ -115,9 +136,6 @@ public struct RegionMirror<Region: MirroredRegion> {
     }
 
     private static func write(_ lease: ReadLease, _ slot: Int, to region: Region) {
-        let distance = region.clockDistance
-        let (sum, isBeyond) = lease.end.nanoseconds.addingReportingOverflow(distance)
-        let end = isBeyond ? (distance < 0 ? 0 : UInt64.max) : UInt64(clamping: sum)
-        region.header.setLease(slot, session: lease.session, end: end)
+        region.header.setLease(slot, session: lease.session, end: region.time(at: lease.end))
     }
 }

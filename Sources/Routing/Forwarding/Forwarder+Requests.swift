@@ -151,11 +151,11 @@ extension Forwarder {
         let former = textForOlderPeer(request, text, link)
         let start = output.count
         let identifier = link.pointee.add(request)
-        PeerFrame(
+        let header = PeerFrame(
             isUnordered ? .unorderedRead : .request, payloadCount: former?.count ?? text.count,
             identifier: identifier, epoch: epoch,
-            deadline: link.pointee.clockDistance.reading(at: latest)
-        ).encode(into: &output)
+            deadline: link.pointee.clockDistance.reading(at: latest))
+        link.pointee.encode(header, into: &output)
         if let former {
             output.append(former.span.bytes)
         } else {

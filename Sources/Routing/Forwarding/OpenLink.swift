@@ -1,6 +1,7 @@
 // The state of an open link: its requests in flight, indexed by request number, and what is known
 // about the peer.
 internal import Algorithms
+internal import Coherence
 internal import Placement
 internal import Primitives
 
@@ -55,6 +56,8 @@ struct OpenLink: ~Copyable {
     private(set) var progressAt = Instant(nanoseconds: 0)
     /// True if the link is silent and has a whole ``ReadWindow`` of reads in flight.
     var isLagging = false
+    /// The note about copies that the next request's frame carries.
+    var note: NearNote?
     /// The send time of the outstanding clock probe, if any.
     private var timeAskedAt: Instant?
     /// The requests in flight, in a ring buffer that grows by doubling and starts at ``oldest``.
@@ -227,6 +230,13 @@ struct OpenLink: ~Copyable {
         return stragglers.contains { $0.request?.mayConflict(request) ?? false }
     }
 
+    /// Appends the header of a request's frame, followed by the pending note, if any.
+    @inline(__always)
+    mutating func encode(_ header: PeerFrame, into output: inout ByteWriter) {
+        guard note != nil, let note = note.take() else { return header.encode(into: &output) }
+        header.encode(note: note.protobuf, into: &output)
+    }
+
     // MARK: Several reads in one frame
 
     /// Records the position of a read's frame, so that later reads can be appended to it.
@@ -249,7 +259,7 @@ struct OpenLink: ~Copyable {
         _ text: UnsafeRawBufferPointer, _ hash: KeyHash, _ queue: borrowing ReplyQueue,
         isToHolder: Bool, output: inout ByteWriter, sent: Int, at turn: Instant
     ) -> Bool {
-        guard let frame = lastFrame, frame.end == output.count, frame.turn == turn,
+        guard note == nil, let frame = lastFrame, frame.end == output.count, frame.turn == turn,
             frame.start >= sent, frame.readCount < Self.readLimit,
             frame.connection == queue.number, frame.isToHolder == isToHolder,
             queue.isLast(frame.slot),

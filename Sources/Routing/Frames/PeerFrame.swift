@@ -1,5 +1,5 @@
 // The frames that nodes exchange: a fixed header and a payload. Requests and replies use the client
-// protocol as their payload.
+// protocol as their payload, which a note about a near node's copies may precede.
 public import Primitives
 
 /// The header of a message between nodes: 32 bytes, little-endian.
@@ -46,6 +46,10 @@ public struct PeerFrame: Equatable, Sendable {
     public var version = greetingVersion
     /// The size of the payload in bytes.
     public var payloadCount: Int
+    /// The size of the note with which the payload of a request or reply begins, or 0.
+    ///
+    /// It takes the place of ``version`` on the wire, and needs ``PeerVersions/holderDirectory``.
+    public var noteCount = 0
     /// The request number.
     public var identifier: UInt64
     /// The epoch of the sender's routing table.
@@ -59,7 +63,8 @@ public struct PeerFrame: Equatable, Sendable {
     /// Appends the header to `writer`.
     public func encode(into writer: inout ByteWriter) {
         writer.reserve(Self.headerBytes)
-        let first = UInt64(payloadCount) | UInt64(kind.rawValue) << 32 | UInt64(version) << 48
+        let last = noteCount == 0 ? UInt64(version) << 8 : UInt64(noteCount) << 8 | 1
+        let first = UInt64(payloadCount) | UInt64(kind.rawValue) << 32 | last << 40
         writer.appendReserved(word: first, length: 8)
         writer.appendReserved(word: identifier, length: 8)
         writer.appendReserved(word: epoch, length: 8)
@@ -74,6 +79,19 @@ public struct PeerFrame: Equatable, Sendable {
         writer.append(payload.span.bytes)
     }
 
+    /// Appends the header and a note; the rest of the payload, of ``payloadCount`` bytes, follows.
+    @inline(never)
+    func encode(note: [UInt8], into writer: inout ByteWriter) {
+        precondition(note.count <= UInt16.max, "a note has \(note.count) bytes")
+        var header = self
+        (header.payloadCount, header.noteCount) = (payloadCount + note.count, note.count)
+        header.encode(into: &writer)
+        writer.append(note.span.bytes)
+    }
+
+    /// The size of the payload without its note.
+    public var textCount: Int { payloadCount - noteCount }
+
     /// Decodes the header at `start`, or returns nil if it is invalid.
     ///
     /// - Precondition: At least ``headerBytes`` bytes are readable.
@@ -84,11 +102,18 @@ public struct PeerFrame: Equatable, Sendable {
         let first = word(0)
         let count = Int(first & 0xFFFF_FFFF)
         guard let kind = Kind(rawValue: UInt8(truncatingIfNeeded: first >> 32)),
-            UInt8(truncatingIfNeeded: first >> 40) == 0, count <= Self.payloadLimit
+            count <= Self.payloadLimit
         else { return nil }
+        if case let mark = UInt8(truncatingIfNeeded: first >> 40), mark != 0 {
+            noteCount = Int(first >> 48)
+            guard mark == 1, noteCount > 0, noteCount <= count,
+                kind == .request || kind == .unorderedRead || kind == .reply
+            else { return nil }
+        } else {
+            version = UInt16(truncatingIfNeeded: first >> 48)
+        }
         self.kind = kind
         payloadCount = count
-        version = UInt16(truncatingIfNeeded: first >> 48)
         identifier = word(8)
         epoch = word(16)
         deadline = Instant(nanoseconds: Int64(bitPattern: word(24)))

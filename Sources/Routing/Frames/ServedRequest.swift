@@ -46,10 +46,11 @@ public struct ServedRequest: Sendable {
     ///   - isOverdue: True if the deadline has already passed.
     ///   - epoch: The epoch of this node's routing table.
     ///   - now: This node's clock at the start of the event loop iteration.
+    ///   - note: The answer to the request's note, if any.
     ///   - reply: Receives the frame.
     init(
         _ identifier: UInt64, deadline: Instant, isUnordered: Bool, isOverdue: Bool,
-        epoch: UInt64, at now: Instant, into reply: inout ReplyBuffer
+        epoch: UInt64, at now: Instant, note: [UInt8]? = nil, into reply: inout ReplyBuffer
     ) {
         self.identifier = identifier
         self.deadline = deadline
@@ -59,9 +60,12 @@ public struct ServedRequest: Sendable {
         if isOverdue { refusal = .expired }
         start = reply.bytes.count
         composed = reply.count
-        PeerFrame(
-            .reply, payloadCount: 0, identifier: identifier, epoch: epoch, deadline: now
-        ).encode(into: &reply.bytes)
+        let header = PeerFrame(.reply, identifier: identifier, epoch: epoch, deadline: now)
+        guard let note else {
+            header.encode(into: &reply.bytes)
+            return
+        }
+        header.encode(note: note, into: &reply.bytes)
     }
 
     /// Completes the reply frame, or replaces it with a refusal.
@@ -135,7 +139,7 @@ extension PeerFrame {
     ) throws(PeerFrameError) -> Purpose {
         switch kind {
         case .request, .unorderedRead:
-            return payloadCount > requestLimit ? .largeRequest : .request
+            return textCount > requestLimit ? .largeRequest : .request
         case .coherence where payloadCount <= requestLimit: return .message
         case .handOff where payloadCount <= handOffLimit: return .message
         default: throw .unexpected(payloadCount: payloadCount)

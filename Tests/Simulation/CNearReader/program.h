@@ -87,4 +87,9 @@ static inline long near_program_value(const void *handle, const char **value) {
     return program->result == NEAR_HIT ? (long)program->item.bytes : -1;
 }
 
+/// Returns 1 if a read that has ended found that the key is absent.
+static inline int near_program_knows_miss(const void *handle) {
+    return ((const struct near_program *)handle)->result == NEAR_KNOWN_MISS;
+}
+
 #endif

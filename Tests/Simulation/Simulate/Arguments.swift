@@ -22,7 +22,8 @@ struct Arguments {
           --first          stop at the first seed that fails
           --twice          run each seed twice and compare the digests
           --jobs J         seeds that run at the same time (default 2)
-          --measure        print the table of detection and election times instead
+          --measure        print the table of detection and election times instead; for near,
+                           the messages per operation and the waits of writes with N near nodes
           --measure-load   print how evenly copies of hot keys load the nodes instead: --nodes are
                            the sizes, --seeds the rings
         """

@@ -16,6 +16,8 @@ import Testing
             let bytes = try schema.pass(message.protobuf, as: "Message")
             #expect(try CoherenceMessage(protobuf: bytes) == message)
         }
+        let note = NearFetchesTests.note
+        #expect(try NearNote(protobuf: schema.pass(note.protobuf, as: "NearNote")) == note)
         #expect(schema.unmet.isEmpty, "never compared")
     }
 

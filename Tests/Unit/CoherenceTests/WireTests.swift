@@ -22,6 +22,14 @@ import Testing
             .init(key: [], reads: 0, hits: 0, bytes: 0),
         ], arcs: [.init(arc: 0, reads: 0), .init(arc: 1 << 31, reads: 9)], tableEpoch: .max)
 
+    /// The messages of near nodes, and the fields that only they set.
+    private static let nearBodies: [CoherenceMessage.Body] = {
+        var (renewal, copy) = (CoherenceMessage.Renewal(bootID: 1, session: 2, clock: at(3)), order)
+        (renewal.isNear, copy.reads) = (true, 15)
+        let release = NearRelease(number: 1, session: 2, hashes: [0, .max])
+        return [.renewal(renewal), .acknowledged(copy), .release(release), .retained(release)]
+    }()
+
     static let bodies: [CoherenceMessage.Body] =
         [
             .renewal(.init(bootID: .max, session: 5, clock: Instant(nanoseconds: .max))),
@@ -47,7 +55,7 @@ import Testing
             .fillAwaited(KeyHash(value: 5)), .fillGivenUp(KeyHash(value: 5), request: 300),
             .fillOver(KeyHash(value: 5), wasHeld: true),
             .fillOver(KeyHash(value: 0), wasHeld: false),
-        ] + AccountWireTests.bodies
+        ] + nearBodies + AccountWireTests.bodies
 
     static let messages = bodies.map { CoherenceMessage(sender: NodeID(0x1_0000), body: $0) }
 
@@ -63,7 +71,7 @@ import Testing
     @Test("there is a message of every kind to test with")
     func coversAllKinds() {
         let kinds = Self.bodies.map { String("\($0)".prefix { $0 != "(" }) }
-        #expect(Set(kinds).count == 16, "\(kinds)")
+        #expect(Set(kinds).count == 18, "\(kinds)")
     }
 
     @Test("what is cut off is an error, at every byte of every kind")

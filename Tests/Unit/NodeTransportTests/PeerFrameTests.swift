@@ -35,8 +35,19 @@ import Testing
         #expect(bytes == expected)
     }
 
+    @Test func onlyRequestsAndRepliesHaveNotes() {
+        for kind in (1...11).compactMap({ PeerFrame.Kind(rawValue: $0) }) {
+            var frame = PeerFrame(kind, payloadCount: 70_000, epoch: 1)
+            frame.noteCount = 65_535
+            let read = encoded(frame).withUnsafeBytes {
+                $0.baseAddress.flatMap { PeerFrame(at: $0) }
+            }
+            #expect(read == ([.request, .unorderedRead, .reply].contains(kind) ? frame : nil))
+        }
+    }
+
     @Test func whatNoNodeSendsIsNoHeader() {
-        for (position, byte) in [(4, UInt8(0)), (4, 12), (5, 1), (3, 0xFF)] {
+        for (position, byte) in [(4, UInt8(0)), (4, 12), (5, 1), (5, 2), (3, 0xFF)] {
             var bytes = encoded(PeerFrame(.reply, payloadCount: 1, identifier: 1, epoch: 1))
             bytes[position] = byte
             let read = bytes.withUnsafeBytes { $0.baseAddress.flatMap { PeerFrame(at: $0) } }

@@ -37,9 +37,10 @@ final class Bench {
     /// Creates a cluster in which the router belongs to `m0`; the links to the others are open.
     init(
         members: Int = 3, isOpen: Bool = true, loop: Int = 0, balance: ReadBalance = .twoChoices,
-        isSoft: Bool = false
+        isSoft: Bool = false, regions: Int = 0
     ) throws {
         (host.loop, host.loops) = (loop, loop + 1)
+        host.regions = (0..<regions).map { BenchRegion(number: $0) }
         router = ClusterRouter(host, id: Self.member(0).id, bootID: 1, balance: balance)
         let topology = try Topology(
             founding: (0..<members).map(Self.member), ring: RingSettings(answersSoftly: isSoft))
@@ -215,7 +216,7 @@ final class Bench {
         try Self.messages(in: frames(member))
     }
 
-    private func frames(_ member: Int) -> [(header: PeerFrame, payload: [UInt8])] {
+    func frames(_ member: Int) -> [(header: PeerFrame, payload: [UInt8])] {
         let (buffer, read) = outputs[link(member)]
         outputs[link(member)].read = buffer.bytes.count
         return Self.frames(in: Array(buffer.bytes.unsafeBytes[read...]))

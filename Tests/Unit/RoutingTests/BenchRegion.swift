@@ -6,13 +6,16 @@ import Routing
 final class BenchRegion: MirroredRegion {
     private static let shape = RegionShape(byteCount: 0, writers: 1)
 
+    let number: Int
     let header: RegionHeader
+    var reportedReads: UInt64 = 0
     let clockDistance: Int64 = 0
     var isClosed = false
     private var part: RegionPart
     private let memory: [UnsafeMutableRawPointer]
 
-    init() {
+    init(number: Int = 0) {
+        self.number = number
         memory = [Self.shape.regionBytes, Self.shape.countsBytes].map { size in
             let bytes = UnsafeMutableRawPointer.allocate(byteCount: size, alignment: 64)
             bytes.initializeMemory(as: UInt8.self, repeating: 0, count: size)
@@ -29,4 +32,5 @@ final class BenchRegion: MirroredRegion {
     var count: Int { part.count }
 
     func withPart(of hash: KeyHash, _ body: (inout RegionPart) -> Void) { body(&part) }
+    func forEachPart(_ body: (inout RegionPart) -> Void) { body(&part) }
 }

@@ -9,7 +9,7 @@ import Synchronization
 @testable import Routing
 
 /// A node with one shard of little memory, whose keys another node may hold copies of.
-final class ShardBench: RouterHost {
+final class ShardBench: RouterHost, NearHost {
     private static let (segmentBytes, slots, indexBytes) = (1 << 15, 4, 1 << 14)
     static let holder = Member.id(ofName: "m1")
 
@@ -41,6 +41,10 @@ final class ShardBench: RouterHost {
     var lease = ServeLease(end: Instant(nanoseconds: .max / 2), settled: .max, delivered: .max)
     var (isAlone, copiesHotKeys) = (false, true)
     var news: [RouterEvent] = []
+    /// The shared memory, which makes the node a near node.
+    var regions: [BenchRegion] = []
+    var fetches = NearFetches(window: 1_024, secret: 7)
+    private var mirror = RegionMirror<BenchRegion>()
     private let memory: [UnsafeMutableRawPointer]
     private let parser = RequestParser(limits: ProtocolLimits(valueBytes: 1 << 10)).forNodes
 
@@ -83,14 +87,26 @@ final class ShardBench: RouterHost {
     }
 
     var count: Int { 1 }
+    var near: (any NearHost)? { regions.isEmpty ? nil : self }
     var owesDeletes: Bool { outages.count > 0 }
     var leaseCells: LeaseCells? { isAlone ? nil : leases.cells }
 
     func shard(of hash: KeyHash) -> Int { 0 }
     func forbidsCopies(of key: UnsafeRawBufferPointer) -> Bool { false }
     func handle(_ message: CoherenceMessage) -> CoherenceMessage.Body? { nil }
-    func notify(_ news: RouterEvent) { self.news.append(news) }
+    func forEachRegion(_ body: (any MirroredRegion) -> Void) {
+        for region in regions { body(region) }
+    }
     func use(_ body: (inout HandOffProgress) -> Void) { body(&progress) }
+
+    func notify(_ news: RouterEvent) {
+        mirror.follow(news, in: regions, of: self)
+        self.news.append(news)
+    }
+
+    func useFetches<Result: Sendable>(_ body: (inout NearFetches) -> Result) -> Result {
+        body(&fetches)
+    }
 
     func use<Result: Sendable>(_ number: Int, _ body: (inout ShardInstance) -> Result) -> Result {
         body(&shard)

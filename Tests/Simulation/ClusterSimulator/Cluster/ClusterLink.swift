@@ -51,7 +51,8 @@ final class ClusterLink {
 /// An encoded request in flight to its owner, with the observer's metadata.
 final class ClusterFrame {
     let header: PeerFrame
-    let payload: [UInt8]
+    /// The payload, and the note about near copies that precedes it.
+    let payload, note: [UInt8]
     /// The request's operations in order; empty for a clock query.
     let operations: [ClusterOperation]
     let link: ClusterLink
@@ -71,7 +72,8 @@ final class ClusterFrame {
         isMistimed: Bool
     ) {
         self.header = header
-        self.payload = payload
+        self.payload = Array(payload[header.noteCount...])
+        note = Array(payload[..<header.noteCount])
         self.operations = operations
         self.link = link
         connection = link.connection

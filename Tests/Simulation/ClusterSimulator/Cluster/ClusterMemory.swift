@@ -6,15 +6,18 @@ import Primitives
 import Routing
 
 /// A process's shards, sessions and leases.
-final class ClusterMemory {
+final class ClusterMemory: NearHost {
     /// The maximum number of owners with a read lease.
-    private static let owners = 64
+    static let owners = 64
 
     let shards: [ClusterShard]
     /// The sessions with nodes that hold copies of this node's keys.
     var sessions: ReadSessions
     /// The read leases for this node's copies of other nodes' keys.
     var leases: ReadLeaseTable
+    /// A near node's fetches, which must exist before its routers do, and its shared memory.
+    var fetches: NearFetches?
+    var regions: [NearMemory] = []
     var progress = HandOffProgress()
     /// The deletes that the process owes.
     var outages = OutageLedger()
@@ -39,6 +42,16 @@ final class ClusterMemory {
     }
 
     deinit { cells.deallocate() }
+
+    func useFetches<Result: Sendable>(_ body: (inout NearFetches) -> Result) -> Result {
+        guard var taken = fetches.take() else { preconditionFailure("the fetches are locked") }
+        defer { fetches = taken }
+        return body(&taken)
+    }
+
+    func forEachRegion(_ body: (any MirroredRegion) -> Void) {
+        for region in regions { body(region) }
+    }
 
     /// Returns a key's shard, or the first shard for a key that is not part of the run.
     func shard(of hash: KeyHash) -> Int { (hashes.firstIndex(of: hash) ?? 0) % shards.count }

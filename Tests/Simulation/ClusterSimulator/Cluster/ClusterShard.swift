@@ -20,7 +20,7 @@ final class ClusterShard {
 
     var shard: ShardInstance
     /// The shard's event counts already added to the coverage.
-    var counted: [UInt64] = [0, 0, 0, 0]
+    var counted: [UInt64] = [0, 0, 0, 0, 0, 0]
     /// The nanoseconds that loading one segment of the previous process takes.
     private var loadingTime: Int64 = 0
     private let memory: [UnsafeMutableRawPointer]

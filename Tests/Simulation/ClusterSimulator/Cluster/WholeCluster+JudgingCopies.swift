@@ -25,6 +25,7 @@ extension WholeCluster {
 
     /// Checks that an owner changes a key only when no copy of it is servable, in true time.
     func judgeChange(of key: Int, on index: Int) throws(Finding) {
+        try judgeNearCopies(ofChanged: key, on: index)
         for holder in nodes where holder.index != index {
             guard let (lease, session) = servableCopy(of: key, on: holder) else { continue }
             let left = lease.end.nanoseconds - clock(of: holder.index).nanoseconds
@@ -37,6 +38,7 @@ extension WholeCluster {
 
     /// Checks that every copy covered by a newly granted read lease holds the latest value.
     func judgeLease(from owner: NodeID, on holder: ClusterNode) throws(Finding) {
+        try judgeNearCopies(on: holder)
         let now = ClockReading(instant: clock(of: holder.index), unixSeconds: 1_800_000_000)
         for key in keys.indices where servableCopy(of: key, on: holder) != nil {
             let shard = holder.process?.shards[key % Self.shardsPerNode]
@@ -122,6 +124,7 @@ extension WholeCluster {
             let bytes = keys[key]
             let word = bytes.span.bytes
             guard !oldest.isOwn(oldest.route(word, KeyHash(of: word))) else { continue }
+            try judgeNearCopies(ofLost: key, by: index, process)
             for holder in nodes where holder.index != index {
                 guard let other = holder.process,
                     let copy = other.shards[key % Self.shardsPerNode].copy(of: keys[key]),

@@ -189,10 +189,11 @@ extension WholeCluster {
         {
             let left = request.deadline.nanoseconds - clock(of: address.machine).nanoseconds
             givenUpAt += node.machine.clock.trueDuration(ofLocal: max(1, left))
+            let text = Array(payload[header.noteCount...])
             operations =
                 request.connection == .nobody
-                ? [try owedDelete(payload)]
-                : try self.operations(in: payload, request.connection, request.slot, loop)
+                ? [try owedDelete(text)]
+                : try self.operations(in: text, request.connection, request.slot, loop)
         } else if header.kind == .request {
             world.coverage.add(.timeQuestions)
         }

@@ -125,6 +125,7 @@ extension WholeCluster {
         if loop.clock >= loop.nextTick {
             loop.nextTick = loop.clock.advanced(by: .milliseconds(Self.tickMilliseconds))
             loop.router.sweepCopies()
+            evictNearCopy(loop)
             countEvents(in: process.shards[loop.number])
         }
         try finishTurn(loop)

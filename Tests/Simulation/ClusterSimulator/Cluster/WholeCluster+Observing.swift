@@ -223,10 +223,12 @@ extension WholeCluster {
         let (fills, counted) = (shard.shard.fills.statistics, shard.counted)
         let counts = [
             fills.released, fills.shielded, shard.shard.rounds.loans,
-            shard.shard.rounds.suspensions,
+            shard.shard.rounds.suspensions, shard.shard.rounds.near.unprofitableCount,
+            shard.shard.rounds.near.fullCount,
         ]
         let events: [CoverageEvent] = [
-            .fillsReleased, .fillsHeldBack, .copiesLent, .roundsSuspended,
+            .fillsReleased, .fillsHeldBack, .copiesLent, .roundsSuspended, .copiesUnprofitable,
+            .directoriesFull,
         ]
         for place in events.indices {
             world.coverage.add(events[place], counts[place] - counted[place])
@@ -272,7 +274,10 @@ extension WholeCluster {
             world.coverage.add(.fetches)
             world.coverage.add(copy.item == nil ? .fetchesRefused : .copiesKept)
         case .acknowledged: world.coverage.add(.orders)
+        case .lease(let lease) where lease.grant.nanoseconds == 0:
+            world.coverage.add(.leasesWithheld)
         default: break
         }
+        if case .release = body(frame.payload) { world.coverage.add(.copiesReleased) }
     }
 }

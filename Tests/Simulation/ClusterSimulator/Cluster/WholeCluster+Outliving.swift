@@ -104,6 +104,7 @@ extension WholeCluster {
             if nodes[holder].process?.shards[key % Self.shardsPerNode].copy(of: keys[key]) != nil {
                 return true
             }
+            if !nearCopies(of: key, on: nodes[holder]).isEmpty { return true }
             try run(until: world.now + 4_000_000)
         }
         return false

@@ -65,6 +65,7 @@ extension WholeCluster {
         let memory = ClusterMemory(
             openShards(of: node, in: items), hashes: hashes, bootID: identity.bootID,
             at: clock(of: index))
+        shareMemory(memory, of: node)
         memory.ignoresBounds = has(.minVersionIgnored)
         let process = ClusterProcess(
             control, memory, items, machine: index, bootID: node.machine.bootID)

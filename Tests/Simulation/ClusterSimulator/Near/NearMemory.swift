@@ -18,7 +18,9 @@ final class NearMemory: MirroredRegion {
         let counts = UnsafeMutableRawPointer.allocate(
             byteCount: shape.countsBytes, alignment: 4_096)
 
-        init() {
+        /// Allocates memory; its log needs to be cleared only if programs will read it.
+        init(isCleared: Bool = true) {
+            guard isCleared else { return }
             // Zero the memory as the kernel would; the allocator does not.
             region.initializeMemory(as: UInt8.self, repeating: 0, count: shape.regionBytes)
         }
@@ -44,6 +46,7 @@ final class NearMemory: MirroredRegion {
     }
 
     let bootID: UInt64
+    let number: Int
     let pages: Pages
     var header: RegionHeader
     var part: RegionPart
@@ -56,12 +59,13 @@ final class NearMemory: MirroredRegion {
     private var random: SeededGenerator
     private var fillers = 0
 
-    init(bootID: UInt64, in pages: Pages, _ random: inout SeededGenerator) {
+    init(bootID: UInt64, number: Int = 0, in pages: Pages, _ random: inout SeededGenerator) {
         let shape = Self.shape
         pages.region.initializeMemory(
             as: UInt8.self, repeating: 0, count: shape.regionBytes - Self.logBytes)
         pages.counts.initializeMemory(as: UInt8.self, repeating: 0, count: shape.countsBytes)
         self.bootID = bootID
+        self.number = number
         self.pages = pages
         self.random = SeededGenerator(seed: random.next())
         clockDistance = random.within(0...10_000_000_000)
@@ -69,6 +73,7 @@ final class NearMemory: MirroredRegion {
         let (region, counts) = (UInt(bitPattern: pages.region), UInt(bitPattern: pages.counts))
         header = RegionHeader(
             writing: region, shape, bootID: bootID, secret: secret, timeNamespace: 0)
+        _ = RegionCounts(writing: counts)
         part = RegionPart(0, of: region, counts: counts, shape, secret: secret)
         // Lease changes are rare, so let most programs finish their reads during one.
         header.afterStep = { [unowned self] in letProgramsGoOn(permille: 800, loads: 1...60) }
@@ -83,6 +88,11 @@ final class NearMemory: MirroredRegion {
     }
 
     func withPart(of hash: KeyHash, _ body: (inout RegionPart) -> Void) { body(&part) }
+    func forEachPart(_ body: (inout RegionPart) -> Void) { body(&part) }
+
+    var reportedReads: UInt64 {
+        pages.counts.load(fromByteOffset: Int(NEAR_COUNTS_READS), as: UInt64.self)
+    }
 
     /// Stores large values under other keys until all earlier copies are evicted.
     func crowdOut() {
@@ -97,7 +107,8 @@ final class NearMemory: MirroredRegion {
         for _ in 0..<7 {
             fillers += 1
             let key = Array("filler-\(fillers)".utf8)
-            let copy = RegionCopy(KeyHash(of: key.span.bytes), session: 1, cell: 4_000)
+            let copy = RegionCopy(
+                KeyHash(of: key.span.bytes), session: 1, cell: ClusterMemory.owners - 1)
             part.publish(copy, key: key.span.bytes, value: value.span.bytes)
         }
     }
@@ -160,6 +171,9 @@ final class NearProgram {
         hasEnded = near_program_resume(reader, loads, UInt64(max(0, time))) == 1
         if hasEnded { lastTime = now }
     }
+
+    /// True if the key was found to be absent.
+    var knowsMiss: Bool { near_program_knows_miss(reader) == 1 }
 
     /// The value that was read; nil if the program must ask the node instead.
     var value: [UInt8]? {

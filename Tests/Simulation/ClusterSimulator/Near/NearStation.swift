@@ -3,6 +3,7 @@
 import Coherence
 import DataPlane
 import MemcacheProtocol
+import NearRegion
 import Placement
 import Primitives
 import Routing
@@ -16,9 +17,11 @@ final class NearStation {
     let shard = ClusterShard(index: 0)
     let host: ClusterHost
     var router: ClusterRouter
-    /// The connection for other nodes' messages, and the connection for a client.
-    let peer: ConnectionNumber
+    /// The connections of other stations' links, and the connection of a client.
+    private(set) var peers: [(station: Int, connection: RoutedConnection)] = []
     var client = RoutedConnection(2)
+    /// The time of the current turn.
+    private(set) var now = ClockReading(instant: Instant(nanoseconds: 0), unixSeconds: 0)
     private let id: NodeID
     /// The links to the other stations, with their station indices.
     private(set) var links: [(station: Int, number: Int, output: SendBuffer)] = []
@@ -27,28 +30,50 @@ final class NearStation {
 
     /// Returns the members of a table in which one station owns all keys.
     static func members(owner: Int) -> [Member] {
-        (0...near).map { station in
-            let address = NodeAddress(host: "n\(station)", port: 1)
-            return Member(
-                name: address.host, weight: station == owner ? 1 : 0, client: address, peer: address
-            )
-        }
+        (0...near).map { member($0, isOwner: $0 == owner, isNear: $0 == near) }
     }
 
-    init(_ station: Int, bootID: UInt64, at now: Instant) {
+    static func member(_ station: Int, isOwner: Bool, isNear: Bool = true) -> Member {
+        let address = NodeAddress(host: "n\(station)", port: 1)
+        var member = Member(
+            name: address.host, weight: isOwner ? 1 : 0, client: address, peer: address)
+        member.isNear = isNear && !isOwner
+        return member
+    }
+
+    /// Creates a process, which is that of a near node if it has a region.
+    init(_ station: Int, bootID: UInt64, region: NearMemory? = nil, at now: Instant) {
         (self.bootID, id) = (bootID, Self.id(station))
         let memory = ClusterMemory([shard], hashes: [], bootID: bootID, at: now)
         for owner in 0..<Self.near { _ = memory.leases.slot(of: Self.id(owner)) }
+        if let region {
+            memory.regions = [region]
+            memory.fetches = NearFetches(window: NearMemory.shape.usualCopies, secret: bootID)
+        }
         host = ClusterHost(memory, loop: 0, of: 1)
         host.lease = ServeLease(end: Instant(nanoseconds: .max / 2), settled: .max, delivered: .max)
-        var router = ClusterRouter(host, id: id, bootID: bootID)
-        var link = RoutedConnection(1, isPeer: true)
-        peer = router.queue(of: &link)
-        self.router = router
+        router = ClusterRouter(host, id: id, bootID: bootID)
+    }
+
+    /// Returns the connection of another station's link.
+    func peer(_ station: Int) -> RoutedConnection {
+        if let known = peers.first(where: { $0.station == station }) { return known.connection }
+        var connection = RoutedConnection(1, isPeer: true)
+        _ = router.queue(of: &connection)
+        peers.append((station, connection))
+        return connection
+    }
+
+    /// Returns true if the station serves a key.
+    func owns(_ key: [UInt8]) -> Bool {
+        let place = key.withUnsafeBytes {
+            router.place($0, KeyHash(of: $0.bytes), isRead: true, isPeer: false)
+        }
+        return if case .here = place { true } else { false }
     }
 
     func beginTurn(at now: ClockReading) {
-        host.clock = (now.instant, 0)
+        (self.now, host.clock) = (now, (now.instant, 0))
         router.beginTurn(at: now)
     }
 
@@ -71,8 +96,10 @@ final class NearStation {
         }
     }
 
-    /// Installs a table and adopts its epoch.
-    func install(_ topology: Topology, at now: ClockReading) throws(PlacementError) {
+    /// Installs a table and adopts its epoch; new links use `version` of the peer protocol.
+    func install(
+        _ topology: Topology, version: UInt16 = PeerVersions.latest, at now: ClockReading
+    ) throws(PlacementError) {
         let table = try RoutingTable(topology, for: id)
         router.install(ServeGate(table), OwnHandOffs(table, bootID: bootID), ClusterFlushes())
         beginTurn(at: now)
@@ -80,11 +107,11 @@ final class NearStation {
         while let effect = router.nextEffect() {
             guard case .connect(let number) = effect,
                 let (member, output) = router.end(ofLink: number),
-                let station = (0...Self.near).first(where: { Self.id($0) == member.id })
+                let station = Int(member.name.dropFirst())
             else { continue }
             links.append((station, number, output))
             router.linkOpened(
-                number, version: PeerVersions.latest, clock: now.instant, heardAt: now.instant)
+                number, version: version, clock: now.instant, heardAt: now.instant)
         }
     }
 }

@@ -10,7 +10,7 @@ import Routing
 extension NearWorld {
     // MARK: Owners
 
-    /// Writes a key, or deletes it.
+    /// Writes a key or deletes it, at its owner or through the near node.
     mutating func write() throws(Finding) {
         guard !isMoving else { return }
         writes += 1
@@ -19,15 +19,26 @@ extension NearWorld {
         let text =
             isDeletion
             ? Array("delete key-\(key)\r\n".utf8) : Self.set(key, Self.value(key, writes))
-        stations[owner].beginTurn(at: clock(owner))
-        let execution = stations[owner].execute(text, key: name)
+        let index =
+            pausedUntil <= world.now && random.chance(permille: 400) ? NearStation.near : owner
+        stations[index].beginTurn(at: clock(index))
+        if index == owner {
+            note(stations[owner].execute(text, key: name), of: text, at: owner)
+        } else {
+            _ = stations[index].submit(WireCommand(text: text), key: name)
+        }
+        try finishTurn(of: index)
+    }
+
+    /// Records a command that an owner has executed or deferred, if it is a write.
+    private mutating func note(_ execution: Execution, of text: [UInt8], at index: Int) {
+        guard let write = NearWrite(text) else { return }
         if execution.hasRun {
-            note(NearWrite(number: writes, key: key))
+            note(write)
         } else if case .deferred(let ticket) = execution {
             world.coverage.add(.commandsQueued)
-            waiting[owner][ticket] = NearWrite(number: writes, key: key)
+            waiting[index][ticket] = write
         }
-        try finishTurn(of: owner)
     }
 
     private static func set(_ key: Int, _ value: [UInt8]) -> [UInt8] {
@@ -45,7 +56,13 @@ extension NearWorld {
 
     private mutating func note(_ write: NearWrite) {
         world.coverage.add(.operations)
-        done[write.key] = write.number
+        let position = (done.max() ?? 0) + 1
+        done[write.key] = position
+        if let number = write.number {
+            positions[number] = position
+        } else {
+            absent[write.key] = position
+        }
     }
 
     mutating func ownersTurn() throws(Finding) {
@@ -65,8 +82,11 @@ extension NearWorld {
                 present.router.sendMessage(.recall(session: session), to: holder)
             }
         } else if random.chance(permille: 10) {
-            let key = Self.name(random.below(Self.keyCount))
-            if present.shard.evict(key, at: now) { world.coverage.add(.evictions) }
+            let key = random.below(Self.keyCount)
+            if present.shard.evict(Self.name(key), at: now) { world.coverage.add(.evictions) }
+            absent[key] = done[key]
+        } else if random.chance(permille: 20) {
+            present.router.sweepCopies()
         }
         for index in 0..<NearStation.near {
             stations[index].beginTurn(at: clock(index))
@@ -84,11 +104,11 @@ extension NearWorld {
         }
     }
 
-    /// Installs a table on a station; the near node also learns that it should copy every key.
+    /// Installs a table on a station; the near node also learns which keys are hot.
     func install(_ table: Topology, on index: Int) throws(Finding) {
-        try Self.placing { try stations[index].install(table, at: clock(index)) }
+        try Self.placing { try stations[index].install(table, version: version, at: clock(index)) }
         guard index == NearStation.near else { return }
-        let keys = (0..<Self.keyCount).map {
+        let keys = (0..<hotKeys).map {
             CoherenceMessage.HotKey(
                 hash: KeyHash(of: Self.name($0).span.bytes), holders: [NearStation.id(index)])
         }
@@ -108,23 +128,8 @@ extension NearWorld {
         let (node, now) = (stations[NearStation.near], clock(NearStation.near))
         node.beginTurn(at: now)
         let name = Self.name(random.below(Self.keyCount))
-        let hash = KeyHash(of: name.span.bytes)
-        if case .copy(let held) = node.router.route(
-            Command(verb: .get, lineCount: 0), name.span.bytes, hash, .other(owner), isAlone: true,
-            of: nil)
-        {
-            let (host, memory) = (node.host, memory)
-            name.withUnsafeBytes { key in
-                let route = node.router.readCopy(key, hash, held, of: nil) {
-                    node.shard.shard.hasCopy(
-                        key.bytes, hash, under: host.memory.leases.cells, at: now.instant)
-                } awaited: {
-                    host.mirror.expect(hash, in: memory)
-                }
-                guard route == nil else { return }
-                RegionMirror.publish(key.bytes, hash, in: memory, of: host, at: now.instant)
-            }
-        }
+        let read = WireCommand(text: Array("get ".utf8) + name + [13, 10])
+        if node.submit(read, key: name) != nil { world.coverage.add(.nearReads) }
         try finishTurn(of: NearStation.near)
         if random.chance(permille: 15) { memory.crowdOut() }
         world.schedule(.nodesTurn(bootID: node.bootID), after: 3_000_000)
@@ -132,7 +137,7 @@ extension NearWorld {
 
     /// Returns true if a planted bug keeps a message from the shared memory until the next turn.
     private func isMirroredLate(_ message: NearMessage) -> Bool {
-        switch message.body {
+        switch message.frame.body {
         case .invalidation: has(.nearObeysFirst)
         case .recall: has(.nearForgottenFirst)
         default: false
@@ -142,7 +147,7 @@ extension NearWorld {
     /// Postpones the changes that the shared memory has just missed.
     private mutating func mirrorLater(_ host: ClusterHost) {
         let (news, memory) = (host.news, memory)
-        host.regions = [memory]
+        host.memory.regions = [memory]
         postponed.append {
             for event in news { host.mirror.follow(event, in: [memory], of: host) }
             RegionMirror.copyLeases(host.memory.leases, to: memory)
@@ -151,81 +156,75 @@ extension NearWorld {
 
     // MARK: Messages
 
-    /// Ends a station's turn and sends each of its router's messages separately.
+    /// Ends a station's turn and sends each of its router's frames separately.
     private mutating func finishTurn(of index: Int) throws(Finding) {
         let station = stations[index]
-        station.router.finishTurn()
-        for execution in station.host.executions {
+        let frames = station.finishTurn()
+        for execution in exchange(&station.host.executions, with: []) {
             guard let write = waiting[index].removeValue(forKey: execution.ticket) else {
                 throw Finding("what waits is known", "nobody knows command \(execution.ticket)")
             }
             note(write)
         }
-        (station.host.executions, station.host.lessors, station.host.news) = ([], [], [])
-        for (receiver, _, output) in station.links where output.unsent > 0 {
-            var rest = Array(output.bytes.unsafeBytes)[...]
-            output.bytes.removeAll()
-            while let header = PeerFrame(taking: &rest) {
-                let message = NearMessage(
-                    asker: index, bootID: station.bootID, asked: receiver, header: header,
-                    payload: Array(rest.prefix(header.payloadCount)))
-                rest = rest.dropFirst(header.payloadCount)
-                say(.question(message))
-            }
+        // No client waits for the replies of deferred writes.
+        for (receiver, isAnswer, frame) in frames where !isAnswer {
+            say(
+                .question(
+                    .init(asker: index, bootID: station.bootID, asked: receiver, frame: frame)))
         }
     }
 
     /// Delivers a request to a station and sends its answer, if any.
     mutating func take(question message: NearMessage) throws(Finding) {
-        let station = stations[message.asked]
+        let (station, body) = (stations[message.asked], message.frame.body)
         station.beginTurn(at: clock(message.asked))
-        var answer = ByteWriter(capacity: 128)
         let isLate = isMirroredLate(message)
-        if isLate { station.host.regions = [] }
-        do {
-            try message.payload.withUnsafeBytes {
-                try station.router.handleMessage(
-                    message.header, $0, of: NearStation.id(message.asker), over: station.peer,
-                    answer: &answer)
-            }
-        } catch { throw Finding("messages survive their encoding", "\(error)") }
+        if isLate { station.host.memory.regions = [] }
+        let (sent, execution) = try station.serve(message.frame, of: message.asker)
+        var answers = sent
         if isLate { mirrorLater(station.host) }
+        if let execution { note(execution, of: message.frame.text, at: message.asked) }
+        if message.frame.note?.release != nil { world.coverage.add(.ownCopiesReleased) }
         var forged: CoherenceMessage.Body?
-        switch message.body {
+        switch body {
         case .invalidation(let copy):
             world.coverage.add(.orders)
             if has(.nearObeysForPreviousProcess) { forged = .acknowledged(copy) }
         case .recall(let session):
             if has(.nearForgetsForPreviousProcess) { forged = .forgotten(session: session) }
+        case .release: world.coverage.add(.copiesReleased)
         default: break
         }
-        var reply = message
-        reply.payload =
-            forged.map {
-                CoherenceMessage(sender: NearStation.id(message.asked), body: $0).protobuf
-            }
-            ?? Array(answer.unsafeBytes.dropFirst(PeerFrame.headerBytes))
-        if !reply.payload.isEmpty { say(.answer(reply)) }
+        if let forged {
+            let bytes = CoherenceMessage(sender: NearStation.id(message.asked), body: forged)
+                .protobuf
+            answers = [NearFrame(header: message.frame.header, payload: bytes)]
+        }
+        for answer in answers {
+            var reply = message
+            reply.frame = answer
+            say(.answer(reply))
+        }
         try finishTurn(of: message.asked)
     }
 
     /// Delivers an answer to the station that sent the request.
     mutating func take(answer message: NearMessage) throws(Finding) {
-        let (station, now) = (stations[message.asker], clock(message.asker))
-        var bytes = ByteWriter(capacity: 128)
-        message.header.encode(with: message.payload, into: &bytes)
-        guard let link = station.links.first(where: { $0.station == message.asked }),
-            (try? station.router.receive(bytes.unsafeBytes, over: link.number, at: now.instant))
-                == bytes.count
-        else { throw Finding("answers make sense", "\(message.payload)") }
-        station.beginTurn(at: now)
-        switch message.body {
-        case .lease:
-            world.coverage.add(.readLeases)
+        try stations[message.asker].receive(
+            message.frame, from: message.asked, at: clock(message.asker))
+        switch message.frame.body {
+        case .lease(let lease):
+            world.coverage.add(lease.grant.nanoseconds > 0 ? .readLeases : .leasesWithheld)
         case .copy(let copy):
             world.coverage.add(.fetches)
             world.coverage.add(copy.item == nil ? .fetchesRefused : .copiesKept)
+        case .retained: world.coverage.add(.releasesOvertaken)
         default: break
+        }
+        for grant in message.frame.note?.grants ?? [] {
+            world.coverage.add(.nearFetches)
+            if grant.refusal == .unprofitable { world.coverage.add(.copiesUnprofitable) }
+            if grant.refusal == .directoryFull { world.coverage.add(.directoriesFull) }
         }
         try finishTurn(of: message.asker)
     }

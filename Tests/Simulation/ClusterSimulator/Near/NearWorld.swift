@@ -2,17 +2,30 @@
 // its shared memory through near.h and may pause between any two loads.
 //
 // All three nodes run the production router, and `RegionMirror` writes the shared memory. The
-// network between the nodes loses, delays and reorders messages.
+// network between the nodes loses, delays and reorders messages, as if each had a link of its own.
+// In a third of the episodes, the owners are of a release without a directory of holders.
 
 import Coherence
+import DataPlane
 import Placement
 import Primitives
 import Routing
 
-/// A write to a key; its number determines the value.
+/// A write to a key; its number determines the value, and a deletion has none.
 struct NearWrite {
-    var number: Int
+    var number: Int?
     var key: Int
+
+    /// Parses a `set` or a `delete`; returns nil for a read.
+    init?(_ text: [UInt8]) {
+        let words = text.split { " :;\r\n".utf8.contains($0) }.map {
+            String(decoding: $0, as: UTF8.self)
+        }
+        guard words.count > 1, words[0] != "get", let key = Int(words[1].dropFirst(4)) else {
+            return nil
+        }
+        (self.key, number) = (key, words.count > 6 ? Int(words[6]) : nil)
+    }
 }
 
 /// A message over a link between two stations, or the answer to it.
@@ -21,10 +34,7 @@ struct NearMessage {
     let asker: Int
     let bootID: UInt64
     let asked: Int
-    let header: PeerFrame
-    var payload: [UInt8]
-
-    var body: CoherenceMessage.Body? { try? CoherenceMessage(protobuf: payload).body }
+    var frame: NearFrame
 }
 
 /// The world of one episode.
@@ -65,9 +75,15 @@ struct NearWorld {
     var items: [String?] = []
     /// Each owner's writes that wait for invalidation, by ticket.
     var waiting: [[UInt64: NearWrite]] = [[:], [:]]
-    /// The number of writes, and the last completed write of each key.
+    /// The number of writes that have begun, and the position of each in the order of execution.
     var writes = 0
+    var positions: [Int: Int] = [:]
+    /// The position of each key's last write, and of the last one after which it was absent.
     var done = Array(repeating: 0, count: keyCount)
+    var absent = Array(repeating: 0, count: keyCount)
+    /// The protocol version of the links, and the number of keys that are announced as hot.
+    let version: UInt16
+    let hotKeys: Int
     /// The end of the near node's pause, and the end of its partition from the owners.
     var (pausedUntil, cutUntil): (Int64, Int64) = (0, 0)
     var random: SeededGenerator
@@ -81,6 +97,9 @@ struct NearWorld {
         self.pool = pool
         let seed = options.seed &* 1_000 &+ UInt64(episode)
         random = SeededGenerator(seed: seed, purpose: 40)
+        let isOlder = (options.seed &+ UInt64(episode)).isMultiple(of: 3)
+        version = isOlder ? PeerVersions.holderDirectory - 1 : PeerVersions.latest
+        hotKeys = isOlder ? Self.keyCount : random.below(Self.keyCount)
         world = World(machines: 3, seed: seed, isTraced: options.isTraced)
         var clocks: [NodeClock] = []
         for _ in 0..<3 { clocks.append(Machine.anyClock(at: 0, &random)) }
@@ -89,10 +108,13 @@ struct NearWorld {
         memories = [memory]
         self.memory = memory
         for index in 0...NearStation.near {
-            stations.append(NearStation(index, bootID: 1, at: clocks[index].local(at: 0)))
+            let (region, now) = (index == NearStation.near ? memory : nil, clock(index).instant)
+            stations.append(NearStation(index, bootID: 1, region: region, at: now))
+            let bytes = random.chance(permille: 400) ? WholeCluster.tinyDirectoryBytes : 144
+            stations[index].shard.shard.rounds = InvalidationRounds(
+                near: NearHolders(byteLimit: bytes, secret: random.next()))
             try install(table, on: index)
         }
-        stations[NearStation.near].host.regions = [memory]
         for number in 0..<Self.programCount {
             let program = NearProgram(memory, cachesTime: options.bug == .nearTimeIsCached)
             program.map(memory)
@@ -193,8 +215,8 @@ struct NearWorld {
         let pages = has(.nearMemoryIsReused) ? former.pages : pool.next()
         memory = NearMemory(bootID: bootID, in: pages, &random)
         memories = [former, memory]
-        stations[NearStation.near] = NearStation(NearStation.near, bootID: bootID, at: nodeClock)
-        stations[NearStation.near].host.regions = [memory]
+        stations[NearStation.near] = NearStation(
+            NearStation.near, bootID: bootID, region: memory, at: nodeClock)
         try install(table, on: NearStation.near)
         world.schedule(.nodesTurn(bootID: bootID), after: random.within(1...20_000_000))
     }
@@ -224,6 +246,13 @@ struct NearWorld {
 
     /// Checks that a read returned the last write completed before it began, or a later one.
     private mutating func judge(_ program: NearProgram) throws(Finding) {
+        if program.knowsMiss {
+            world.coverage.add(.knownMisses)
+            guard absent[program.key] < program.floor else { return }
+            throw Finding(
+                "no program misses a key that was written",
+                "key-\(program.key) is absent, write \(program.floor) was done before")
+        }
         guard let value = program.value else { return world.coverage.add(.misses) }
         world.coverage.add(.copyReads)
         let text = String(decoding: value, as: UTF8.self)
@@ -233,10 +262,11 @@ struct NearWorld {
         guard let number, value == Self.value(program.key, number) else {
             throw Finding("a read is whole", "key-\(program.key) is \(text)")
         }
-        guard number >= program.floor else {
+        guard let position = positions[number], position >= program.floor else {
             throw Finding(
                 "no program reads an old value",
-                "key-\(program.key) is \(number), write \(program.floor) was done before")
+                "key-\(program.key) is of write \(positions[number] ?? 0), write \(program.floor)"
+                    + " was done before")
         }
     }
 }

@@ -40,6 +40,9 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case holderReads
     case orders, commandsQueued, queuedRefused, roundsSuspended, recalls
     case recallsSpared, leasesOutlived, clocksReadEarly
+    // Near nodes' copies.
+    case nearFetches, nearReads, knownMisses, ownCopiesReleased, copiesReleased, releasesOvertaken
+    case copiesUnprofitable, directoriesFull, leasesWithheld
     // Whole nodes: hand-offs.
     case handOffsBegun, handOffsSwitched, handOffsEnded, handOffsAborted, coldBeginnings
     case handOffsBegunAgain, handOffMessages, elementsApplied, keysKept, timesToLive
@@ -102,7 +105,8 @@ extension CoverageEvent {
     static let near: [CoverageEvent] = [
         .operations, .misses, .copyReads, .copyMessages, .packetsLost, .pauses, .kills,
         .readLeases, .fetches, .fetchesRefused, .copiesKept, .orders, .commandsQueued, .recalls,
-        .evictions,
+        .evictions, .nearFetches, .nearReads, .knownMisses, .ownCopiesReleased, .copiesReleased,
+        .releasesOvertaken, .copiesUnprofitable, .directoriesFull, .leasesWithheld,
     ]
 
     /// The additional events of the whole-cluster simulation.
@@ -122,6 +126,8 @@ extension CoverageEvent {
         .commandsRunPaused, .connectionsReset, .copyMessages, .readLeases, .fetches,
         .fetchesRefused, .copiesKept, .copiesLent, .copyReads, .holderReads, .orders,
         .commandsQueued, .queuedRefused, .roundsSuspended, .recalls, .recallsSpared,
+        .nearFetches, .nearReads, .knownMisses, .ownCopiesReleased, .copiesReleased,
+        .copiesUnprofitable, .directoriesFull, .leasesWithheld,
         .softAnswers, .lateAnswers, .oldValuesDeleted, .newValuesSpared,
         .clocksReadEarly, .connectionsCut, .binaryResponses, .touches, .oversizeValues, .uploads,
         .uploadsBuffered, .uploadsRedirected, .clientFlushes, .flushesAwaited,

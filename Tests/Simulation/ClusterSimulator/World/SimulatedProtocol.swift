@@ -21,7 +21,7 @@ public enum SimulatedProtocol: String, CaseIterable, Sendable {
         }
     }
 
-    /// Measures election, crash detection or recovery times for each cluster size.
+    /// Measures election, crash detection or recovery times, or near nodes' messages, by size.
     ///
     /// Each line is reported as soon as it is ready, because large clusters are slow.
     public func measure(
@@ -31,7 +31,7 @@ public enum SimulatedProtocol: String, CaseIterable, Sendable {
         case .raft: RaftMeasurement.lines(seeds: seeds, sizes: sizes).forEach(say)
         case .swim: SWIMMeasurement.run(seeds: seeds, sizes: sizes, say)
         case .cluster: ClusterMeasurement.run(seeds: seeds, sizes: sizes, say)
-        case .near: say("there is nothing to measure")
+        case .near: NearMeasurement.run(seed: seeds.lowerBound, sizes: sizes, say)
         }
     }
 

@@ -19,14 +19,14 @@ final class ClusterHost: RouterHost {
     /// For the observer: the executed commands, and the owners whose read leases were extended.
     var executions: [ClusterExecution] = []
     var lessors: [NodeID] = []
-    /// The shared memory of a near node, and the production code that writes it.
-    var regions: [NearMemory] = []
+    /// The production code that writes a near node's shared memory.
     var mirror = RegionMirror<NearMemory>()
 
     init(_ memory: ClusterMemory, loop: Int, of loops: Int) {
         (self.memory, self.loop, self.loops) = (memory, loop, loops)
     }
 
+    var near: (any NearHost)? { memory.fetches == nil ? nil : memory }
     var count: Int { memory.shards.count }
     var owesDeletes: Bool { memory.outages.count > 0 }
     var leaseCells: LeaseCells? { memory.leases.cells }
@@ -41,7 +41,7 @@ final class ClusterHost: RouterHost {
     func use(_ body: (inout HandOffProgress) -> Void) { body(&memory.progress) }
 
     func notify(_ news: RouterEvent) {
-        mirror.follow(news, in: regions, of: self)
+        mirror.follow(news, in: memory.regions, of: self)
         self.news.append(news)
     }
 
@@ -62,7 +62,7 @@ final class ClusterHost: RouterHost {
     ) -> Result {
         let before = memory.endOfLease(from: owner)
         defer { if memory.endOfLease(from: owner) > before { lessors.append(owner) } }
-        return RegionMirror.changeLease(of: owner, &memory.leases, in: regions, body)
+        return RegionMirror.changeLease(of: owner, &memory.leases, in: memory.regions, body)
     }
 
     func run(

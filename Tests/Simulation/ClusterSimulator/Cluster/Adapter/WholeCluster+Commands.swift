@@ -82,6 +82,7 @@ extension WholeCluster {
             world.coverage.add(refusal == .behind ? .refusedBehind : .refusedExpired)
             return loop.router.refuse(header.identifier, refusal, into: &loop.reply.bytes)
         }
+        try takeNote(of: frame, header, loop)
         loop.router.beginRequest(
             header.identifier, deadline: header.deadline,
             isUnordered: header.kind == .unorderedRead,
@@ -125,6 +126,7 @@ extension WholeCluster {
             end.wire(of: operation).command, key.span.bytes, hash, place,
             isAlone: !isPart && loop.isAlone(end), of: end.number)
         if case .copy(let held) = route { route = try readCopy(operation, held, end, loop) }
+        if try readNear(operation, route, end, loop) { return true }
         switch (route, end) {
         case (.member(let member, let isToHolder), .client(let connection)):
             forward(operation, to: member, isToHolder: isToHolder, isPart: isPart, connection, loop)

@@ -1,6 +1,7 @@
 // Nodes of older releases. They run today's code but announce an older protocol version, so the
 // observer checks that nothing reaches them that their release would not understand.
 
+import Coherence
 import ControlPlane
 import DataPlane
 import Placement
@@ -59,7 +60,14 @@ extension WholeCluster {
         guard receiver.protocolVersion < PeerVersions.latest else { return }
         let handOff = frame.handOffHeader
         if handOff != nil { world.coverage.add(.olderHandOffMessages) }
+        let isNear =
+            switch try? CoherenceMessage(protobuf: frame.payload).body {
+            case .release: frame.header.kind == .coherence
+            case .renewal(let renewal): renewal.isNear
+            default: !frame.note.isEmpty
+            }
         let features = [
+            ("a message for a directory of holders", isNear, PeerVersions.holderDirectory),
             ("a short hand-off message", handOff?.isShort == true, PeerVersions.shortHandOffs),
             ("an unordered read", frame.header.kind == .unorderedRead, PeerVersions.unorderedReads),
             ("several reads in one frame", frame.lines.count > 1, PeerVersions.unorderedReads),

@@ -1,0 +1,49 @@
+// The owner's decision whether a near node may keep what it is about to read.
+public import Coherence
+import NearRegion
+public import Primitives
+import Storage
+
+extension NearFetch {
+    /// Lists the near node as a holder of the key if it may keep a copy, and describes the item.
+    ///
+    /// The caller executes the frame's read afterwards. The item cannot change in between without
+    /// an invalidation, so the value in the reply is the one that the grant describes.
+    ///
+    /// - Precondition: The caller may serve the key, and the near node's session may get copies.
+    /// - Parameters:
+    ///   - grant: A refusal of this fetch, which becomes the answer.
+    ///   - holder: The near node.
+    ///   - shard: The key's shard.
+    ///   - now: A time after the request arrived, and the key's lowest valid version.
+    ///   - effects: Receives the invalidations with which a full directory makes room.
+    public func answer(
+        _ grant: inout NearGrant, of holder: NodeID, in shard: inout ShardInstance, at now: Moment,
+        effects: inout [InvalidationRounds.Effect]
+    ) {
+        let hash = grant.hash
+        let item = shard.store.find(
+            key.span.bytes, hash: hash, at: now.instant, notBefore: now.notBefore)
+        if let item {
+            let attributes = shard.store.attributes(of: item)
+            (grant.flags, grant.cas) = (attributes.flags, attributes.cas)
+            grant.nanosecondsLeft = attributes.expiry.nanosecondsLeft(at: now.instant)
+            grant.valueCount = shard.store.valueCount(of: item)
+            grant.hasBinaryKey = attributes.state.contains(.binaryKey)
+            // Only the owner tracks fill leases.
+            guard !attributes.state.isLeased else { return grant.refusal = .changing }
+            guard grant.valueCount <= RegionShape.valueLimit else {
+                return grant.refusal = .tooLarge
+            }
+            guard grant.nanosecondsLeft ?? .max >= ShardInstance.leastShownNanoseconds else {
+                return grant.refusal = .expiring
+            }
+        } else if !keepsMiss || shard.store.isReopening {
+            // The previous process's items appear without a write.
+            return grant.refusal = .absent
+        }
+        let refusal = shard.rounds.keep(self, hash, by: holder, at: now.instant, effects: &effects)
+        if let refusal { return grant.refusal = refusal }
+        grant.kind = item == nil ? .miss : .value
+    }
+}

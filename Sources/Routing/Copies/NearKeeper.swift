@@ -1,0 +1,286 @@
+// One event loop's part in keeping copies of everything that is read often on a near node.
+//
+//     read ──▶ the account's region has a valid copy ─▶ reply
+//          └─▶ forward; from the second read on, the frame's note asks to keep the value
+//     reply ─▶ its note grants the copy ─▶ the value goes to the region, and to the client
+//     write ─▶ remove the copy ─▶ forward; the note tells the owner not to wait for this node
+//
+// 1. A grant is used only while its fetch is registered. An invalidation or a write of the key
+//    cancels the fetch.
+// 2. A key is released only while no region has a copy and no fetch is in flight.
+// 3. A copy belongs to the session in which it was fetched, and to the region of the account that
+//    read it.
+internal import Coherence
+internal import DataPlane
+internal import MemcacheProtocol
+internal import NearRegion
+internal import Placement
+internal import Primitives
+
+/// An event loop's state for the copies that its near node keeps in shared memory.
+struct NearKeeper {
+    /// The maximum number of hot keys that are remembered as too large for a region.
+    static let largeLimit = 64
+    /// The least time between two rounds of ``tend(_:)``.
+    private static let tendNanoseconds: Int64 = 150_000_000
+    /// The rounds of ``tend(_:)`` that one pass over a region takes, which is about 30 s.
+    private static let sweepSteps = 180
+
+    private let host: any RouterHost
+    private let near: any NearHost
+    /// The slot of each member's read lease, by its index in the table; nil if it owns no keys.
+    private(set) var cells: [Int32?] = []
+    /// The hot keys whose values do not fit in a region, so that the shards keep their copies.
+    private(set) var large: [KeyHash] = []
+    /// The reads that this loop has answered and not yet reported.
+    private var hits: UInt64 = 0
+    /// The number of reads that programs had reported at the last ``tend(_:)``.
+    private var programReads: UInt64 = 0
+    private var nextTending = Instant(nanoseconds: .min)
+
+    init?(_ host: any RouterHost) {
+        guard let near = host.near else { return nil }
+        (self.host, self.near) = (host, near)
+    }
+
+    /// Assigns a read lease to every member that may own keys.
+    mutating func install(_ table: RoutingTable) {
+        cells = table.topology.members.enumerated().map { [host] place, member in
+            guard place != table.ownIndex, member.weight > 0 || !member.isNear else { return nil }
+            return host.useLeases(of: member.id) { $0.slot(of: member.id) }
+        }
+    }
+
+    /// Returns the open link to a member that keeps a directory, and the slot of its lease.
+    func directory(
+        at member: Int, _ links: borrowing LinkTable
+    ) -> (link: UnsafeMutablePointer<OpenLink>, cell: Int32)? {
+        guard let number = links.number(at: member), let link = links[number]?.pointee.state.open,
+            link.pointee.version >= PeerVersions.holderDirectory, let cell = cells[member]
+        else { return nil }
+        return (link, cell)
+    }
+
+    // MARK: Reads
+
+    /// Answers a read from a copy, or returns nil and may ask for one in the link's next frame.
+    mutating func answer(
+        _ read: NearRead, isHot: Bool, _ forwarder: borrowing Forwarder,
+        into output: inout ByteWriter
+    ) -> CommandResult? {
+        guard let leases = host.leaseCells, forwarder.links.number(at: read.member) != nil else {
+            return nil
+        }
+        let (key, hash, now) = (read.command.key, read.command.hash, forwarder.now)
+        var (result, isKnown, isValid): (CommandResult?, Bool, Bool) = (nil, false, false)
+        read.region.withPart(of: hash) { part in
+            part.use(key.bytes, hash) { copy, value in
+                (isKnown, isValid) = (true, read.region.serves(copy, under: leases, at: now))
+                guard isValid, !copy.isMiss || read.acceptsMiss else { return false }
+                read.answer(with: copy, value, into: &output)
+                result = CommandResult(copy.isMiss ? .miss : .hit, valueCount: value.byteCount)
+                return true
+            }
+        }
+        guard let result else {
+            if !isValid { fetch(read, isKnown: isKnown, isHot: isHot, forwarder) }
+            return nil
+        }
+        hits += 1
+        host.use(hash) { $0.counters.countRead(isHit: result.outcome == .hit) }
+        return result
+    }
+
+    /// Counts a read that has no copy, and asks for one if the key was read before.
+    private mutating func fetch(
+        _ read: NearRead, isKnown: Bool, isHot: Bool, _ forwarder: borrowing Forwarder
+    ) {
+        let (hash, now) = (read.command.hash, forwarder.now)
+        guard let (link, cell) = directory(at: read.member, forwarder.links),
+            !large.contains(hash)
+        else { return }
+        let session = host.leaseCells?.openSession(cell, at: now)
+        let hasRoom = link.pointee.note?.fetches.count ?? 0 < NearNote.limit
+        let hits = exchange(&self.hits, with: 0)
+        let fetch = near.useFetches { fetches -> NearFetch? in
+            fetches.noteHits(hits)
+            let earlier = fetches.noteMiss(hash)
+            guard earlier >= 1 || isKnown || isHot, read.bringsValue, hasRoom, let session else {
+                return nil
+            }
+            var fetch = NearFetch(session: session, key: Array(read.command.key))
+            // Most misses are followed by a write, which would only have to end the known miss.
+            (fetch.keepsMiss, fetch.isHot) = (earlier >= 2 && read.acceptsMiss, isHot)
+            return fetches.begin(
+                .init(fetch, cell: cell, region: read.region.number, since: now), hash)
+        }
+        guard let fetch else { return }
+        var note = link.pointee.note.take() ?? NearNote()
+        note.fetches.append(fetch)
+        link.pointee.note = note
+    }
+
+    /// Publishes the copies that an owner has granted, with the values in its reply.
+    ///
+    /// - Parameters:
+    ///   - grants: The grants in the reply's note.
+    ///   - reply: The reply.
+    ///   - asked: The key of the request if it is a meta get, whose reply names no key.
+    ///   - owner: The sender.
+    mutating func store(
+        _ grants: [NearGrant], from reply: PeerReply, asked: KeyHash?, of owner: NodeID
+    ) {
+        let values = grants.contains { $0.kind == .value } ? reply.values : []
+        for grant in grants {
+            let (fetch, isKept) = near.useFetches { fetches -> (NearFetch?, Bool) in
+                guard let pending = fetches.complete(grant) else { return (nil, false) }
+                let value = values.first {
+                    $0.key?.elementsEqual(pending.fetch.key) ?? (asked == grant.hash)
+                }?.value
+                return (pending.fetch, publish(grant, pending, value, &fetches))
+            }
+            if grant.kind != .refused, !isKept {
+                releaseLater([grant.hash.value], of: owner)
+            } else if grant.refusal == .tooLarge, fetch?.isHot == true {
+                large = large.suffix(Self.largeLimit - 1) + [grant.hash]
+            }
+        }
+    }
+
+    /// Writes a granted copy to its region; returns false if there is no copy to keep.
+    private func publish(
+        _ grant: NearGrant, _ pending: NearFetches.Pending, _ value: UnsafeRawBufferPointer?,
+        _ fetches: inout NearFetches
+    ) -> Bool {
+        // The read may have missed, because the item was evicted after the grant.
+        let none = UnsafeRawBufferPointer(start: nil, count: 0)
+        guard grant.kind != .refused, let value = grant.kind == .miss ? none : value,
+            value.count == grant.valueCount
+        else { return false }
+        var copy = RegionCopy(grant.hash, session: pending.fetch.session, cell: Int(pending.cell))
+        (copy.flags, copy.cas, copy.hasBinaryKey) = (grant.flags, grant.cas, grant.hasBinaryKey)
+        copy.isMiss = grant.kind == .miss
+        var isKept = false
+        near.forEachRegion { region in
+            guard region.number == pending.region else { return }
+            copy.expiry = region.time(at: pending.expiry(of: grant))
+            region.withPart(of: grant.hash) { part in
+                guard !region.isClosed else { return }
+                isKept = part.publish(copy, key: pending.fetch.key.span.bytes, value: value.bytes)
+                fetches.dropEvicted(from: &part)
+            }
+        }
+        return isKept
+    }
+
+    // MARK: Ending copies
+
+    /// Cancels a key's fetch for an invalidation, and returns the reads that its copies answered.
+    ///
+    /// The caller then removes the copies.
+    func invalidate(_ hash: KeyHash) -> Int {
+        near.useFetches { fetches in
+            var reads = 0
+            near.forEachRegion { $0.withPart(of: hash) { reads += $0.reads(of: hash) ?? 0 } }
+            fetches.invalidate(hash, wasRead: reads > 0)
+            return reads
+        }
+    }
+
+    /// Removes the copies of a key that a command is about to change, and says so in its frame.
+    ///
+    /// Commands that at most change the time to live leave the copies, because they usually extend
+    /// it, which needs no invalidation.
+    func prepare(_ command: borrowing PeerCommand, to member: Int, _ forwarder: borrowing Forwarder)
+    {
+        guard command.failure.isOfChange, !command.verb.mayReturnValue else { return }
+        let (hash, owner) = (command.hash, directory(at: member, forwarder.links))
+        let now = forwarder.now
+        let session = owner.flatMap { host.leaseCells?.openSession($0.cell, at: now) }
+        let release = near.useFetches { fetches -> NearRelease? in
+            var (wasHeld, reads) = (fetches.noteWrite(hash), 0)
+            near.forEachRegion { region in
+                region.withPart(of: hash) { part in
+                    guard let count = part.reads(of: hash) else { return }
+                    (wasHeld, reads) = (true, reads + count)
+                    part.forget(hash)
+                }
+            }
+            guard wasHeld else { return nil }
+            RegionHeader.settle()
+            if reads > 0 { fetches.remember(hash) }
+            var release = session.map { fetches.release([hash.value], session: $0) }
+            release?.reads = reads
+            return release
+        }
+        guard let release, let link = owner?.link else { return }
+        var note = link.pointee.note.take() ?? NearNote()
+        note.release = release
+        link.pointee.note = note
+    }
+
+    /// Schedules the release of keys for which an owner lists this node in vain.
+    func releaseLater(_ hashes: [UInt64], of owner: NodeID) {
+        guard let cell = host.useLeases(of: owner, { $0.slot(of: owner) }) else { return }
+        near.useFetches { for hash in hashes { $0.drop(KeyHash(value: hash), cell: cell) } }
+    }
+
+    /// Removes some expired copies, and tells the owners which copies have left the regions.
+    ///
+    /// Event loop 0 calls this whenever it renews the leases.
+    mutating func tend(_ forwarder: inout Forwarder) {
+        let (now, before, cells) = (forwarder.now, programReads, cells)
+        guard now >= nextTending, let leases = host.leaseCells, let table = forwarder.table else {
+            return
+        }
+        nextTending = now.advanced(by: .nanoseconds(Self.tendNanoseconds))
+        var reads: UInt64 = 0
+        let releases = near.useFetches { [near] fetches -> [(member: Int, NearRelease)] in
+            fetches.expire(at: now)
+            near.forEachRegion { region in
+                reads &+= region.reportedReads
+                region.forEachPart { part in
+                    part.sweep(steps: Self.sweepSteps) {
+                        !region.serves($0, under: leases, at: now)
+                    }
+                    fetches.dropEvicted(from: &part)
+                }
+            }
+            fetches.noteHits(reads > before ? reads - before : 0)
+            let dropped = fetches.takeDropped(isHeld: near.holds)
+            return cells.enumerated().flatMap { member, cell -> [(member: Int, NearRelease)] in
+                guard let cell, let hashes = dropped[cell],
+                    let session = leases.openSession(cell, at: now)
+                else { return [] }
+                return stride(from: 0, to: hashes.count, by: NearRelease.limit).map { start in
+                    let some = Array(hashes[start...].prefix(NearRelease.limit))
+                    return (member, fetches.release(some, session: session))
+                }
+            }
+        }
+        programReads = reads
+        if !releases.isEmpty { RegionHeader.settle() }
+        for (member, release) in releases where directory(at: member, forwarder.links) != nil {
+            forwarder.sendMessage(.release(release), to: table.topology.members[member].id)
+        }
+    }
+}
+
+extension NearHost {
+    /// Returns true if any region has a copy of a key, valid or not.
+    fileprivate func holds(_ hash: KeyHash) -> Bool {
+        var isHeld = false
+        forEachRegion { $0.withPart(of: hash) { if $0.reads(of: hash) != nil { isHeld = true } } }
+        return isHeld
+    }
+}
+
+extension NearFetches {
+    /// Records the copies that a part of a region has evicted.
+    fileprivate mutating func dropEvicted(from part: inout RegionPart) {
+        for eviction in part.takeEvicted() {
+            drop(eviction.hash, cell: Int32(eviction.cell))
+            if eviction.wasRead { remember(eviction.hash) }
+        }
+    }
+}

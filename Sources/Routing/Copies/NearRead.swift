@@ -1,0 +1,63 @@
+// A read on a near node, and the node's state that its event loops share.
+public import Coherence
+internal import DataPlane
+internal import MemcacheProtocol
+internal import NearRegion
+internal import Primitives
+
+/// An event loop's access to the fetches and regions of a node that shares memory.
+public protocol NearHost: AnyObject {
+    /// Calls `body` with exclusive access to the node's fetches; `body` may use the regions.
+    func useFetches<Result: Sendable>(_ body: (inout NearFetches) -> Result) -> Result
+
+    /// Calls `body` with each region that programs may be reading.
+    func forEachRegion(_ body: (any MirroredRegion) -> Void)
+}
+
+/// A client's read that a near node is about to forward, unless it has a copy.
+public struct NearRead {
+    /// The read, which a copy must be able to answer (`Command.isAnsweredByCopy`).
+    let command: KeyedCommand
+    /// The region of the client's account.
+    let region: any MirroredRegion
+    /// The index of the member that the read goes to.
+    let member: Int
+    /// True if that member is not the key's owner, so it cannot grant a copy.
+    public var isToHolder = false
+    /// True if a miss must reach the owner, because it may make the client wait for a fill.
+    public var waitsAfterMiss = false
+
+    /// Describes a read that is routed to the member with this index.
+    public init(_ command: KeyedCommand, in region: any MirroredRegion, to member: Int) {
+        (self.command, self.region, self.member) = (command, region, member)
+    }
+
+    /// The flags of a meta get, or nil for other reads.
+    private var meta: MetaArguments? {
+        switch command.form {
+        case .text(let line), .plainMetaGet(let line): line.command.pointee.meta
+        case .retrieval, .binary: nil
+        }
+    }
+
+    /// True if a known miss can answer the read.
+    var acceptsMiss: Bool { !waitsAfterMiss && meta?.has("N") != true }
+
+    /// True if the owner's reply contains the value.
+    var bringsValue: Bool { !isToHolder && meta?.has("v") != false }
+
+    /// Appends the reply that a copy gives.
+    func answer(with copy: RegionCopy, _ value: RawSpan, into output: inout ByteWriter) {
+        let key = command.key
+        switch command.form {
+        case .retrieval(let verb, _, _):
+            copy.append(verb, key: key.bytes, value: value, to: &output)
+        case .text(let line), .plainMetaGet(let line):
+            let input = line.input
+            copy.append(
+                line.command.pointee, line: input.bytes, key: key.bytes, value: value, to: &output)
+        case .binary(_, let head):
+            copy.append(head.pointee, key: key.bytes, value: value, to: &output)
+        }
+    }
+}

@@ -1,0 +1,283 @@
+import Coherence
+import DataPlane
+import MemcacheProtocol
+import NearRegion
+import Placement
+import Primitives
+import Testing
+
+@testable import Routing
+
+/// Tests a near node's fetches and releases, with the test acting as the owner, member 1.
+@Suite final class NearKeeperTests {
+    private static let session: UInt64 = 77
+    private let bench: Bench
+    private let client: ConnectionNumber
+    private let key: String
+
+    /// A request as the owner sees it.
+    private struct Asked {
+        let identifier: UInt64
+        let note: NearNote?
+        let text: String
+    }
+
+    init() throws {
+        bench = try Bench(members: 3, regions: 2)
+        client = bench.connect()
+        key = try bench.key(of: 1)
+        try renew()
+    }
+
+    /// Lets the node take a turn and grants its renewal; returns its other messages.
+    @discardableResult
+    private func renew() throws -> [CoherenceMessage.Body] {
+        bench.turn()
+        return try bench.messages(1).filter { message in
+            guard case .renewal(let renewal) = message else { return true }
+            #expect(renewal.isNear)
+            var sessions = ReadSessions(bootID: 0, at: bench.now)
+            guard
+                var grant = sessions.renew(
+                    NodeID(1), bootID: 1, session: 0, at: bench.now,
+                    serveUntil: bench.host.lease.end)
+            else { return true }
+            grant.session = Self.session
+            bench.answer(1, .lease(.init(grant: grant, echo: renewal.clock)))
+            return false
+        }
+    }
+
+    private func answer(_ command: KeyedCommand, region: Int = 0) -> [UInt8]? {
+        let read = NearRead(command, in: bench.host.regions[region], to: bench.place(1))
+        guard bench.router.answer(read, of: client, into: &bench.reply) != nil else { return nil }
+        defer { bench.reply.removeAll() }
+        return Array(bench.reply.bytes.unsafeBytes)
+    }
+
+    /// Returns the reply that a copy gives, or forwards the command and returns nil.
+    @discardableResult
+    private func send(_ text: String, region: Int = 0) -> String? {
+        if bench.command(text).isAnsweredByCopy,
+            let reply = bench.withCommand(text, { answer($0, region: region) })
+        {
+            return String(decoding: reply, as: UTF8.self)
+        }
+        let (command, place) = (bench.peerCommand(text), bench.place(1))
+        Array(text.utf8).withUnsafeBytes {
+            bench.router.forward(command, $0, to: place, of: client, behind: &bench.reply)
+        }
+        return nil
+    }
+
+    private func asked() throws -> Asked {
+        let (header, payload) = try #require(bench.frames(1).last)
+        let note = try NearNote(protobuf: Array(payload[..<header.noteCount]))
+        return Asked(
+            identifier: header.identifier, note: header.noteCount > 0 ? note : nil,
+            text: String(decoding: payload[header.noteCount...], as: UTF8.self))
+    }
+
+    /// Replies to a request, and grants its fetches a value of one byte unless `change` says not.
+    private func reply(
+        to asked: Asked, _ text: String, _ change: (inout NearGrant) -> Void = { _ in }
+    ) throws {
+        var note = NearNote()
+        var bytes = ByteWriter(capacity: 64)
+        for fetch in asked.note?.fetches ?? [] {
+            var grant = NearGrant(number: fetch.number, hash: KeyHash(of: fetch.key.span.bytes))
+            (grant.kind, grant.flags, grant.cas, grant.valueCount) = (.value, 5, 9, 1)
+            change(&grant)
+            note.grants.append(grant)
+        }
+        PeerFrame(.reply, payloadCount: text.utf8.count, identifier: asked.identifier, epoch: 1)
+            .encode(note: note.protobuf, into: &bytes)
+        bytes.append(text: text)
+        _ = try bench.router.receive(bytes.unsafeBytes, over: bench.link(1), at: bench.now)
+    }
+
+    private var get: String { "get \(key)\r\n" }
+    private var hit: String { "VALUE \(key) 5 1\r\na\r\n" }
+
+    /// Reads the key once, and then sends the second read; returns its request.
+    private func fetch() throws -> Asked {
+        send(get)
+        let first = try asked()
+        #expect(first.note == nil)
+        try reply(to: first, hit + "END\r\n")
+        _ = bench.take(client)
+        send(get)
+        return try asked()
+    }
+
+    private func hold(_ change: (inout NearGrant) -> Void = { _ in }) throws {
+        try reply(to: try fetch(), hit + "END\r\n", change)
+        #expect(bench.take(client) == hit + "END\r\n")
+    }
+
+    private func invalidate() throws -> CoherenceMessage.Body? {
+        let request = CoherenceMessage.Invalidation(
+            session: Self.session, id: 1, hash: bench.hash(key))
+        return try bench.hear(.invalidation(request), from: 1, over: bench.connect(isPeer: true))
+    }
+
+    private var copies: Int { bench.host.regions.map(\.count).reduce(0, +) }
+
+    @Test("the second read brings a copy, which only its account's region has")
+    func admitsSecondRead() throws {
+        try hold()
+        #expect(send(get) == hit)
+        #expect(
+            bench.host.regions.map(\.count) == [1, 0] && bench.host.shard.remoteCopies.count == 0)
+        #expect(bench.host.shard.counters.getHits == 1)
+        #expect(send(get, region: 1) == nil)
+    }
+
+    @Test(
+        "a copy gives the replies that a shard gives",
+        arguments: ["gets K", "mg K v", "mg K s f c k Oab v", "mg K q", "mg K v N30", "mg K v C9"])
+    func repliesLikeShard(line: String) throws {
+        try hold()
+        let text =
+            line.split(separator: "K", omittingEmptySubsequences: false).joined(separator: key)
+            + "\r\n"
+        _ = bench.run("ms \(key) 1 F5 E9\r\na\r\n", of: client)
+        #expect(send(text) == bench.run(text, of: client))
+    }
+
+    @Test("a copy gives the binary response that a shard gives")
+    func respondsLikeShard() throws {
+        try hold()
+        _ = bench.run("ms \(key) 1 F5 E9\r\na\r\n", of: client)
+        let near = bench.withRequest(.getWithKey, key) { answer($0) }
+        _ = bench.withRequest(.getWithKey, key) { bench.submit($0, of: client) }
+        #expect(near == Array(bench.reply.bytes.unsafeBytes))
+    }
+
+    @Test("the third read of an absent key brings a known miss, which no fill request uses")
+    func keepsMisses() throws {
+        let second = try fetch()
+        #expect(second.note?.fetches.map(\.keepsMiss) == [false])
+        try reply(to: second, "END\r\n") { $0.kind = .refused }
+        send(get)
+        let third = try asked()
+        #expect(third.note?.fetches.map(\.keepsMiss) == [true])
+        try reply(to: third, "END\r\n") { ($0.kind, $0.valueCount) = (.miss, 0) }
+        #expect(send(get) == "" && send("mg \(key) v Ox\r\n") == "EN Ox\r\n")
+        #expect(send("mg \(key) v N30\r\n") == nil)
+    }
+
+    @Test("a copy is not served after its lease or its item has expired", arguments: [true, false])
+    func expires(isRenewed: Bool) throws {
+        try hold { $0.nanosecondsLeft = isRenewed ? 500_000_000 : nil }
+        bench.pass(milliseconds: 490)
+        if isRenewed { try renew() }
+        #expect(send(get) == hit)
+        bench.pass(milliseconds: 6)
+        #expect(send(get) == nil)
+    }
+
+    @Test("an invalidation removes the copy and reports its reads")
+    func reportsReads() throws {
+        try hold()
+        for _ in 0..<3 { send(get) }
+        guard case .acknowledged(let copy)? = try invalidate() else {
+            Issue.record("the invalidation was not acknowledged")
+            return
+        }
+        #expect(copy.reads == 3 && copies == 0)
+    }
+
+    @Test(
+        "a grant is released if its fetch was cancelled or its value is missing", arguments: 0...2)
+    func releasesUnused(way: Int) throws {
+        let fetch = try fetch()
+        if way == 0 { _ = try invalidate() }
+        try reply(to: fetch, [hit, "", "VALUE \(key) 5 2\r\nab\r\n"][way] + "END\r\n")
+        #expect(copies == 0)
+        bench.pass(milliseconds: 170)
+        let release = NearRelease(number: 2, session: Self.session, hashes: [bench.hash(key).value])
+        #expect(try renew() == [.release(release)])
+        bench.answer(1, .retained(release))
+        bench.pass(milliseconds: 170)
+        #expect(try renew().count == 1)
+    }
+
+    @Test("a write removes its own copy and says so; a touch does not")
+    func releasesOwnCopy() throws {
+        try hold()
+        send("touch \(key) 100\r\n")
+        #expect(try asked().note == nil && copies == 1)
+        #expect(send(get) == nil, "a read must not overtake the touch")
+        send("delete \(key)\r\n")
+        let write = try asked()
+        #expect(write.note?.release?.hashes == [bench.hash(key).value] && copies == 0)
+        #expect(write.text == "delete \(key)\r\n")
+        send("delete \(key)\r\n")
+        #expect(try asked().note == nil)
+    }
+
+    @Test("an owner of an earlier release gets no notes")
+    func sparesOlderOwner() throws {
+        bench.open(1, version: PeerVersions.holderDirectory - 1)
+        #expect(try fetch().note == nil)
+        bench.pass(milliseconds: 170)
+        #expect(try bench.messages(1).isEmpty)
+    }
+
+    @Test("a hot key is fetched at once, and is kept in its shard only if it is too large")
+    func fetchesHotKeys() throws {
+        let keys = (0..<1_000).map { "key-\($0)" }.filter { bench.owner(of: $0) == 1 }
+            .prefix(NearKeeper.largeLimit + 1)
+        let hot = keys.map {
+            CoherenceMessage.HotKey(hash: bench.hash($0), holders: [Bench.member(0).id])
+        }
+        bench.router.learn([(Bench.member(1).id, hot)])
+        func isInShard(_ key: String) -> Bool {
+            bench.router.heldKey(Array(key.utf8).span.bytes, bench.hash(key)) != nil
+        }
+        for key in keys {
+            #expect(!isInShard(key))
+            send("get \(key)\r\n")
+            try reply(to: try asked(), "END\r\n") { ($0.kind, $0.refusal) = (.refused, .tooLarge) }
+            #expect(isInShard(key))
+        }
+        #expect(keys.count(where: isInShard) == NearKeeper.largeLimit)
+    }
+
+    @Test("one frame asks for a limited number of copies")
+    func limitsNote() throws {
+        for number in 0..<2 * (NearNote.limit + 10) {
+            _ = bench.withCommand("get k\(number / 2)\r\n") { answer($0) }
+        }
+        send("delete \(key)\r\n")
+        #expect(try asked().note?.fetches.count == NearNote.limit)
+    }
+
+    @Test("an expired copy is evicted and released")
+    func sweeps() throws {
+        try hold { $0.nanosecondsLeft = 1 }
+        var messages: [CoherenceMessage.Body] = []
+        for _ in 0..<180 {
+            bench.pass(milliseconds: 170)
+            messages += try renew()
+        }
+        #expect(copies == 0 && messages.count == 1)
+    }
+
+    @Test(
+        "values are found up to the first malformed part of a reply",
+        arguments: [
+            ("VALUE a 0 1\r\nx\r\nEND\r\nVALUE b 0 2 7\r\n\r\n\r\nEND\r\n", ["a=x", "b=\r\n"]),
+            ("VA 2 f1\r\nxy\r\n", ["=xy"]), ("VA 0\r\n\r\n", ["="]), ("VA 3\r\nxy\r\n", []),
+            ("VALUE a 0 -1\r\n", []), ("VALUE a\r\n", []), ("\n", []), ("EN\r\n", []),
+        ])
+    func findsValues(text: String, expected: [String]) {
+        let found = Array(text.utf8).withUnsafeBytes { bytes in
+            PeerReply(bytes).values.map { key, value in
+                String(decoding: (key.map(Array.init) ?? []) + [61] + Array(value), as: UTF8.self)
+            }
+        }
+        #expect(found == expected)
+    }
+}
