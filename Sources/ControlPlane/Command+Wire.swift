@@ -20,6 +20,11 @@ extension Command {
         case .answer(let softly):
             writer.message(field: 4) { _ in }
             writer.presentVarint(softly ? 1 : 0, field: 16)
+        case .afterOutage(let setting):
+            writer.message(field: 4) { _ in }
+            writer.presentVarint(UInt64(setting.rawValue), field: 32)
+        case .forgetItems(let address, let setting):
+            writer.part(WrittenForgetting(address: address, setting: setting), field: 33)
         case .flushPrefixes(let prefixes, let number):
             // Older releases decode this as unpinning an invalid key, which does nothing. That is
             // safe because prefix flushes are refused while any member runs an older release.
@@ -95,6 +100,11 @@ extension Command {
             case 18: command = (try reader.part(field) as Followed).command
             case 19: command = .beginCrossing(asOf: try reader.varint(field))
             case 20: command = .endCrossing(asOf: try reader.varint(field))
+            case 32:
+                // A setting of a later release forgets nothing here.
+                let code = UInt8(exactly: try reader.varint(field))
+                answer = .afterOutage(code.flatMap { AfterOutage(rawValue: $0) } ?? .keep)
+            case 33: command = (try reader.part(field) as WrittenForgetting).command
             case 50: command = .pin(try reader.part(field))
             case 51: command = .unpin(try reader.bytes(field, limit: Pin.keyBytes))
             case 55:

@@ -30,6 +30,10 @@ public enum Command: Equatable, Sendable {
     case beginCrossing(asOf: UInt64)
     /// Ends the crossing; the owners have renewed their items as of this epoch.
     case endCrossing(asOf: UInt64)
+    /// Starts a new epoch with another `--after-outage`.
+    case afterOutage(AfterOutage)
+    /// Invalidates the items of a client address that has closed or reopened.
+    case forgetItems(ClientAddress, AfterOutage)
     /// Splits an arc of the ring in two at the given position or key.
     case split(ArcMark)
     /// Splits key ranges, and assigns some of them to other members.

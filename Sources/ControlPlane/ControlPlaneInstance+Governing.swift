@@ -25,7 +25,8 @@ extension ControlPlaneInstance {
         guard !isGoverning else { return }
         changeVotersIfUrgent(topology, at: now, &effects)
         guard !isGoverning else { return }
-        if let command = removal(topology, at: now) ?? arrival(topology, at: now)
+        if let command = removal(topology, at: now) ?? forgetting(at: now)
+            ?? arrival(topology, at: now)
             ?? newAddresses(topology) ?? nextStep(topology, at: now)
             ?? arrangement(topology, at: now) ?? crossingStep(topology, at: now)
             ?? nextHandOff(topology, at: now) ?? sweptFlushes(topology, at: now)
@@ -148,8 +149,9 @@ extension ControlPlaneInstance {
             else { continue }
             member.weight = weight(of: member, topology)
             member.heirOf = heritage(of: member, topology)
-            // An outdated table may lack a member whose release does not support inheritance.
-            if member.heirOf != 0, appliedIndex < leaderState?.inheritedIndex ?? 0 { continue }
+            // An outdated table may lack a member whose release does not support inheritance, or
+            // not show that this node's address must forget its items first.
+            if appliedIndex < leaderState?.inheritedIndex ?? 0 { continue }
             if let index = topology.memberIndex(of: member.id) {
                 let present = topology.members[index]
                 guard present.bootID <= member.bootID, !present.isSame(as: member) else {

@@ -52,6 +52,7 @@ extension ControlPlaneInstance {
         guard epoch > installedEpoch || flush > knownFlush else { return }
         installedEpoch = max(installedEpoch, epoch)
         knownFlush = max(knownFlush, flush)
+        continueReopening(&effects)
         if servableEpoch != lease.settled {
             lease.settled = servableEpoch
             effects.append(.leaseChanged(lease))
@@ -71,6 +72,8 @@ extension ControlPlaneInstance {
             hasNoVote(asOf: response.commitIndex)
         }
         guard state.topology != nil else { return }
+        reopening.commitIndex = reopening.commitIndex ?? response.commitIndex
+        continueReopening(&effects)
         settled.learn(response.settledEpoch)
         sweptEverywhere = max(sweptEverywhere, response.sweptFlush)
         finishSpreading(response, at: now, &effects)

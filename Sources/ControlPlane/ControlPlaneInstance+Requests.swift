@@ -38,6 +38,10 @@ extension ControlPlaneInstance {
         case .follow(let function, let homes):
             if let reason = refusalToFollow(topology) { return refuse(reason) }
             command = .follow(function, homes)
+        case .afterOutage(let setting):
+            let reason = refusal(unlessAllOf: topology, speak: settings.clientHashingVersion)
+            if let reason, setting != .keep { return refuse(reason) }
+            command = .afterOutage(setting)
         case .split(let mark): command = .split(mark)
         case .replicate(let mark, let replicas): command = .replicate(mark, replicas)
         case .pin(let pin): command = .pin(pin)

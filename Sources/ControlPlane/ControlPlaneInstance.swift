@@ -186,6 +186,7 @@ public struct ControlPlaneInstance: Sendable {
     /// The epoch of the latest renewal that this node's shards have completed.
     var renewedEpoch: UInt64 = 0
     var leaving: Leaving?
+    var reopening = Reopening()
     /// Recently removed members, with their boot IDs and the reasons.
     var removedMembers: [(id: NodeID, bootID: UInt64, departure: Departure)] = []
     /// Members removed by `kiln forget`.
@@ -260,6 +261,8 @@ public struct ControlPlaneInstance: Sendable {
         // The inherited items may have missed a flush that the log no longer lists, if the previous
         // process died before its shards saw that flush.
         if member.heirOf != 0, state.flushes.forgotten > knownFlush { flushGaps = 1 }
+        lease.isReopening = !member.isNear
+        effects.append(.leaseChanged(lease))
         if let topology = state.topology {
             settled.begin(at: topology)
             effects.append(.install(TableUpdate(topology, flushes: knownFlushes)))
@@ -313,6 +316,7 @@ public struct ControlPlaneInstance: Sendable {
         askForLeaseIfDue(at: now, &effects)
         expireLease(at: now, &effects)
         redeemLease(at: now, &effects)
+        continueReopening(&effects)
         govern(at: now, &effects)
         expireRequests(at: now, &effects)
         proposeFlushes(at: now, &effects)

@@ -20,6 +20,8 @@ public struct CoordinatorState: Equatable, Sendable {
     public private(set) var operatorOverrides = OperatorOverrides()
     /// The held locks and their waiters.
     public private(set) var locks = LockTable()
+    /// The client addresses of removed members and of their successors.
+    public private(set) var addresses = AddressBook()
 
     /// Creates the empty state of a node without a cluster.
     public init() {}
@@ -41,6 +43,7 @@ public struct CoordinatorState: Equatable, Sendable {
         do throws(PlacementError) {
             guard let next = try topology.after(command) else { return .unchanged(.outdated) }
             self.topology = next
+            addresses.note(command, topology)
             operatorOverrides.forget { next.isMember($0.member, bootID: $0.bootID) }
             locks.dropWaiters { next.isMember($0.node, bootID: $0.bootID) }
             return .changed(epoch: next.epoch)
@@ -120,6 +123,10 @@ extension Topology {
         case .follow(let function, let homes): return try following(function, homes)
         case .beginCrossing(let epoch): return try beginningCrossing(asOf: epoch)
         case .endCrossing(let epoch): return try endingCrossing(asOf: epoch)
+        case .afterOutage(let setting): return try setting.applied(to: self)
+        case .forgetItems(let address, let setting):
+            return try AddressKeys(of: address.member, in: self)
+                .forgetting(setting, mayReturn: !address.isOpen)
         case .split(let mark): return try split(at: mark)
         case .arrange(let change): return try arranged(change)
         case .replicate(let mark, let replicas): return try replicating(mark, on: replicas)
@@ -160,6 +167,7 @@ extension CoordinatorState {
         var writer = ProtobufWriter(capacity: 1_024)
         writer.fixed64(cluster, field: 1)
         if let topology { writer.bytes(topology.protobuf, field: 2) }
+        for address in addresses.entries { writer.part(address, field: 32) }
         for pin in pins.pins { writer.part(pin, field: 50) }
         for change in operatorOverrides.changes {
             writer.part(WrittenOverride(change), field: 55)
@@ -187,6 +195,7 @@ extension CoordinatorState {
                 switch field.number {
                 case 1: cluster = try reader.fixed64(field)
                 case 2: content = try reader.bytes(field, limit: bytes.count)
+                case 32: addresses.record(try reader.part(field))
                 // Invalid pins and overrides are dropped.
                 case 50: _ = pins.set(try reader.part(field))
                 case 55:

@@ -23,6 +23,8 @@ public enum Request: Equatable, Sendable {
     /// Move the keys to where clients with this function ask for them; answered when that is
     /// decided, not when the keys have moved.
     case follow(PositionFunction, ClientHomes)
+    /// Change which items are forgotten when a node's client address closes or reopens.
+    case afterOutage(AfterOutage)
     /// Set the replicas of one of this node's arcs; an empty list removes them.
     case replicate(ArcMark, [NodeID])
     /// Pin a key, so that it has copies regardless of its traffic.

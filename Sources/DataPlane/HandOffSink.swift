@@ -13,8 +13,8 @@ struct HandOffSink {
     /// The hand-off ID.
     let id: UInt64
     let arcs: ArcSet
-    /// Returns the lowest valid version of a key at the source.
-    let minVersion: @Sendable (RawSpan, KeyHash) -> Version
+    /// Returns the lowest valid version of a key, according to the newest routing table.
+    var minVersion: @Sendable (RawSpan, KeyHash) -> Version
     /// The scan that removes the shard's old items before new ones arrive.
     ///
     /// It is nil until the shard knows which items it may keep.

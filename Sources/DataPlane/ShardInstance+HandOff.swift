@@ -156,6 +156,15 @@ extension ShardInstance {
         sink = HandOffSink(id, arcs, minVersion: minVersion)
     }
 
+    /// Applies a newer table's lowest valid versions to the items that are still to arrive.
+    ///
+    /// An item that the table has invalidated must not get a new version here.
+    public mutating func raiseBounds(
+        ofReceiving id: UInt64, to minVersion: @escaping @Sendable (RawSpan, KeyHash) -> Version
+    ) {
+        if sink?.id == id { sink?.minVersion = minVersion }
+    }
+
     /// Starts purging the shard's items in the incoming arcs, except for `kept`, unless the purge
     /// has already started.
     public mutating func beginPurge(_ id: UInt64, keeping kept: KeptItems?) {

@@ -29,6 +29,8 @@ public struct ClusterConfiguration: Equatable, Sendable {
     public var ring = RingSettings(answersSoftly: true, followMode: .on)
     /// True if `--outage-answers` was given, so that a cluster with another setting is reported.
     public var choosesOutageAnswers = false
+    /// The option that chose `ring.afterOutage`, if any, to report a cluster with another setting.
+    public var afterOutageOption: String?
     /// The number of Raft voters (`--voters`); 0 chooses it by cluster size.
     public var voters = 0
     /// Seconds allowed for handing off items at shutdown (`--drain-timeout`).
@@ -42,7 +44,7 @@ public struct ClusterConfiguration: Equatable, Sendable {
     }
 
     /// Creates the default configuration, which founds a one-node cluster.
-    public init() {}
+    public init() { ring.afterOutage = .auto }
 
     /// Throws if a setting is invalid.
     package func validate() throws(NodeError) {

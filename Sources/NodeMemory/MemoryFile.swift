@@ -331,9 +331,22 @@ package final class MemoryFile: Sendable {
     /// If the items do not belong to `cluster`, they are discarded and the result is 0.
     package func heritage(in cluster: UInt64, _ logger: Logger) -> UInt64 {
         if isWarm, let predecessor = header.predecessor(in: cluster) { return predecessor }
-        defer { header.markAsClustered() }
-        guard isWarm else { return 0 }
-        logger.notice("the cache starts empty: \(path) is not from this cluster")
+        discardItems(because: "\(path) is not from this cluster", logger)
+        header.markAsClustered()
+        return 0
+    }
+
+    /// Discards the previous process's items, which missed the writes that clients have dropped.
+    package func forgetItems() {
+        discardItems(
+            because:
+                "--after-outage is forget; `kiln restart` keeps the address open and the items",
+            logger)
+    }
+
+    private func discardItems(because reason: String, _ logger: Logger) {
+        guard isWarm else { return }
+        logger.notice("the cache starts empty: \(reason)")
         warmFlag.store(false, ordering: .relaxed)
         savedItems?.release()
         let (secret, machine) = (header.secret, NodeClock.machine)
@@ -342,7 +355,6 @@ package final class MemoryFile: Sendable {
         }
         header.begin(shape, secret: secret, origin: clock.origin, machine)
         markInUse()
-        return 0
     }
 
     /// The number of the last cluster-wide flush that every shard has recorded; 0 on a cold start.

@@ -45,7 +45,7 @@ public struct PreviousOwner: Hashable, Sendable {
 
     /// Returns true if the arc of `record` has had no change of owner and no flush since this
     /// member was removed.
-    fileprivate func isFollowed(in record: ArcRecord) -> Bool {
+    func isFollowed(in record: ArcRecord) -> Bool {
         record.epoch == epoch && record.minVersion == bound
     }
 }

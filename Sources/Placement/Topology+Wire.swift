@@ -104,6 +104,7 @@ extension RingSettings: ProtobufMessage {
         var followed = fields.isWriting ? following.map(WrittenFollowing.init) : nil
         try fields.part(18, &followed)
         if let followed, !fields.isWriting { following = try followed.validated(at: fields.offset) }
+        try fields.code(32, &afterOutage)
         try fields.require(1)
     }
 }

@@ -154,7 +154,7 @@ public struct ClusterRouter: ~Copyable {
         guard let gate, case let lease = host.lease else { return }
         gate.pointee.begin(lease, at: now.instant)
         forwarder.outages.noteLease(isHeld: now.instant < lease.end)
-        outages.begin()
+        outages.begin(isReopening: lease.isReopening)
     }
 
     /// Sets the time of an iteration in which the router is not active.

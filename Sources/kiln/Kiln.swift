@@ -38,7 +38,7 @@ struct Kiln: ParsableCommand {
                 subcommands: [
                     MembersCommand.self, RingCommand.self, RaftCommand.self, RebalanceCommand.self,
                     DrainCommand.self, WeightCommand.self, LeaveCommand.self, ForgetCommand.self,
-                    OutageAnswersCommand.self,
+                    OutageAnswersCommand.self, AfterOutageCommand.self,
                 ]),
             CommandGroup(
                 name: "Other",

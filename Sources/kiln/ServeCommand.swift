@@ -33,11 +33,11 @@ struct ServeCommand: ParsableCommand {
         network.apply(to: &node)
         try security.apply(to: &node)
         limits.apply(to: &node)
-        survival.apply(to: &node)
         permissions.apply(to: &node)
         hotKeys.apply(to: &node)
         fills.apply(to: &node)
         node.cluster = try cluster.configuration
+        survival.apply(to: &node)
         if node.cluster == nil && node.unixSocketPath != nil { node.listen = [] }
         process.apply(to: &node)
         ignored.apply(to: &node)

@@ -1,5 +1,7 @@
 import ArgumentParser
 import CacheNode
+import NodeControl
+import Placement
 
 /// The options that let items survive a restart.
 struct SurvivalOptions: ParsableArguments {
@@ -23,9 +25,23 @@ struct SurvivalOptions: ParsableArguments {
             valueName: "seconds"))
     var saveTimeout: Int?
 
+    @Option(
+        help: ArgumentHelp(
+            "Items to forget when a node's address was down. auto: those that clients are known"
+                + " to ask for there; forget: also those whose address is unknown, and all of a"
+                + " standalone node; keep: none. A cluster takes it when it is created;"
+                + " `kiln after-outage` changes it. (default: auto, or keep with --save-to)",
+            valueName: "items"))
+    var afterOutage: AfterOutage?
+
+    /// Applies the options; the node's cluster options must be set already.
     func apply(to node: inout NodeConfiguration) {
         node.memoryFile = memoryFile
         node.saveFile = saveTo
         if let saveTimeout { node.saveSeconds = saveTimeout }
+        node.beginsEmpty = afterOutage == .forget && node.cluster == nil
+        node.cluster?.ring.afterOutage = afterOutage ?? (saveTo == nil ? .auto : .keep)
+        node.cluster?.afterOutageOption =
+            afterOutage != nil ? "--after-outage" : saveTo != nil ? "--save-to" : nil
     }
 }

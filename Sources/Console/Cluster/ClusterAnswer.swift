@@ -211,6 +211,17 @@ struct OutageSettingAnswer: ClusterAnswer {
     }
 }
 
+/// The reply to `kiln after-outage`.
+struct AfterOutageAnswer: ClusterAnswer {
+    let setting, inForce: String
+
+    var heading: [(name: String, value: String)] {
+        let fallback = "\(printable(inForce)) until every node runs a release with this setting"
+        return [("after outage", printable(setting))]
+            + (setting == inForce ? [] : [("in force", fallback)])
+    }
+}
+
 /// The reply to a command that changes the cluster's state.
 struct ChangeAnswer: ClusterAnswer {
     let epoch: Int

@@ -23,6 +23,8 @@ public struct ClusterReport: Report {
         public static let rebalancing = Kind(answer: RebalancingAnswer.self, hasHead: true)
         /// `kiln outage-answers`.
         public static let outageAnswers = Kind(answer: OutageSettingAnswer.self)
+        /// `kiln after-outage`.
+        public static let afterOutage = Kind(answer: AfterOutageAnswer.self)
         /// `kiln usage`.
         public static let usage = Kind(answer: UsageAnswer.self)
         /// `kiln flush`.

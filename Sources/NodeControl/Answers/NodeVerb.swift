@@ -53,6 +53,9 @@ package struct NodeVerb: Equatable {
         NodeVerb("weight", "NAME W|own", .administrators),
         NodeVerb("outage-answers"), NodeVerb("outage-answers soft", "", .administrators),
         NodeVerb("outage-answers errors", "", .administrators),
+        NodeVerb("after-outage"), NodeVerb("after-outage auto", "", .administrators),
+        NodeVerb("after-outage forget", "", .administrators),
+        NodeVerb("after-outage keep", "", .administrators),
         NodeVerb("forget", "NAME", .administrators), NodeVerb("leave", "", .administrators),
     ]
 

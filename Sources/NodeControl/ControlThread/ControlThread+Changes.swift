@@ -74,6 +74,9 @@ struct ChangeText: Equatable {
         case ("outage-answers", let setting):
             let text = "outage answers are now \(setting) on all nodes"
             self.init(text, orElse: text)
+        case ("after-outage", let setting):
+            let text = "after-outage is now \(setting) on all nodes"
+            self.init(text, orElse: text)
         case ("hotkeys", "pin"):
             let name = key(words.count > 2 ? words[2] : "")
             let copies = last.drop { $0 != "=" }.dropFirst()

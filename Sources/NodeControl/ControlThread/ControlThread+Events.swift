@@ -38,8 +38,8 @@ extension ControlThread {
             if instance.raft.role == .leader { HandOffMoment.reach(command) }
         }
         log(text, isWarning: event.isWarning)
-        if case .leaseHeld(true) = event, let warning = ignoredOutageAnswers {
-            log(warning, isWarning: true)
+        if case .leaseHeld(true) = event {
+            for warning in ignoredOutageOptions { log(warning, isWarning: true) }
         }
     }
 
@@ -138,6 +138,8 @@ extension ControlThread {
         case .follow(let function, _): "keys will move to where clients ask for them by \(function)"
         case .beginCrossing: "the crossing to another placement of keys has begun"
         case .endCrossing: "the crossing to another placement of keys is complete"
+        case .afterOutage(let setting): "after-outage is now \(setting.name)"
+        case .forgetItems(let address, let setting): AfterOutageText.event(address, setting)
         case .split(let mark): "an arc of the ring is split in two at \(mark)"
         case .arrange(let change):
             "key ranges were split at \(change.cuts.count) keys;"
@@ -258,8 +260,8 @@ extension Event {
         case .tableChanged(_, let command):
             switch command {
             case .join, .admit, .remove: .member
-            case .flush, .flushPrefixes: .flush
-            case .renew, .followMode, .tell, .answer: .cluster
+            case .flush, .flushPrefixes, .forgetItems: .flush
+            case .renew, .followMode, .tell, .answer, .afterOutage: .cluster
             case .pin, .unpin: .hotKey
             case .lock: .lock
             default: .move

@@ -1,4 +1,4 @@
-// Reports what clients get while a key has no owner (`--outage-answers`).
+// The settings for outages: `--outage-answers` and `--after-outage`.
 internal import ControlPlane
 internal import NodeTransport
 internal import Placement
@@ -19,8 +19,31 @@ extension ControlThread {
         answer(request, json)
     }
 
-    /// A warning if `--outage-answers` was given and the cluster has the other setting.
-    var ignoredOutageAnswers: String? {
+    /// Changes `--after-outage`, or replies with the setting if no `name` is given.
+    func afterOutage(_ name: String?, _ request: ControlRequest) {
+        if let name {
+            guard let setting = AfterOutage(name: name) else {
+                return refuse(request, "give it as `after-outage [auto|forget|keep]`")
+            }
+            return ask(.afterOutage(setting), request)
+        }
+        guard let topology = instance.topology else {
+            return complete(request, .unavailable(text(.noCluster)))
+        }
+        var json = header()
+        json.add("setting", topology.ring.afterOutage.name)
+        json.add("in_force", instance.afterOutageInForce.name)
+        answer(request, json)
+    }
+
+    /// Warnings about the options that were given although the cluster has another setting.
+    var ignoredOutageOptions: [String] {
+        let actual = instance.topology?.ring.afterOutage
+        let warning = actual.flatMap { AfterOutageText.warning(cluster.configuration, $0) }
+        return [ignoredOutageAnswers, warning].compactMap { $0 }
+    }
+
+    private var ignoredOutageAnswers: String? {
         let wanted = cluster.configuration.ring.answersSoftly
         guard cluster.configuration.choosesOutageAnswers,
             instance.topology?.ring.answersSoftly == !wanted

@@ -66,6 +66,7 @@ extension ControlThread {
         case ("outage-answers", 1): describeOutageAnswers(request)
         case ("outage-answers", 2) where words[1] == "soft" || words[1] == "errors":
             ask(.answer(softly: words[1] == "soft"), request)
+        case ("after-outage", 1...2): afterOutage(words.dropFirst().first, request)
         case ("leave", 1):
             var json = JSONLine()
             json.add("schema_version", JSONLine.schemaVersion)

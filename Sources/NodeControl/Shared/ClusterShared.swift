@@ -90,6 +90,7 @@ package final class ClusterShared: Sendable {
     private let leaseEnd = Atomic<Int64>(0)
     private let settledEpoch = Atomic<UInt64>(0)
     private let deliveredHandOff = Atomic<UInt64>(0)
+    private let isReopening = Atomic(false)
     /// Flushes that clients of this node have asked for.
     package let flushes = InFlightFlushes()
     /// Set if other nodes may hold copies of items invalidated by the latest flushes.
@@ -152,14 +153,16 @@ package final class ClusterShared: Sendable {
     /// The fields may come from different leases. Any mix is safe: an expiry time is valid for any
     /// settled epoch, and `settled` and `delivered` never go back.
     package var lease: ServeLease {
-        UnsafeSwitches.active.lease(
-            ServeLease(
-                end: Instant(nanoseconds: leaseEnd.load(ordering: .acquiring)),
-                settled: settledEpoch.load(ordering: .acquiring),
-                delivered: deliveredHandOff.load(ordering: .acquiring)))
+        var lease = ServeLease(
+            end: Instant(nanoseconds: leaseEnd.load(ordering: .acquiring)),
+            settled: settledEpoch.load(ordering: .acquiring),
+            delivered: deliveredHandOff.load(ordering: .acquiring))
+        lease.isReopening = isReopening.load(ordering: .acquiring)
+        return UnsafeSwitches.active.lease(lease)
     }
 
     package func setLease(_ lease: ServeLease) {
+        isReopening.store(lease.isReopening, ordering: .releasing)
         settledEpoch.store(lease.settled, ordering: .releasing)
         deliveredHandOff.store(lease.delivered, ordering: .releasing)
         leaseEnd.store(lease.end.nanoseconds, ordering: .releasing)

@@ -158,6 +158,9 @@ public struct LoopHandOffs {
                     table.minVersion(table.route($0, $1))
                 }
             }
+            if let id = own.incoming?.handOff.id {
+                shard.raiseBounds(ofReceiving: id) { table.minVersion(table.route($0, $1)) }
+            }
         }
     }
 

@@ -10,6 +10,7 @@
 // 3. A late answer follows a delete at the key's only owner.
 // 4. While any loop of this node owes a key's delete, reads of it miss and writes to it wait.
 // 5. An owed delete is dropped only when an owner has confirmed it.
+// 6. Until a new process may answer its clients (`ServeLease.isReopening`), rule 4 covers all keys.
 internal import MemcacheProtocol
 internal import Primitives
 
@@ -26,8 +27,9 @@ struct LoopOutages {
     private let host: any RouterHost
     private var deletes: OwedDeletes
     private let seen = OwedKeys()
-    /// True if the node owed any delete when the event loop last read its clock.
+    /// True if the node owed any delete, or was reopening, when the event loop last read its clock.
     private var isOwing = false
+    private var isReopening = false
 
     init(_ host: any RouterHost) {
         self.host = host
@@ -45,16 +47,17 @@ struct LoopOutages {
 
     @inline(never)
     private func isInLedger(_ hash: KeyHash) -> Bool {
-        if seen.hashes.contains(hash) { return true }
+        if isReopening || seen.hashes.contains(hash) { return true }
         guard host.useOutageLedger({ $0.contains(hash) }) else { return false }
         seen.hashes.insert(hash)
         return true
     }
 
     /// Checks for owed deletes; call this after commands are received and before they are placed.
-    mutating func begin() {
+    mutating func begin(isReopening: Bool) {
         if isOwing { seen.hashes = [] }
-        isOwing = host.owesDeletes
+        self.isReopening = isReopening
+        isOwing = isReopening || host.owesDeletes
     }
 
     // MARK: Writes that were not executed
@@ -102,7 +105,7 @@ struct LoopOutages {
             answerEarly(request, answer, &forwarder)
             return true
         }
-        if host.owesDeletes, host.useOutageLedger({ $0.contains(request.hash) }) {
+        if isReopening || host.owesDeletes && host.useOutageLedger({ $0.contains(request.hash) }) {
             let link = retry.answer.flatMap { forwarder.findLink(toOwnerOf: $0.key.span.bytes) }
             if !forwarder.keepForRetry(request, retry.text, epoch: 0, failedOn: link) {
                 forwarder.fail(request, isKnown: true)

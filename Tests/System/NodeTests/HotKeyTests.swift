@@ -141,7 +141,9 @@ import Testing
                     + " raft, events, locks, locks break NAME, rebalance,"
                     + " rebalance plan [drain=NAME] [weight=NAME:W], rebalance pause,"
                     + " rebalance resume, drain NAME [cancel], weight NAME W|own,"
-                    + " outage-answers, outage-answers soft, outage-answers errors, forget NAME,"
+                    + " outage-answers, outage-answers soft, outage-answers errors,"
+                    + " after-outage, after-outage auto, after-outage forget, after-outage keep,"
+                    + " forget NAME,"
                     + " leave are known"
             ),
         ])

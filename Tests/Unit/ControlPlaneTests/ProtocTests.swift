@@ -27,6 +27,7 @@ import Testing
         var state = try CoordinatorState(founding: 2, member("a"), RingSettings())
         for command in [
             .pin(Pin(key: [1], copies: 2)),
+            .forgetItems(ClientAddress(member("b"), isOpen: true), .auto),
             .steer(.drain(.init(Member.id(ofName: "a"), bootID: 1))),
             .steer(.weigh(.init(Member.id(ofName: "a"), 3))),
         ] as [Command] { _ = state.apply(command) }

@@ -23,7 +23,7 @@ import Testing
         (near.heirOf, near.protocolVersion) = (5, 10)
         var ring = RingSettings(virtualNodes: 3)
         near.restartedInPlace = true
-        (ring.servesStale, ring.answersSoftly) = (true, true)
+        (ring.servesStale, ring.answersSoftly, ring.afterOutage) = (true, true, .forget)
         samples.append(try Topology(founding: members(1) + [near], ring: ring))
         samples.append(try CrossingTests.begun().setting(.on))
         for topology in samples {

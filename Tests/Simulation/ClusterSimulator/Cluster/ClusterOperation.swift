@@ -70,6 +70,8 @@ final class ClusterOperation {
     var isAnsweredSoftly = false
     /// True for a delete that a node sends because it owes it.
     var isOwed = false
+    /// True if a copy answered the read while copies of forgotten items were being recalled.
+    var mayReadRecalledCopy = false
 
     init(
         number: Int, client: Int = -1, kind: Kind, key: Int, isQuiet: Bool, keysBehind: Int = 0,

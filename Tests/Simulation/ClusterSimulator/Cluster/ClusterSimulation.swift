@@ -44,6 +44,7 @@ enum ClusterSimulation {
             try cluster.breakNetwork()
             try cluster.run(until: cluster.world.now + afterwards)
             try cluster.drill()
+            try cluster.dropWrites()
             try cluster.rejoin()
             try cluster.returnWarm()
             try cluster.restartHeirs()

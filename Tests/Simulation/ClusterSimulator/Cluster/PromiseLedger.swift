@@ -56,6 +56,9 @@ struct PromiseLedger {
     /// Returns the value left by a key's last change.
     func latest(_ key: Int) -> StoredValue? { stored[key] }
 
+    /// Returns the time at which a value was stored.
+    func timeOfWriting(_ item: StoredValue) -> Int64? { writers[item.value]?.executedAt }
+
     /// Records that a returning node kept an item, which is valid again under a new version.
     mutating func kept(_ key: Int, _ item: StoredValue) throws(Finding) {
         guard stored[key]?.value == item.value else {

@@ -16,6 +16,7 @@ extension WholeCluster {
         try judgeBounds(of: news.topology, on: node)
         try judgeHeirs(in: news.topology)
         try judge(news.topology, of: node)
+        noteHomes(in: news.topology)
         guard !stopIfTooOld(node, for: news.topology) else { return }
         guard let next = process.tables.add(news) else { return world.coverage.add(.tablesQueued) }
         try tellLoops(next, on: node, process)
@@ -137,6 +138,7 @@ extension WholeCluster {
         }
         try judgeCopies(ofLostKeysOf: index, process)
         try judgeCopies(ofFlushedKeysOf: index, process)
+        try judgeCopies(ofForgottenKeysOf: index, process)
         if let epoch = process.tables.copiesHaveEnded() {
             for loop in process.loops {
                 loop.nextEpoch = epoch

@@ -119,6 +119,7 @@ extension WholeCluster {
         _ loop: ClusterLoop
     ) throws(Finding) {
         world.coverage.add(.copyReads)
+        operation.mayReadRecalledCopy = pool.forgettingEpoch > 0 && areCopiesBeingRecalled
         if case .peer = end { world.coverage.add(.holderReads) }
         world.note("m\(loop.address.machine).\(loop.number) reads a copy: \(operation.brief)")
         try judgeTime(operation, seen, seen, loop)

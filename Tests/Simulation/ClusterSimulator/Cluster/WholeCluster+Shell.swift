@@ -41,6 +41,7 @@ extension WholeCluster {
         guard !node.machine.isUp, !isShuttingDown else { return }
         node.machine.start(at: world.now, &havoc)
         node.isDiskFull = false
+        pool.starts[index] = world.now
         world.coverage.add(.restarts)
         let stored = node.hasDisk ? node.machine.disk.contents(of: ClusterNode.identityFile) : nil
         var identity =
@@ -188,6 +189,9 @@ extension WholeCluster {
         case .tableChanged(_, .remove(_, _, .forgotten)): world.coverage.add(.forgotten)
         case .tableChanged(_, .flush): world.coverage.add(.flushes)
         case .flushed: world.coverage.add(.prefixFlushes)
+        case .tableChanged(let epoch, .forgetItems(let address, _)):
+            pool.forgettingEpoch = max(pool.forgettingEpoch, epoch)
+            world.coverage.add(address.isOpen ? .addressesReopened : .addressesClosed)
         case .tableChanged(_, .split): world.coverage.add(.splits)
         case .tableChanged(_, .replicate): world.coverage.add(.replications)
         case .tableChanged(_, .renew): world.coverage.add(.renewals)

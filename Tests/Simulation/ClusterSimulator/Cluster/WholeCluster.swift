@@ -38,6 +38,7 @@ struct WholeCluster {
     var nodes: [ClusterNode] = []
     var ledger: PromiseLedger
     var softAnswers = SoftAnswerLedger()
+    var pool: PoolLedger
     /// The expiry times of values that have a TTL.
     var ends: [String: ItemEnd] = [:]
     var clients: [ClusterClient] = []
@@ -106,6 +107,8 @@ struct WholeCluster {
         ring.answersSoftly = outages.chance(permille: 600)
         following = FollowPlan(options)
         following.prepare(&ring, movesItems: settings.movesItems)
+        pool = PoolLedger(options, keys: count)
+        ring.afterOutage = pool.drawSetting()
         self.ring = ring
         keepsOrder = draw.chance(permille: 500)
         passesWire = draw.chance(permille: 250)

@@ -33,6 +33,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case cutOffs, framesOfSeveralKeys, controlsStarved
     case readsJoined, forwardsSentAgain, peersHeld, commandsRunPaused
     case softAnswers, lateAnswers, oldValuesDeleted, newValuesSpared
+    case addressesClosed, addressesReopened, commandsAtReopened, failovers, droppedWritesRead
     case connectionsReset, connectionsCut, binaryResponses, touches, oversizeValues
     case uploads, uploadsBuffered, uploadsRedirected, clientFlushes, flushesAwaited
     // Whole nodes: hot copies.
@@ -129,6 +130,7 @@ extension CoverageEvent {
         .nearFetches, .nearReads, .knownMisses, .ownCopiesReleased, .copiesReleased,
         .copiesUnprofitable, .directoriesFull, .leasesWithheld,
         .softAnswers, .lateAnswers, .oldValuesDeleted, .newValuesSpared,
+        .addressesClosed, .addressesReopened, .commandsAtReopened, .failovers, .droppedWritesRead,
         .clocksReadEarly, .connectionsCut, .binaryResponses, .touches, .oversizeValues, .uploads,
         .uploadsBuffered, .uploadsRedirected, .clientFlushes, .flushesAwaited,
         .fillsGranted, .fillsStored, .fillsRefused, .fillsReleased, .fillsHeldBack,

@@ -35,6 +35,7 @@ extension WholeCluster {
         settings.prefixFlushVersion = PeerVersions.prefixFlushes
         settings.heritageVersion = PeerVersions.heritage
         settings.outageAnswersVersion = PeerVersions.outageAnswers
+        settings.clientHashingVersion = PeerVersions.clientHashing
         return settings
     }
 

@@ -1,0 +1,111 @@
+// The client addresses whose state the member list does not show.
+
+public import Placement
+package import Primitives
+
+/// A client address, and the last process that the cluster has seen there.
+public struct ClientAddress: Equatable, Sendable {
+    /// The process, under the name by which the routing table knows the address's keys.
+    public var member: Member
+    /// False once the process is known to be gone.
+    public var isOpen: Bool
+
+    /// Creates an entry.
+    public init(_ member: Member, isOpen: Bool) { (self.member, self.isOpen) = (member, isOpen) }
+}
+
+/// The addresses of removed members, and of new processes that are not members yet.
+///
+/// It tells a node that returns, whose clients have dropped writes, from one that is new. Only the
+/// leader's decisions depend on it, so the routing tables stay equal even if a snapshot of an older
+/// release has dropped it.
+public struct AddressBook: Equatable, Sendable {
+    /// The maximum number of addresses; the oldest are dropped first.
+    public static let limit = 256
+
+    /// The addresses, oldest first.
+    public private(set) var entries: [ClientAddress] = []
+
+    /// Creates an empty book.
+    public init() {}
+
+    /// True if a member was removed and has not been admitted again.
+    public var isAnyClosed: Bool { !entries.isEmpty }
+
+    /// Returns the address that a process takes over, if it is not the last one seen there.
+    func address(takenOverBy process: Member, in topology: Topology) -> Member? {
+        guard !topology.lists(process.id, bootID: process.bootID) else { return nil }
+        if let entry = entries.first(where: { $0.isServed(by: process) && $0.precedes(process) }) {
+            return entry.member
+        }
+        guard !entries.contains(where: { $0.member.id == process.id }) else { return nil }
+        return topology.members.first { $0.id == process.id && $0.bootID < process.bootID }
+    }
+
+    /// Updates the book for a command that has changed the table `before`.
+    mutating func note(_ command: Command, _ before: Topology) {
+        switch command {
+        case .join(let member), .admit(let member):
+            // A change of weight says nothing about the addresses.
+            guard !before.lists(member.id, bootID: member.bootID) else { return }
+            entries.removeAll { $0.isServed(by: member) }
+        case .remove(let id, let bootID, _):
+            guard let member = before.members.first(where: { $0.id == id }), !member.isNear,
+                !entries.contains(where: { $0.member.id == id && $0.member.bootID > bootID })
+            else { return }
+            record(ClientAddress(member, isOpen: true))
+        case .forgetItems(let address, _): record(address)
+        case .afterOutage(let setting) where setting != before.ring.afterOutage:
+            // A new setting must not cost items for nodes that left long ago.
+            for index in entries.indices { entries[index].isOpen = false }
+        default: break
+        }
+    }
+
+    /// Adds an address, replacing the entry of the same name.
+    mutating func record(_ address: ClientAddress) {
+        entries.removeAll { $0.member.id == address.member.id }
+        entries = entries.suffix(Self.limit - 1) + [address]
+    }
+}
+
+extension ClientAddress {
+    /// Returns true if a process has this entry's name, or replaces it at the same address.
+    fileprivate func isServed(by process: Member) -> Bool {
+        member.id == process.id || member.client == process.client
+    }
+
+    /// Returns true if the entry's process came before this one.
+    ///
+    /// A lower boot ID is old gossip, unless the process is gone and its successor's clock is slow.
+    fileprivate func precedes(_ process: Member) -> Bool {
+        member.bootID < process.bootID || member.bootID > process.bootID && !isOpen
+    }
+}
+
+// In Protobuf's wire format; the schema is ClientAddress in proto/control.proto.
+extension ClientAddress: ProtobufMessage {
+    package static var blank: Self { Self(.blank, isOpen: false) }
+
+    package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
+        try fields.part(1, &member)
+        try fields.bool(2, &isOpen)
+        try fields.require(1)
+    }
+}
+
+/// The wire form of ``Command/forgetItems(_:_:)``; the schema is Forgetting in proto/control.proto.
+struct WrittenForgetting: ProtobufMessage {
+    static var blank: Self { Self(address: .blank, setting: .keep) }
+
+    var address: ClientAddress
+    var setting: AfterOutage
+
+    mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
+        try fields.part(1, &address)
+        try fields.code(2, &setting)
+        try fields.require(1)
+    }
+
+    var command: Command { .forgetItems(address, setting) }
+}

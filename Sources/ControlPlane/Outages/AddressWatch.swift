@@ -1,0 +1,98 @@
+// Decides when the cluster forgets the items of a client address (`--after-outage`).
+//
+// 1. An address closes when its process has left the table and is gone. Forgetting then protects
+//    the clients that fail over to other nodes.
+// 2. It reopens when a new process appears there. Forgetting then makes it come back empty. This
+//    precedes the admission, which can take much longer.
+// 3. The same process coming back reopens nothing: a memcached that was cut off keeps its items.
+
+import Placement
+import Primitives
+import SWIM
+
+/// Compares the processes that gossip shows with those that the replicated state knows.
+struct AddressWatch {
+    private let topology: Topology
+    private let book: AddressBook
+    /// All processes in gossip, including this node's.
+    private let processes: [SWIMInstance.Member]
+    /// The first protocol version that can apply ``Command/forgetItems(_:_:)``.
+    private let version: UInt16
+
+    /// Takes a node's view; nil if its cluster forgets nothing.
+    init?(_ node: ControlPlaneInstance) {
+        guard let topology = node.topology, topology.ring.afterOutage != .keep else { return nil }
+        (self.topology, book) = (topology, node.state.addresses)
+        processes = [node.swim.myself] + node.swim.members
+        version = node.settings.clientHashingVersion
+    }
+
+    /// The cluster's setting, or `keep` while that cannot be applied.
+    var settingInForce: AfterOutage { isUnderstood ? topology.ring.afterOutage : .keep }
+
+    /// True unless a member or a running node has an older release, which would have to stop.
+    private var isUnderstood: Bool {
+        let members = topology.members.map { member in
+            processes.first { $0.id == member.id }?.metadata.protocolVersion
+                ?? member.protocolVersion
+        }
+        let running = processes.filter(\.status.isLive).map(\.metadata.protocolVersion)
+        return (members + running).allSatisfy { $0 >= version }
+    }
+
+    /// Returns a command for the next address whose items must be forgotten.
+    ///
+    /// `keepsOpen` returns true for a process that has taken over its predecessor's clients.
+    func next(keepsOpen: (SWIMInstance.Member) -> Bool) -> Command? {
+        let opened = processes.filter { $0.status == .alive && !keepsOpen($0) }.compactMap(reopened)
+        let address = opened.first ?? book.entries.compactMap(closed).first
+        return address.map { .forgetItems($0, topology.ring.afterOutage) }
+    }
+
+    /// Returns the address that a process reopens, if that costs any items.
+    func reopened(by process: SWIMInstance.Member) -> ClientAddress? {
+        guard var member = Member(process),
+            let previous = book.address(takenOverBy: member, in: topology)
+        else { return nil }
+        (member.id, member.name) = (previous.id, previous.name)
+        guard AddressKeys(of: member, in: topology).areForgotten, isUnderstood else { return nil }
+        return ClientAddress(member, isOpen: true)
+    }
+
+    /// Returns an entry as closed if its process has just gone, and that costs any items.
+    private func closed(_ entry: ClientAddress) -> ClientAddress? {
+        guard entry.isOpen,
+            !processes.contains(where: { process in
+                process.status.isLive
+                    && (process.id == entry.member.id
+                        || process.metadata.client.text == entry.member.client.text)
+            })
+        else { return nil }
+        var member = entry.member
+        let process = processes.first { $0.id == member.id }?.metadata
+        // Clients hash by the configured weight, and a drain has set the table's to 0.
+        member.weight = process.map { min(Int($0.weight), Member.weightLimit) } ?? member.weight
+        guard AddressKeys(of: member, in: topology).areForgotten, isUnderstood,
+            process?.protocolVersion ?? member.protocolVersion >= version
+        else { return nil }
+        return ClientAddress(member, isOpen: false)
+    }
+}
+
+/// The progress of a new process towards answering its clients.
+struct Reopening: Sendable {
+    /// The leader's commit index at some time after the process started; nil until it has answered.
+    var commitIndex: UInt64?
+    /// The first epoch in which nothing was left to forget; nil until then.
+    var epoch: UInt64?
+
+    /// Returns ``epoch``, or the node's current epoch if it is the first one.
+    ///
+    /// The table on disk may be too old to show the setting, so the process first has to catch up.
+    func clearedEpoch(of node: ControlPlaneInstance) -> UInt64? {
+        guard epoch == nil, let topology = node.topology else { return epoch }
+        if topology.lists(node.id, bootID: node.identity.bootID) { return topology.epoch }
+        guard let commitIndex, node.appliedIndex >= commitIndex else { return nil }
+        return AddressWatch(node)?.reopened(by: node.swim.myself) == nil ? topology.epoch : nil
+    }
+}

@@ -1,0 +1,26 @@
+// Connects `AddressWatch` and `Reopening` to the control plane.
+
+public import Placement
+import Primitives
+import SWIM
+
+extension ControlPlaneInstance {
+    /// The cluster's `--after-outage`, or `keep` while a node runs a release without it.
+    public var afterOutageInForce: AfterOutage { AddressWatch(self)?.settingInForce ?? .keep }
+
+    /// Returns a command to forget the items of an address that has closed or reopened.
+    func forgetting(at now: Instant) -> Command? {
+        // An outdated state would forget again what an earlier leader has dealt with.
+        guard appliedIndex >= leaderState?.inheritedIndex ?? 0 else { return nil }
+        return AddressWatch(self)?.next { _ in false }
+    }
+
+    /// Lets this process answer clients once its loops have a table with nothing left to forget.
+    mutating func continueReopening(_ effects: inout [Effect]) {
+        guard lease.isReopening else { return }
+        reopening.epoch = reopening.clearedEpoch(of: self)
+        guard let epoch = reopening.epoch, installedEpoch >= epoch else { return }
+        lease.isReopening = false
+        effects.append(.leaseChanged(lease))
+    }
+}

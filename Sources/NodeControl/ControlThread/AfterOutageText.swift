@@ -1,0 +1,25 @@
+// The wording of `--after-outage` in replies, events and the log.
+internal import ControlPlane
+internal import Placement
+
+/// Describes the setting and what it has cost.
+enum AfterOutageText {
+    /// Describes the forgetting of an address's items.
+    static func event(_ address: ClientAddress, _ setting: AfterOutage) -> String {
+        let moment = address.isOpen ? "takes clients again" : "no longer takes clients"
+        let keys =
+            setting == .forget
+            ? "all items that clients may ask for there" : "the items that clients ask for there"
+        return "\(address.member.name) \(moment) at \(address.member.client.text): forgot \(keys),"
+            + " because they may have dropped writes (after-outage \(setting.name));"
+            + " `kiln restart` keeps the address open and the items"
+    }
+
+    /// Returns a warning if a node's options ask for another setting than its cluster has.
+    static func warning(_ configuration: ClusterConfiguration, _ actual: AfterOutage) -> String? {
+        let wanted = configuration.ring.afterOutage
+        guard let option = configuration.afterOutageOption, wanted != actual else { return nil }
+        return "\(option) chooses after-outage \(wanted.name) only for a new cluster, and this one"
+            + " has \(actual.name): change it with `kiln after-outage \(wanted.name)`"
+    }
+}

@@ -1,0 +1,87 @@
+// Forgets the items of one client address, as a flush of the arcs that clients ask for there.
+//
+// Raising the arcs' lowest valid version reaches the items wherever they are. Owners recall their
+// copies, a hand-off's target judges items by the same table, and the items of an heir or of a
+// previous owner have lower versions.
+import Primitives
+
+/// The keys that clients may ask for at one node's address.
+public struct AddressKeys {
+    private let member: Member
+    private let topology: Topology
+
+    /// Describes the keys of a node, which need not be a member any more.
+    public init(of member: Member, in topology: Topology) {
+        (self.member, self.topology) = (member, topology)
+    }
+
+    /// True if an outage of the address costs any items under the cluster's setting.
+    public var areForgotten: Bool {
+        let setting = topology.ring.afterOutage
+        // A node that no table would accept has served no client.
+        guard setting != .keep, !member.isNear, (try? member.check()) != nil else { return false }
+        guard !topology.placement.clientsComputeOwners else { return member.weight > 0 }
+        return setting == .forget || !topology.homeArcs(of: member.id).isEmpty
+    }
+
+    /// Returns the topology in which the items of these keys are invalid.
+    ///
+    /// - Parameters:
+    ///   - setting: The leader's setting, because other nodes may have lost theirs.
+    ///   - mayReturn: True if the process may only be cut off. It then keeps its claim to the items
+    ///     that it took along, as a memcached would keep them.
+    /// - Returns: The topology of the next epoch.
+    /// - Throws: ``PlacementError`` if the node is invalid or epochs are exhausted.
+    public func forgetting(
+        _ setting: AfterOutage, mayReturn: Bool
+    ) throws(PlacementError) -> Topology {
+        let (next, records, placement) = (
+            try topology.renewed(), topology.records, topology.placement
+        )
+        let (own, followed) = (try ownArcs(), setting == .forget ? followedArcs : [])
+        let (isOwn, isFollowed) = (ArcSet(own, on: placement), ArcSet(followed, on: placement))
+        let claim = topology.previousOwners.first { $0.id == member.id }
+        let marks = ArcLayout.union(records.map(\.mark), (own + followed).flatMap(\.marks).sorted())
+        let updated = zip(marks, records.indices(covering: marks)).map { mark, index in
+            var record = records[index]
+            record.mark = mark
+            let isLost = isOwn.contains(mark) || setting == .forget && !isFollowed.contains(mark)
+            // The removal has already made the claimed arcs start empty at their new owners.
+            let isClaimed = claim?.isFollowed(in: record) == true
+            guard isLost, !(isClaimed && mayReturn && claim?.bootID == member.bootID) else {
+                return record
+            }
+            record.minVersion = Version(epoch: next.epoch, counter: 0)
+            return record
+        }
+        return try next.recording(updated, handOffs: topology.handOffs)
+    }
+
+    /// The arcs for which it is known at which address clients ask.
+    private var followedArcs: [Arc] {
+        if topology.placement.clientsComputeOwners { return [.positions(after: 0, through: 0)] }
+        let homes = topology.crossing.flatMap { $0.hasBegun ? $0.homes : nil } ?? topology.homes
+        return homes.members.flatMap(topology.homeArcs)
+    }
+
+    /// Returns the arcs that clients are known to ask for at this address.
+    private func ownArcs() throws(PlacementError) -> [Arc] {
+        guard !topology.placement.clientsComputeOwners else { return try ketamaArcs() }
+        guard topology.crossing?.hasBegun != true else { return topology.homeArcs(of: member.id) }
+        // The samples leave open where exactly a client's ring changes from one node to the next.
+        return topology.homes.reach(of: member.id, under: topology.function).map {
+            .positions(after: $0.lowerBound &- 1, through: $0.upperBound)
+        }
+    }
+
+    private func ketamaArcs() throws(PlacementError) -> [Arc] {
+        guard member.weight > 0 else { return [] }
+        // Clients keep an absent node in their list.
+        let others = topology.members.filter { $0.id != member.id && $0.client != member.client }
+        let list = [member] + others.prefix(HashRing.memberLimit - 1)
+        let points = try HashRing(list, topology.ring).points
+        return zip(points.suffix(1) + points, points).compactMap { before, point in
+            point.member == 0 ? .positions(after: before.position, through: point.position) : nil
+        }
+    }
+}

@@ -1,0 +1,40 @@
+// The setting `--after-outage`.
+
+/// The items that a cluster forgets when a node's client address closes or reopens.
+///
+/// A client that hashes over a server list drops its writes while an address is down. memcached
+/// comes back empty, so that does no harm. Kiln still has the values that the client meant to
+/// replace, unless it forgets them.
+public enum AfterOutage: UInt8, CaseIterable, Sendable {
+    /// Nothing is forgotten.
+    case keep
+    /// The keys that clients are known to ask for at that address are forgotten.
+    case auto
+    /// All keys are forgotten, except those that clients are known to ask for at another address.
+    case forget
+
+    /// The setting as operators write it.
+    public var name: String {
+        switch self {
+        case .keep: "keep"
+        case .auto: "auto"
+        case .forget: "forget"
+        }
+    }
+
+    /// Returns the setting with this name, or nil if there is none.
+    public init?(name: String) {
+        guard let found = Self.allCases.first(where: { $0.name == name }) else { return nil }
+        self = found
+    }
+
+    /// Returns the same topology with the next epoch and this setting.
+    public func applied(to topology: Topology) throws(PlacementError) -> Topology {
+        var ring = topology.ring
+        ring.afterOutage = self
+        return try Topology(
+            epoch: topology.epoch + 1, ring: ring, members: topology.members,
+            overrides: topology.overrides, records: topology.records, handOffs: topology.handOffs,
+            after: topology)
+    }
+}

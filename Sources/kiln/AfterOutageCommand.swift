@@ -1,0 +1,37 @@
+public import ArgumentParser
+import Console
+public import Placement
+
+/// `kiln after-outage`: shows or changes which items are forgotten when a node's address was down.
+struct AfterOutageCommand: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "after-outage",
+        abstract: "Show or change which items are forgotten when a node's address was down.",
+        discussion: """
+            Clients with a server list drop writes while an address is down. With auto, the \
+            cluster forgets the keys that it knows clients ask for there. With forget, it also \
+            forgets all keys whose address it does not know. With keep, it forgets nothing. A \
+            change applies to all nodes, and requires a local connection or the admin right.
+            """)
+
+    @Argument(help: "The new setting; without it, the current one is shown.")
+    var setting: AfterOutage?
+
+    @OptionGroup var options: QueryOptions
+
+    func run() throws {
+        guard let setting else { return try showCluster(.afterOutage, ["after-outage"], options) }
+        try showCluster(.change, ["after-outage", setting.name], options)
+    }
+}
+
+extension AfterOutage: ExpressibleByArgument {
+    /// Creates the setting from its name.
+    public init?(argument: String) { self.init(name: argument) }
+
+    /// The setting's name.
+    public var defaultValueDescription: String { name }
+
+    /// The names of all settings.
+    public static var allValueStrings: [String] { [Self.auto, .forget, .keep].map(\.name) }
+}

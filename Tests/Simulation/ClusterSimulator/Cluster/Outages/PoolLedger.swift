@@ -1,0 +1,61 @@
+// Models what a pool of memcached would hold for clients that hash over the nodes' addresses.
+
+import Placement
+import Primitives
+
+/// Records where hashing clients ask for each key, and since when each address has been open.
+struct PoolLedger {
+    /// The addresses that must come back without a key.
+    enum Home: Equatable {
+        /// No address, because the cluster keeps the key.
+        case none
+        case machine(Int)
+        /// Every address, because the cluster forgets keys whose address it does not know.
+        case any
+
+        func includes(_ index: Int) -> Bool { self == .any || self == .machine(index) }
+    }
+
+    /// The time after which every leader has applied a table; it outlasts a stalled disk.
+    static let spreading: Int64 = 10_000_000_000
+
+    /// The random stream for the setting and the drill.
+    var random: SeededGenerator
+    /// Each key's home in the newest table, and the time since which it has been that.
+    var homes: [(home: Home, since: Int64)]
+    /// The time at which each machine's last process started, as an empty memcached would.
+    var starts: [Int64]
+    /// The time at which each node was first a member.
+    var admissions: [NodeID: Int64] = [:]
+    /// The newest table seen, and the newest epoch in which items were forgotten.
+    var table: Topology?
+    var forgettingEpoch: UInt64 = 0
+    /// True if a node has run an older release, next to which nothing is forgotten.
+    var hasOlderRelease = false
+
+    init(_ options: SimulationOptions, keys: Int) {
+        random = SeededGenerator(seed: options.seed, purpose: 61)
+        homes = Array(repeating: (.none, 0), count: keys)
+        starts = Array(repeating: 0, count: options.nodes)
+    }
+
+    /// Returns a setting; `forget` is rare, because it leaves few items for other checks.
+    mutating func drawSetting() -> AfterOutage {
+        random.pick([.keep, .auto, .auto, .auto, .forget]) ?? .keep
+    }
+}
+
+/// Independent servers, and the database whose values they cache.
+struct MemcachedPool {
+    /// The value of each key on each server.
+    var servers: [[Int: String]]
+    /// The current value of each key; a key is absent if no server has ever seen that value.
+    var origin: [Int: String] = [:]
+
+    init(count: Int) { servers = Array(repeating: [:], count: count) }
+
+    /// Returns true if a read may return `value`: it is current, or as stale on this server.
+    func allows(_ value: String, of key: Int, at server: Int) -> Bool {
+        origin[key] == value || servers[server][key] == value
+    }
+}

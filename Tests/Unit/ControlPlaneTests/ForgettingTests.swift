@@ -1,0 +1,113 @@
+import Placement
+import Primitives
+import SWIM
+import Testing
+
+@testable import ControlPlane
+
+/// Tests the moments at which a cluster forgets the items of a client address.
+@Suite struct ForgettingTests {
+    private let seeds = Start.join(["a:21211"])
+
+    private func formed(_ setting: AfterOutage = .auto) throws -> TestNodes {
+        var (cluster, ring) = (TestNodes(), RingSettings(.ketama))
+        ring.afterOutage = setting
+        cluster.settings.protocolVersion = 2
+        cluster.settings.clientHashingVersion = 2
+        try cluster.start("a", .found(ring))
+        for name in ["b", "c"] { try cluster.start(name, seeds) }
+        cluster.run(milliseconds: 2_000)
+        try #require(cluster.members("c") == ["a", "b", "c"] && cluster.leader == "a")
+        return cluster
+    }
+
+    /// Returns the forgettings so far, as `name closes` or `name opens`.
+    private func moments(_ cluster: TestNodes) -> [String] {
+        cluster["a"].events.compactMap { event in
+            guard case .tableChanged(_, .forgetItems(let address, _)) = event else { return nil }
+            return "\(address.member.name) \(address.isOpen ? "opens" : "closes")"
+        }
+    }
+
+    @Test(arguments: [true, false])
+    func anAddressForgetsWhenItClosesAndWhenItReopens(isOrderly: Bool) throws {
+        var cluster = try formed()
+        if isOrderly { cluster.step(.leave, on: "c") } else { cluster.nodes["c"] = nil }
+        cluster.run(milliseconds: 8_000)
+        #expect(moments(cluster) == ["c closes"])
+        try cluster.start("c", seeds, bootID: 2)
+        #expect(cluster["c"].lease.isReopening)
+        cluster.run(milliseconds: 4_000)
+        #expect(moments(cluster) == ["c closes", "c opens"])
+        #expect(cluster.members("c") == ["a", "b", "c"] && !cluster["c"].lease.isReopening)
+        #expect(cluster["a"].instance.state.addresses.entries.isEmpty)
+    }
+
+    @Test func aQuickRestartAnswersOnceItHasForgottenAndBeforeItIsAdmitted() throws {
+        var cluster = try formed()
+        try cluster.start("c", seeds, bootID: 2, heirOf: 1)
+        for _ in 0..<1_000 where cluster["c"].lease.isReopening { cluster.run(milliseconds: 1) }
+        #expect(moments(cluster) == ["c opens"] && !cluster["c"].lease.isReopening)
+        #expect(cluster["c"].installed?.lists(Member.id(ofName: "c"), bootID: 1) == true)
+    }
+
+    @Test func aNodeThatWasCutOffReopensNothing() throws {
+        var cluster = try formed()
+        cluster.isolated = ["c"]
+        cluster.run(milliseconds: 6_000)
+        cluster.isolated = []
+        cluster.run(milliseconds: 20_000)
+        #expect(moments(cluster) == ["c closes"] && cluster.members("c") == ["a", "b", "c"])
+    }
+
+    @Test func newNodesAndDrainsForgetNothing() throws {
+        var cluster = try formed(.forget)
+        try cluster.start("d", seeds)
+        let drain = Request.steer(.drain(.init(Member.id(ofName: "b"), bootID: 1)))
+        cluster.step(.request(drain, ticket: 1), on: "a")
+        cluster.run(milliseconds: 3_000)
+        #expect(moments(cluster).isEmpty && cluster.members("d").count == 4)
+    }
+
+    @Test func aNewSettingAppliesToLaterOutagesOnly() throws {
+        var cluster = try formed(.keep)
+        cluster.step(.leave, on: "c")
+        cluster.run(milliseconds: 4_000)
+        cluster.step(.request(.afterOutage(.forget), ticket: 1), on: "b")
+        cluster.run(milliseconds: 1_000)
+        #expect(cluster["a"].instance.afterOutageInForce == .forget && moments(cluster).isEmpty)
+        try cluster.start("c", seeds, bootID: 2)
+        // The table on its disk still says `keep`.
+        for _ in 0..<3_000 where cluster["c"].lease.isReopening { cluster.run(milliseconds: 1) }
+        #expect(moments(cluster) == ["c opens"] && !cluster["c"].lease.isReopening)
+    }
+
+    @Test func nothingIsForgottenNextToAnOlderRelease() throws {
+        var cluster = try formed()
+        cluster.settings.protocolVersion = 1
+        try cluster.start("c", seeds, bootID: 2)
+        cluster.run(milliseconds: 4_000)
+        #expect(moments(cluster).isEmpty && cluster["a"].instance.afterOutageInForce == .keep)
+        cluster.step(.request(.afterOutage(.forget), ticket: 1), on: "a")
+        #expect(cluster["a"].answers[1] == .refused(.formerRelease))
+    }
+
+    @Test func anotherNameAtTheSameAddressReopensIt() throws {
+        let topology = try Topology(founding: [member("a")])
+        var (book, successor) = (AddressBook(), member("new", bootID: 2))
+        book.record(ClientAddress(member("old"), isOpen: false))
+        #expect(book.address(takenOverBy: successor, in: topology) == nil)
+        successor.client = member("old").client
+        #expect(book.address(takenOverBy: successor, in: topology)?.name == "old")
+        book.note(.admit(successor), topology)
+        #expect(book.entries.isEmpty)
+    }
+
+    @Test func theOldestAddressesAreDropped() {
+        var book = AddressBook()
+        for number in 0...AddressBook.limit {
+            book.record(ClientAddress(member("n\(number)"), isOpen: false))
+        }
+        #expect(book.entries.count == AddressBook.limit && book.entries[0].member.name == "n1")
+    }
+}
