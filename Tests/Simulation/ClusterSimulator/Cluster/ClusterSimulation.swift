@@ -48,6 +48,7 @@ enum ClusterSimulation {
             try cluster.rejoin()
             try cluster.returnWarm()
             try cluster.restartHeirs()
+            try cluster.cross()
             try cluster.interruptDrain()
             try cluster.flushAheadOfLeader()
             try cluster.renewLate()

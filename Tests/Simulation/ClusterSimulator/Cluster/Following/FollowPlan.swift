@@ -22,7 +22,7 @@ struct FollowPlan {
     init(_ options: SimulationOptions) {
         random = SeededGenerator(seed: options.seed, purpose: 170)
         isForced = options.followedKind != nil
-        let drawn = random.chance(permille: 500) ? random.pick(FollowedKind.allCases) : nil
+        let drawn = random.chance(permille: 400) ? random.pick(FollowedKind.allCases) : nil
         kind = options.followedKind ?? drawn
     }
 

@@ -32,7 +32,8 @@ extension WholeCluster {
         }
     }
 
-    private mutating func follow(
+    /// Asks a node to follow a function with random homes.
+    mutating func follow(
         _ function: PositionFunction, at index: Int, _ topology: Topology
     ) throws(Finding) {
         let homes = following.homes(for: function, among: nodes.map(\.id))
