@@ -33,16 +33,13 @@ public struct RenewalScan {
     ) -> Bool {
         let last = min(shard.store.scanEnd, bucket + Self.bucketsPerStep)
         var old: [(key: [UInt8], hash: KeyHash)] = []
-        while bucket < last {
-            shard.store.prefetch(bucket: bucket + 2)
-            shard.store.visit(bucket: bucket, at: now) { item in
-                let (key, version) = (item.keyBytes, item.attributes.version)
-                guard version < floor, case let hash = KeyHash(of: key.bytes),
-                    let bound = notBefore(key.bytes, hash), version >= bound
-                else { return }
-                old.append((Array(key), hash))
-            }
-            bucket += 1
+        bucket = shard.store.visit(buckets: min(bucket, last)..<last, at: now) { item in
+            let (key, version) = (item.keyBytes, item.attributes.version)
+            guard version < floor, case let hash = KeyHash(of: key.bytes),
+                let bound = notBefore(key.bytes, hash), version >= bound
+            else { return true }
+            old.append((Array(key), hash))
+            return true
         }
         for (key, hash) in old { Self.renew(key.span.bytes, hash, in: &shard, at: now) }
         hold = bucket < shard.store.scanEnd ? shard.store.scanHold : nil

@@ -50,11 +50,16 @@ struct RingAnswer: ClusterAnswer {
     }
 
     let placement: String
+    /// The clients' hash in use and the next one; older releases send neither.
+    let function, crossing: String?
     let arcs, overrides: Int
     let members: [Member]
 
     var heading: [(name: String, value: String)] {
-        [("placement", placement), ("arcs", "\(arcs)"), ("overrides", "\(overrides)")]
+        var lines = [("placement", placement)]
+        if let function, function != "xxh3" { lines.append(("follows", function)) }
+        if let crossing { lines.append(("crossing to", crossing)) }
+        return lines + [("arcs", "\(arcs)"), ("overrides", "\(overrides)")]
     }
 
     var rows: Table? {

@@ -246,6 +246,8 @@ extension ControlThread {
             let table = try? RoutingTable(topology, for: instance.id)
         else { return json }
         json.add("placement", "\(topology.ring.kind)")
+        json.add("function", "\(topology.function)")
+        json.add("crossing", optional: topology.crossing.map { "\($0.function)" })
         json.add("virtual_nodes", topology.ring.virtualNodes)
         json.add("arcs", table.arcCount)
         json.add("overrides", topology.overrides.count)

@@ -28,6 +28,9 @@ extension HandOffMoment {
         case .beginHandOff: leaderBegins.reach()
         case .switchHandOff: leaderSwitches.reach()
         case .endHandOff: leaderEnds.reach()
+        case .follow: leaderPlansCrossing.reach()
+        case .beginCrossing: leaderBeginsCrossing.reach()
+        case .endCrossing: leaderEndsCrossing.reach()
         default: break
         }
     }

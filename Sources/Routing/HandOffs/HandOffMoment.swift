@@ -27,4 +27,10 @@ public enum HandOffMoment: String, Sendable {
     case leaderBegins = "leader-begins", leaderSwitches = "leader-switches"
     /// The leader has decided to end the hand-off, but other nodes may not know yet.
     case leaderEnds = "leader-ends"
+    /// The leader has decided to plan a crossing, but other nodes may not know yet.
+    case leaderPlansCrossing = "leader-plans-crossing"
+    /// The leader has decided to begin a crossing.
+    case leaderBeginsCrossing = "leader-begins-crossing"
+    /// The leader has decided to end a crossing.
+    case leaderEndsCrossing = "leader-ends-crossing"
 }
