@@ -9,7 +9,8 @@ extension WholeCluster {
     /// The time without a table change after which no more arcs move.
     private static let stillness: Int64 = 300_000_000
 
-    /// Runs a crossing, in half of the runs with a node killed at one of its tables.
+    /// Runs a crossing, in half of the runs with a node killed at one of its tables, and
+    /// sometimes changes the homes afterwards.
     mutating func cross() throws(Finding) {
         guard following.kind != nil, let leader else { return }
         var written = [String?](repeating: nil, count: keys.count)
@@ -30,6 +31,11 @@ extension WholeCluster {
             stop(victim, losingPower: false, forHowLong: following.random.within(0...3_000_000_000))
         }
         try settle(within: ClusterSimulation.recovery, "a crossing comes to its end")
+        if let index = self.leader, let crossed = nodes[index].process?.control.topology,
+            following.random.chance(permille: 400)
+        {
+            try follow(crossed.function, at: index, crossed)
+        }
         try keepBusy(until: .max)
         for key in keys.indices {
             let read = try carryOut(.gets, key, at: following.random.below(nodes.count))
