@@ -111,6 +111,7 @@ let package = Package(
                 "Handover",
             ]),
         module("ControlPlane", ["Primitives", "Placement", "SWIM", "Raft", algorithms]),
+        module("ClientLearning", ["Primitives", "Placement"]),
         module("TLS", ["COpenSSL", "TextFiles"]),
         // Rank 4
         module(
@@ -138,7 +139,8 @@ let package = Package(
             "NodeControl",
             [
                 "Primitives", "MemcacheProtocol", "Storage", "HotKeys", "Placement", "SWIM", "Raft",
-                "Coherence", "ControlPlane", "Routing", "TLS", "NodeTransport", "CLinux", logging,
+                "Coherence", "ControlPlane", "ClientLearning", "Routing", "TLS", "NodeTransport",
+                "CLinux", logging,
             ], settings: sanitized + switched),
         module(
             "NodeMemory",
@@ -160,7 +162,7 @@ let package = Package(
                 "Primitives", "MemcacheProtocol", "Storage", "HotKeys", "Placement", "Raft",
                 "Coherence", "NearRegion", "DataPlane", "ControlPlane", "Routing", "TLS",
                 "TextFiles", "NodeTransport", "NodeControl", "NodeMemory", "NodeViews", "CLinux",
-                "COpenSSL", "CIntrinsics", "Handover", logging,
+                "COpenSSL", "CIntrinsics", "Handover", "ClientLearning", logging,
             ], settings: sanitized),
         module(
             "Migration",
@@ -220,7 +222,7 @@ let package = Package(
             dependencies: [
                 "kiln", "CacheNode", "NodeTransport", "ControlPlane", "Routing", "DataPlane",
                 "TLS", "Coherence", "Placement", "SWIM", "Raft", "Storage", "MemcacheProtocol",
-                "Primitives", "TextFiles", "TestScripts",
+                "Primitives", "TextFiles", "TestScripts", "ClientLearning",
             ],
             path: "Tests/Fuzz", exclude: ["Corpus", "RequestParser.dict"],
             swiftSettings: unoptimised),
@@ -237,6 +239,9 @@ let package = Package(
         tests(
             "ControlPlaneTests",
             ["ControlPlane", "Placement", "SWIM", "Raft", "Primitives", "SchemaChecks"]),
+        tests(
+            "ClientLearningTests",
+            ["ClientLearning", "HashingClients", "Placement", "Primitives", "SchemaChecks"]),
         tests("TLSTests", ["TLS"]),
         tests("NodeTransportTests", ["NodeTransport", "Primitives", "Routing"]),
         tests(
@@ -269,6 +274,10 @@ let package = Package(
         tests("MigrationTests", ["Migration"]),
         // Compares what we write with the schemas in proto.
         .target(name: "SchemaChecks", path: "Tests/Support/SchemaChecks", swiftSettings: strict),
+        // Clients that hash their keys, and a model of a cluster that learns from them.
+        .target(
+            name: "HashingClients", dependencies: ["ClientLearning", "Placement", "Primitives"],
+            path: "Tests/Support/HashingClients", swiftSettings: strict),
         // Runs scripted scenarios against a single state machine.
         .target(name: "TestScripts", path: "Tests/Support/TestScripts", swiftSettings: strict),
         // Programs that read a simulated node's memory.
@@ -279,7 +288,7 @@ let package = Package(
             dependencies: [
                 "Primitives", "MemcacheProtocol", "Storage", "Placement", "SWIM", "Raft",
                 "HotKeys", "Coherence", "NearRegion", "DataPlane", "ControlPlane", "Routing",
-                "CNearReader",
+                "CNearReader", "HashingClients",
             ],
             path: "Tests/Simulation/ClusterSimulator", swiftSettings: strict),
         .executableTarget(

@@ -11,6 +11,8 @@ internal import Synchronization
 extension NodeShared: ControlledNode {
     var loopCount: Int { inboxes.count }
 
+    var redactsKeys: Bool { hotKeys.redactsKeys }
+
     var reservedDescriptors: Int { CacheNodeMain.reservedDescriptors(configuration) }
 
     var upkeep: LoopUpkeep {

@@ -190,7 +190,7 @@ public struct ControlPlaneInstance: Sendable {
     /// Recently removed members, with their boot IDs and the reasons.
     var removedMembers: [(id: NodeID, bootID: UInt64, departure: Departure)] = []
     /// Members removed by `kiln forget`.
-    var forgotten: [NodeID] = []
+    public internal(set) var forgotten: [NodeID] = []
     /// The ID of the cluster that this node has just founded; nil once that cluster is on disk and
     /// has been announced.
     var unannounced: UInt64?

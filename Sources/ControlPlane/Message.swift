@@ -41,6 +41,8 @@ public struct Message: Equatable, Sendable {
         case lockRenewal(LockRenewal)
         /// The leader's answer to a lock renewal.
         case lockVerdict(LockVerdict)
+        /// A message about the clients' hashing, which the caller handles itself.
+        case clients([UInt8])
     }
 
     /// True if a lease or lock timer starts when the message is received.

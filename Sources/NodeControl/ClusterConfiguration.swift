@@ -8,6 +8,8 @@ public struct ClusterConfiguration: Equatable, Sendable {
     public var nodeName: String?
     /// The host advertised to other nodes (`--advertise`); nil for the listen address.
     public var advertise: String?
+    /// Further names under which clients list the node (`--known-as`); port 0 is the client port.
+    public var knownAs: [NodeAddress] = []
     /// The address for other nodes (`--peer-listen`); nil for the client host and port + 10000.
     public var peerListen: ListenAddress?
     /// Seed addresses or DNS names to join through (`--join`).

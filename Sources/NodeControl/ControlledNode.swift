@@ -17,6 +17,8 @@ package protocol ControlledNode: Sendable {
     var connectionLimit: Int { get }
     /// The number of file descriptors reserved for uses other than clients.
     var reservedDescriptors: Int { get }
+    /// True if key names must not be shown (`--redact-keys`).
+    var redactsKeys: Bool { get }
     /// The latest status reported by the event loops.
     var upkeep: LoopUpkeep { get }
     /// The event loops' counters of forwarded requests, for `stats cluster`.

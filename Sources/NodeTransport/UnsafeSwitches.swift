@@ -46,9 +46,12 @@ package struct UnsafeSwitches: OptionSet, Sendable {
     /// Start each epoch with the shards' version counters nearly exhausted.
     static let hasFewVersions = UnsafeSwitches(rawValue: 256)
 
+    /// Follow the clients after two seconds, and learn again soon after an outage.
+    package static let followsQuickly = UnsafeSwitches(rawValue: 1 << 12)
+
     #if KILN_TEST_SWITCHES
         private static let names: [(String, UnsafeSwitches)] = [
-            ("serve-without-lease", .servesWithoutLease),
+            ("serve-without-lease", .servesWithoutLease), ("follow-quickly", .followsQuickly),
             ("answer-before-round", .answersBeforeRound), ("old-copies", .servesOldCopies),
             ("ignore-epochs", .ignoresEpochs), ("ignore-deadlines", .ignoresDeadlines),
             ("ignore-fences", .ignoresFences), ("forgive-at-once", .forgivesAtOnce),

@@ -134,6 +134,12 @@ struct ClusterOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
+            "Other names under which clients list this node. Django and pymemcache hash that name,"
+                + " so the cluster must know it to follow them.", valueName: "host[:port],.."))
+    var knownAs: KnownNames?
+
+    @Option(
+        help: ArgumentHelp(
             "Address for other nodes, TCP and UDP; port 0 picks a free port. (default:"
                 + " the client address, port + 10000)", valueName: "host:port"))
     var peerListen: PeerListenAddress?
@@ -272,6 +278,7 @@ struct ClusterOptions: ParsableArguments {
             cluster.bootstrapExpect = bootstrapExpect ?? 0
             cluster.nodeName = nodeName
             cluster.advertise = advertise
+            cluster.knownAs = knownAs?.addresses ?? []
             cluster.peerListen = peerListen?.address
             cluster.dataDirectory = dataDirectory
             cluster.keyFile = clusterKeyFile

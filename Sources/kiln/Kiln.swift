@@ -31,12 +31,13 @@ struct Kiln: ParsableCommand {
                 name: "Monitoring",
                 subcommands: [
                     StatsCommand.self, TopCommand.self, HotKeysCommand.self, WhyCommand.self,
-                    EventsCommand.self,
+                    EventsCommand.self, ClientsCommand.self,
                 ]),
             CommandGroup(
                 name: "Cluster",
                 subcommands: [
-                    MembersCommand.self, RingCommand.self, RaftCommand.self, RebalanceCommand.self,
+                    MembersCommand.self, RingCommand.self, FollowCommand.self,
+                    RaftCommand.self, RebalanceCommand.self,
                     DrainCommand.self, WeightCommand.self, LeaveCommand.self, ForgetCommand.self,
                     OutageAnswersCommand.self, AfterOutageCommand.self,
                 ]),

@@ -1,5 +1,6 @@
 // Fuzzes messages between nodes: any input that decodes must survive a round trip unchanged.
 
+import ClientLearning
 import Coherence
 import ControlPlane
 import Placement
@@ -26,7 +27,12 @@ func fuzzMessages(_ start: UnsafePointer<UInt8>, _ count: Int) -> CInt {
     switch start[0] % 7 {
     case 0: check(bytes, { try SWIMInstance.Message(protobuf: $0) }, { $0.protobuf })
     case 1: check(bytes, { try RaftInstance.Message(protobuf: $0) }, { $0.protobuf })
-    case 2: check(bytes, { try ControlPlane.Message(protobuf: $0) }, { $0.protobuf })
+    case 2:
+        check(bytes, { try ControlPlane.Message(protobuf: $0) }, { $0.protobuf })
+        check(bytes, { try ClientMessage(protobuf: $0) }, { $0.protobuf })
+        check(bytes, { try PositionFunction(text: String(decoding: $0, as: UTF8.self)) }) {
+            Array($0.text.utf8)
+        }
     case 3: check(bytes, { try CoherenceMessage(protobuf: $0) }, { $0.protobuf })
     case 4: check(bytes, { try Command(protobuf: $0) }, { $0.protobuf })
     case 5: check(bytes, { try Topology(protobuf: $0) }, { $0.protobuf })

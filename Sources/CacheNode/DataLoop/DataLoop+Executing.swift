@@ -1,4 +1,5 @@
 // Executes batch entries and produces their replies.
+internal import ClientLearning
 internal import Coherence
 internal import DataPlane
 internal import Glibc
@@ -26,7 +27,10 @@ extension DataLoop {
             shards.prefetch(Int(entry.pointee.shard))
             probes[Int(entry.pointee.shard)].prefetchItem(entry.pointee.hash)
         }
-        if isClustered { countClientKeys(lookups) }
+        if isClustered {
+            countClientKeys(lookups)
+            if oneHop.sampler.passes(count) { sampleClientKeys() }
+        }
         for position in 0..<count { execute(batch.entries + position) }
         sendGathered()
         clients.closeCutConnections(&router)

@@ -270,7 +270,7 @@ struct DataLoop: ~Copyable {
             if !clients.streams.isEmpty { clients.hasRunnableStream = true }
             if number == 0 { traffic.flushIfDue(at: time) }
             traffic.countRanges(router, at: time.instant)
-            oneHop.publishRates(to: counters, at: time.instant)
+            oneHop.publish(to: counters, shared.cluster?.samples, loop: number, at: time.instant)
             shared.publishSummary(of: number, at: time.instant)
             sampling.sampleItems(of: shards, at: time.instant)
         }

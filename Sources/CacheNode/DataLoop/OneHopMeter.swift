@@ -1,4 +1,6 @@
 // Counts the keys that clients ask one loop for, and those of them that it forwards.
+internal import ClientLearning
+internal import NodeControl
 internal import Primitives
 
 /// Measures the share of an event loop's client traffic that needs no other node.
@@ -8,11 +10,15 @@ struct OneHopMeter {
 
     /// True if the current input includes requests from other nodes, which are not counted.
     var seesPeers = false
+    /// Picks some of the clients' keys, from which the cluster learns how they hash.
+    var sampler = KeySampler(seed: UInt64.random(in: 0 ... .max))
     private var start = Instant(nanoseconds: 0)
     private var (keys, forwarded): (UInt64, UInt64) = (0, 0)
 
-    /// Publishes the rates of the current period if it has ended.
-    mutating func publishRates(to counters: LoopCounters, at now: Instant) {
+    /// Publishes the rates and the sampled keys of the current period if it has ended.
+    mutating func publish(
+        to counters: LoopCounters, _ samples: SharedSamples?, loop: Int, at now: Instant
+    ) {
         let elapsed = now.nanoseconds - start.nanoseconds
         guard elapsed >= Self.periodNanoseconds else { return }
         func rate(_ count: UInt64) -> UInt64 {
@@ -21,6 +27,11 @@ struct OneHopMeter {
         counters.set(.clientKeyRate, to: rate(counters[.clientKeys] &- keys))
         counters.set(.forwardedKeyRate, to: rate(counters[.forwardedKeys] &- forwarded))
         (start, keys, forwarded) = (now, counters[.clientKeys], counters[.forwardedKeys])
+        guard let samples else { return }
+        samples.put(
+            sampler.endPeriod(nextQuota: samples.quotaPerLoop),
+            rate: Int(clamping: counters[.clientKeyRate]),
+            forwardedRate: Int(clamping: counters[.forwardedKeyRate]), loop: loop)
     }
 
     /// Returns the share of `keys` that were not forwarded, or nil if there were none.

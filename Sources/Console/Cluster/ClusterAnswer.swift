@@ -230,10 +230,11 @@ struct AfterOutageAnswer: ClusterAnswer {
 /// The reply to a command that changes the cluster's state.
 struct ChangeAnswer: ClusterAnswer {
     let epoch: Int
-    let done: String?
+    let done, warning: String?
 
     var heading: [(name: String, value: String)] {
-        done.map { [("done", printable($0)), ("epoch", "\(epoch)")] }
-            ?? [("done, epoch", "\(epoch)")]
+        guard let done else { return [("done, epoch", "\(epoch)")] }
+        return [("done", printable(done)), ("epoch", "\(epoch)")]
+            + (warning.map { [("warning", printable($0))] } ?? [])
     }
 }

@@ -25,6 +25,10 @@ public struct ClusterReport: Report {
         public static let outageAnswers = Kind(answer: OutageSettingAnswer.self)
         /// `kiln after-outage`.
         public static let afterOutage = Kind(answer: AfterOutageAnswer.self)
+        /// `kiln clients`.
+        public static let clients = Kind(answer: ClientsAnswer.self)
+        /// `kiln follow`.
+        public static let follow = Kind(answer: FollowAnswer.self)
         /// `kiln usage`.
         public static let usage = Kind(answer: UsageAnswer.self)
         /// `kiln flush`.

@@ -43,6 +43,9 @@ package struct NodeVerb: Equatable {
         NodeVerb("restart status", isOfCluster: false),
         NodeVerb("members"), NodeVerb("ring"), NodeVerb("ring table"),
         NodeVerb("ring locate", "KEY.."), NodeVerb("ring split", "KEY", .administrators),
+        NodeVerb("clients"), NodeVerb("follow"), NodeVerb("follow on", "", .administrators),
+        NodeVerb("follow observe", "", .administrators),
+        NodeVerb("follow off", "", .administrators),
         NodeVerb("raft"), NodeVerb("events"), NodeVerb("locks"),
         NodeVerb("locks break", "NAME", .administrators), NodeVerb("rebalance"),
         // Restricted because computing a plan is expensive.

@@ -21,6 +21,9 @@ extension ControlThread {
                 default: change?.wasSo
                 }
             json.add("done", optional: text)
+            if words == ["follow", "on"], instance.topology?.ring.afterOutage == .keep {
+                json.add("warning", ClientsAnswer.keepWarning)
+            }
         }
         answer(request, json)
     }
@@ -77,6 +80,9 @@ struct ChangeText: Equatable {
         case ("after-outage", let setting):
             let text = "after-outage is now \(setting) on all nodes"
             self.init(text, orElse: text)
+        case ("follow", let mode):
+            let text = "the follow mode is now \(mode); `kiln clients` shows the effect"
+            self.init(text, orElse: "the follow mode is already \(mode)")
         case ("hotkeys", "pin"):
             let name = key(words.count > 2 ? words[2] : "")
             let copies = last.drop { $0 != "=" }.dropFirst()

@@ -44,7 +44,7 @@ extension ControlThread {
     }
 
     /// Logs an event, unless it has repeated so often that it is only counted.
-    private func log(_ text: String, isWarning: Bool) {
+    func log(_ text: String, isWarning: Bool) {
         guard lines.shouldLog(text, isWarning: isWarning, at: now) else { return }
         node.logger.log(level: isWarning ? .warning : .notice, "\(text)")
     }

@@ -67,6 +67,7 @@ extension ControlThread {
         case ("outage-answers", 2) where words[1] == "soft" || words[1] == "errors":
             ask(.answer(softly: words[1] == "soft"), request)
         case ("after-outage", 1...2): afterOutage(words.dropFirst().first, request)
+        case ("clients", 1), ("follow", 1...2): answerAboutClients(words, request)
         case ("leave", 1):
             var json = JSONLine()
             json.add("schema_version", JSONLine.schemaVersion)
@@ -98,6 +99,7 @@ extension ControlThread {
     }
 
     func complete(_ ticket: UInt64, _ outcome: Answer) {
+        following.answered(ticket, outcome, self)
         guard let request = requests.removeValue(forKey: ticket) else { return }
         if case .flush(let number, let prefix) = request.question {
             // A client's immediate `flush_all` cancels a pending delayed one.

@@ -47,6 +47,7 @@ final class ControlThread {
     var counters = ControlCounters()
     /// The measured speed of hand-offs.
     var pace = HandOffPace()
+    let following = ClientFollowing()
 
     let epoll: Int32
     let datagrams: [DatagramSocket]
@@ -122,6 +123,7 @@ final class ControlThread {
             while !isEnding { turn(first) }
         }
         disk?.add(.end)
+        following.stop()
         cluster.hasEnded.store(true, ordering: .releasing)
     }
 
@@ -161,6 +163,7 @@ final class ControlThread {
         }
         step(.stored(bytes: upkeep.storedBytes))
         if let flush = upkeep.sweptFlush { step(.flushesSwept(through: flush)) }
+        following.tend(self)
         publishMetrics()
         reportStart()
     }

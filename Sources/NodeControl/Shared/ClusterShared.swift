@@ -107,6 +107,8 @@ package final class ClusterShared: Sendable {
     package let outages = SharedOutages()
     /// The event loops' item counts for this node's key ranges.
     package let ranges: RangeStatistics
+    /// The keys that the event loops have sampled from their clients.
+    package let samples: SharedSamples
     /// The latest cluster metrics.
     package let metrics = Mutex(ClusterMetrics())
     /// The number of event loops that have not acknowledged the last order.
@@ -122,6 +124,7 @@ package final class ClusterShared: Sendable {
         _ configuration: ClusterConfiguration, member: Member, bootID: UInt64, loops: Int
     ) throws(NodeError) {
         ranges = RangeStatistics(loops: loops)
+        samples = SharedSamples(loops: loops)
         self.configuration = configuration
         let keyring = try ClusterKeyring(
             file: configuration.keyFile, name: member.name, bootID: bootID)

@@ -70,7 +70,7 @@ public enum ClientHash: UInt8, CaseIterable, Sendable {
     ///
     /// The paper divides in floating point. Integers give every machine the same result, which
     /// differs from the paper's for fewer than one key in a million.
-    static func jump(_ hash: UInt64, buckets: UInt64) -> UInt64 {
+    package static func jump(_ hash: UInt64, buckets: UInt64) -> UInt64 {
         var (state, bucket, next) = (hash, UInt64(0), UInt64(0))
         while next < buckets {
             bucket = next

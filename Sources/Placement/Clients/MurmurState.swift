@@ -3,7 +3,7 @@
 /// The state of the 32-bit MurmurHash3 (Appleby, 2011) after the text that precedes a key.
 ///
 /// A server's name is thus hashed once, and not again for every key.
-struct MurmurState: Hashable, Sendable {
+package struct MurmurState: Hashable, Sendable {
     private var hash: UInt32 = 0
     /// The bytes of an incomplete block, the first in the lowest bits.
     private var pending: UInt32 = 0
@@ -11,7 +11,7 @@ struct MurmurState: Hashable, Sendable {
     private let quotesKeys: Bool
 
     /// Creates the state after `name` and a hyphen, or the initial state if there is no name.
-    init(name: String? = nil, quotesKeys: Bool) {
+    package init(name: String? = nil, quotesKeys: Bool) {
         self.quotesKeys = quotesKeys
         if let name {
             for byte in name.utf8 { append(UInt32(byte)) }
@@ -24,7 +24,7 @@ struct MurmurState: Hashable, Sendable {
 
     /// Returns the hash of the text so far, followed by `key`.
     @inline(__always)
-    func hash(endingWith key: RawSpan) -> UInt32 {
+    package func hash(endingWith key: RawSpan) -> UInt32 {
         var (state, offset) = (self, 0)
         let shift = UInt64(length & 3) &* 8
         while offset &+ 4 <= key.byteCount {

@@ -56,7 +56,7 @@ public struct PositionFunction: Sendable {
     }
 
     /// Creates a function from rules that are known to be valid.
-    init(checked rules: [ClientRule]) {
+    package init(checked rules: [ClientRule]) {
         self.rules = rules.sorted {
             $0.prefix.count != $1.prefix.count
                 ? $0.prefix.count > $1.prefix.count : $0.prefix.lexicographicallyPrecedes($1.prefix)

@@ -249,6 +249,7 @@ struct ServeSettings {
         "unix-mask": OctalMode.self, "prefix-delimiter": PrefixDelimiter.self,
         "napi-ids": PositiveCount.self, "http-listen": HTTPAddress.self,
         "peer-listen": PeerListenAddress.self, "join": NodeAddressList.self,
+        "known-as": KnownNames.self,
         "hot-keys-policy": HotKeyRule.self, "fill-wait": FillRule.self,
         "usage-prefix": UsagePrefix.self,
     ]

@@ -138,6 +138,7 @@ import Testing
                 "unknown verb; hotkeys [n=N], hotkeys pin KEY copies=N, hotkeys unpin KEY, why KEY,"
                     + " top [n=N], flush PREFIX*, usage [PREFIX], members, ring, ring table,"
                     + " ring locate KEY.., ring split KEY,"
+                    + " clients, follow, follow on, follow observe, follow off,"
                     + " raft, events, locks, locks break NAME, rebalance,"
                     + " rebalance plan [drain=NAME] [weight=NAME:W], rebalance pause,"
                     + " rebalance resume, drain NAME [cancel], weight NAME W|own,"

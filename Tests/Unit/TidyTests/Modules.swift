@@ -8,6 +8,7 @@ enum Modules {
         "MemcacheProtocol": 2, "Storage": 2, "HotKeys": 2, "Placement": 2, "SWIM": 2, "Raft": 2,
         "Coherence": 2, "NearRegion": 2, "TextFiles": 2, "MigrationRules": 2, "Handover": 2,
         "DataPlane": 3, "ControlPlane": 3, "TLS": 3,
+        "ClientLearning": 3,
         "Routing": 4,
         "NodeTransport": 5, "LoadGenerator": 5,
         "NodeControl": 6, "NodeMemory": 6, "NodeViews": 6, "Console": 6, "KilnNear": 6,

@@ -176,6 +176,7 @@ extension Message {
         case .rangeReport(let report): report.epoch &<< 40 ^ UInt64(report.ranges.count)
         case .handOffReport(let report): report.id &<< 4
         case .heatReport(let report): report.operations ^ UInt64(report.arcs.count) &<< 40
+        case .clients(let bytes): UInt64(bytes.count)
         case .lockRenewal(let renewal): renewal.request &<< 32 ^ renewal.token
         case .lockVerdict(let verdict):
             verdict.request &<< 32 ^ UInt64(verdict.finding.rawValue)

@@ -10,6 +10,8 @@ public enum SimulatedProtocol: String, CaseIterable, Sendable {
     case cluster
     /// Programs that read a near node's shared memory, and the invalidation of their copies.
     case near
+    /// Learning how clients hash, and the decision to follow them.
+    case clients
 
     /// Runs one seed to completion or to the first violation.
     public func run(_ options: SimulationOptions) -> SimulationReport {
@@ -18,6 +20,7 @@ public enum SimulatedProtocol: String, CaseIterable, Sendable {
         case .swim: SWIMSimulation.run(options)
         case .cluster: ClusterSimulation.run(options)
         case .near: NearSimulation.run(options)
+        case .clients: ClientsSimulation.run(options)
         }
     }
 
@@ -32,6 +35,7 @@ public enum SimulatedProtocol: String, CaseIterable, Sendable {
         case .swim: SWIMMeasurement.run(seeds: seeds, sizes: sizes, say)
         case .cluster: ClusterMeasurement.run(seeds: seeds, sizes: sizes, say)
         case .near: NearMeasurement.run(seed: seeds.lowerBound, sizes: sizes, say)
+        case .clients: say("there is nothing to measure")
         }
     }
 
@@ -42,6 +46,7 @@ public enum SimulatedProtocol: String, CaseIterable, Sendable {
         case .swim: CoverageEvent.world + CoverageEvent.swim
         case .cluster: CoverageEvent.world + CoverageEvent.cluster + CoverageEvent.following
         case .near: CoverageEvent.near
+        case .clients: []
         }
     }
 

@@ -1,0 +1,157 @@
+// Tries every known way of hashing on one group of keys.
+internal import Placement
+internal import Primitives
+
+/// A rule, with the evidence for it.
+struct RuleCandidate {
+    var rule: ClientRule
+    var bits: Double
+
+    init(_ rule: ClientRule, bits: Double) { (self.rule, self.bits) = (rule, bits) }
+}
+
+/// Searches for the hash and the reduction of keys whose prefix and skip are given.
+struct RuleSearch {
+    /// The longest server list that is tried for `modulo` and `jump`.
+    static let serverLimit = 64
+    /// The number of keys on which the roughly 440 rules with few buckets compete.
+    private static let screenedKeys = 256
+
+    private static let rings: [ClientHash] = [.crc32, .oaat, .md5, .fnv1a32, .fnv1a64]
+    private static let counted: [ClientHash] = [
+        .crc32, .oaat, .crc15, .md5be31, .xxh64, .java, .javaAbs,
+    ]
+    /// Hashes that confine regular keys to a few buckets, so that unused buckets prove nothing.
+    private static let weak: [ClientHash] = [.java, .javaAbs, .fnv1a32, .fnv1a64]
+
+    let group: LabeledKeys
+    let prefix: [UInt8]
+    let skip: Int
+    let names: [NodeID: [String]]
+
+    /// The rule with the most evidence, however little that is.
+    var best: RuleCandidate? {
+        var candidates = group.listed.count > 1 ? byMembers : byUnusedBuckets
+        for hash in [ClientHash.murmur3, .murmur3Bytes] {
+            candidates +=
+                NameSearch(group: group, blank: rule(hash, .ring), names: names).candidates
+        }
+        return candidates.max { $0.bits < $1.bits }
+    }
+
+    /// Returns true if the keys of `group` show that the clients also list other servers.
+    static func showsOtherServers(_ rule: ClientRule, _ group: LabeledKeys) -> Bool {
+        if case .rendezvous = rule.reduction {
+            return NameSearch.showsOtherServers(rule, group.listedKeys)
+        }
+        guard group.listed.count > 1 || !weak.contains(rule.hash) else { return false }
+        // Less is needed once the members have confirmed the hash.
+        var selectivity = Selectivity(group.listedKeys)
+        return selectivity.test(rule).deviations
+            >= (group.listed.count > 1 ? 3 : Selectivity.conclusive)
+    }
+
+    private func rule(_ hash: ClientHash, _ reduction: ClientRule.Reduction) -> ClientRule {
+        ClientRule(hash, reduction, prefix: prefix, skip: skip)
+    }
+
+    private func rule(_ hash: ClientHash, buckets: Int) -> ClientRule {
+        rule(hash, hash == .xxh64 ? .jump(buckets) : .modulo(buckets))
+    }
+
+    private var ringRules: [ClientRule] {
+        Self.rings.map { rule($0, .ring) } + [rule(.crc32, buckets: ClientRule.bucketLimit)]
+    }
+
+    private func hashes(_ hash: ClientHash, of keys: [[UInt8]]) -> [UInt64] {
+        keys.prefix(Self.screenedKeys).map {
+            hash.value(of: $0.span.bytes.extracting(droppingFirst: skip))
+        }
+    }
+
+    private static func bucket(_ value: UInt64, _ hash: ClientHash, among count: Int) -> UInt64 {
+        hash == .xxh64 ? ClientHash.jump(value, buckets: UInt64(count)) : value % UInt64(count)
+    }
+
+    // MARK: Several listed members
+
+    /// Candidates whose evidence is that they predict each key's member.
+    private var byMembers: [RuleCandidate] {
+        var screened: [RuleCandidate] = []
+        for hash in Self.counted {
+            let values = hashes(hash, of: group.keys)
+            let tried = (2...Self.serverLimit).map { count in
+                let bits = Evidence.ofBuckets(count, group, count: values.count) {
+                    Self.bucket(values[$0], hash, among: count)
+                }
+                return RuleCandidate(rule(hash, buckets: count), bits: bits)
+            }
+            if let best = tried.max(by: { $0.bits < $1.bits }), best.bits > 8 {
+                screened.append(best)
+            }
+        }
+        let measured = (screened.map(\.rule) + ringRules).map {
+            RuleCandidate($0, bits: $0.evidence($0.buckets(of: group.keys), group))
+        }
+        guard var best = measured.max(by: { $0.bits < $1.bits }) else { return [] }
+        if !best.rule.isRingLike { best.rule = withOtherServers(withFewestBuckets(best.rule)) }
+        return [best]
+    }
+
+    /// Returns the rule with the smallest modulus that predicts as well.
+    ///
+    /// While lists of 4 and 5 servers are both in use, modulo 20 fits best, but only for a while.
+    private func withFewestBuckets(_ best: ClientRule) -> ClientRule {
+        guard case .modulo(let count) = best.reduction else { return best }
+        func accuracy(_ rule: ClientRule) -> Double {
+            rule.explains(rule.buckets(of: group.keys), group).trueShare
+        }
+        let needed = accuracy(best) - 0.01
+        let smaller = (2..<count).filter(count.isMultiple(of:)).map { rule(best.hash, buckets: $0) }
+        return smaller.first { accuracy($0) >= needed } ?? best
+    }
+
+    /// Returns the rule for the whole server list, if that is longer than the members show.
+    ///
+    /// Modulo 2 explains two members at the start of a list of four, but not the third to join
+    /// them.
+    private func withOtherServers(_ best: ClientRule) -> ClientRule {
+        let count = Int(best.bucketCount)
+        let longer = stride(
+            from: count, through: Self.serverLimit, by: best.hash == .xxh64 ? 1 : count)
+        var selectivity = Selectivity(group.listedKeys)
+        return mostSelective(withGaps(best.hash, Array(longer)), &selectivity)?.rule ?? best
+    }
+
+    // MARK: One listed member
+
+    /// Candidates whose evidence is that only some of their buckets arrive.
+    private var byUnusedBuckets: [RuleCandidate] {
+        let counted = Self.counted.filter { !Self.weak.contains($0) }
+            .flatMap { withGaps($0, Array(2...Self.serverLimit)) }
+        let rings = ringRules.filter { !Self.weak.contains($0.hash) }
+        var selectivity = Selectivity(group.listedKeys)
+        return mostSelective(counted + rings, &selectivity).map { [$0] } ?? []
+    }
+
+    /// Returns the rules with these numbers of buckets that the newest keys do not fill.
+    private func withGaps(_ hash: ClientHash, _ counts: [Int]) -> [ClientRule] {
+        let values = hashes(hash, of: group.listedKeys)
+        return counts.filter { count in
+            Selectivity.leavesGaps(values.map { Self.bucket($0, hash, among: count) }, of: count)
+        }.map { rule(hash, buckets: $0) }
+    }
+
+    /// Returns the first of the rules that best separate real keys from look-alikes.
+    private func mostSelective(
+        _ rules: [ClientRule], _ selectivity: inout Selectivity
+    ) -> RuleCandidate? {
+        let tested = rules.map { (rule: $0, finding: selectivity.test($0)) }
+            .filter { $0.finding.deviations >= Selectivity.conclusive }
+        let highest = tested.map(\.finding.contrast).max() ?? 0
+        return tested.first { $0.finding.contrast >= highest - 0.02 }.map {
+            // A normal deviation of z has a likelihood ratio of e^(z^2 / 2).
+            RuleCandidate($0.rule, bits: 0.72 * $0.finding.deviations * $0.finding.deviations)
+        }
+    }
+}

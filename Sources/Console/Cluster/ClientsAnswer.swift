@@ -1,0 +1,53 @@
+/// The answer to `kiln clients`: how the clients hash, and whether the cluster follows them.
+struct ClientsAnswer: ClusterAnswer {
+    struct Rule: Decodable {
+        let rule: String
+        let libraries: [String]
+    }
+
+    struct Member: Decodable {
+        let name: String
+        let clientKeysPerS: Int
+        let oneHopRatio, homeShare: Double?
+    }
+
+    let mode, reason, placement: String
+    let rules: [Rule]
+    let listsOtherServers: Bool
+    let sampledKeys: Int
+    let score, oneHopRatio: Double?
+    let warnings: [String]
+    let members: [Member]
+
+    var heading: [(name: String, value: String)] {
+        var lines = [("follow", mode), ("placement", placement)]
+        lines += rules.map { rule in
+            let libraries = rule.libraries.joined(separator: ", ")
+            return (
+                "clients hash by", rule.rule + (libraries.isEmpty ? "" : " (like \(libraries))")
+            )
+        }
+        if listsOtherServers { lines.append(("server list", "has servers outside this cluster")) }
+        let predicted = score.map { "; the rules predict \(percentage($0))" } ?? ""
+        lines += [
+            ("sampled", "\(sampledKeys) keys\(predicted)"), ("one hop", percentage(oneHopRatio)),
+            ("state", reason),
+        ]
+        return (lines + warnings.map { ("warning", $0) }).map { ($0, printable($1)) }
+    }
+
+    var rows: Table? {
+        Table(["NAME", ">KEYS/S", ">ONE HOP", ">HOME OF"], of: members) {
+            [$0.name, "\($0.clientKeysPerS)", percentage($0.oneHopRatio), percentage($0.homeShare)]
+        }
+    }
+}
+
+/// The answer to `kiln follow` without a mode.
+struct FollowAnswer: ClusterAnswer {
+    let mode, reason: String
+
+    var heading: [(name: String, value: String)] {
+        [("follow", printable(mode)), ("state", printable(reason))]
+    }
+}

@@ -1,0 +1,46 @@
+// Carries the event loops' samples of client keys to the control thread, and the quota back.
+internal import ClientLearning
+internal import NodeTransport
+internal import Synchronization
+
+/// The keys that a node's event loops have sampled since the control thread last took them.
+package final class SharedSamples: Sendable {
+    private struct State {
+        var keys: [[UInt8]] = []
+        /// The latest rates of each loop.
+        var rates: [(keys: Int, forwarded: Int)]
+        /// The keys per second that the node should sample.
+        var quota = 0
+    }
+
+    private let state: Mutex<State>
+
+    init(loops: Int) { state = Mutex(State(rates: Array(repeating: (0, 0), count: loops))) }
+
+    /// The number of keys per second that each busy loop should sample.
+    package var quotaPerLoop: Int {
+        state.withLock { state in
+            let busy = max(1, state.rates.count { $0.keys > 0 })
+            return (state.quota + busy - 1) / busy
+        }
+    }
+
+    /// Adds a loop's keys, with the number of keys per second that its clients ask for and that it
+    /// forwards.
+    package func put(_ keys: [[UInt8]], rate: Int, forwardedRate: Int, loop: Int) {
+        state.withLock { state in
+            state.keys += keys.prefix(ClientSample.keyLimit - state.keys.count)
+            state.rates[loop] = (rate, forwardedRate)
+        }
+    }
+
+    /// Returns the node's sample, and sets the quota for the next.
+    func take(nextQuota: Int) -> ClientSample {
+        state.withLock { state in
+            defer { (state.keys, state.quota) = ([], nextQuota) }
+            return ClientSample(
+                keys: state.keys, keyRate: state.rates.reduce(0) { $0 + $1.keys },
+                forwardedRate: state.rates.reduce(0) { $0 + $1.forwarded })
+        }
+    }
+}

@@ -1,0 +1,153 @@
+"""A cluster learns how its clients hash, says so in `kiln clients`, and follows them if it may."""
+
+import json
+import random
+import zlib
+from contextlib import ExitStack
+
+import pytest
+from pymemcache.client.rendezvous import RendezvousHash
+
+from blackbox.cluster import Cluster, Node, run_kiln
+from blackbox.waiting import wait_until
+from test_upgrade import use_previous_release
+
+KEYS = [f"secret:{number}" for number in range(600)]
+SECONDS = 60
+
+
+@pytest.fixture(autouse=True)
+def quickly(monkeypatch):
+    monkeypatch.setenv("UNSAFE_FOR_TESTS_ONLY_KILN", "follow-quickly")
+
+
+def modulo(*servers, skip=0):
+    """Chooses among node numbers as gomemcache does; None stands for a server outside the cluster."""
+    return lambda key: servers[zlib.crc32(key[skip:].encode()) % len(servers)]
+
+
+def send(cluster, choose, line):
+    """Sends a command for each key to the node that the client chooses, and returns the replies."""
+    batches = {}
+    for key in KEYS:
+        batches.setdefault(choose(key), []).append(line % key)
+    batches.pop(None, None)
+    replies = []
+    with ExitStack() as stack:
+        for number, lines in batches.items():
+            connection = stack.enter_context(cluster.nodes[number].connect())
+            connection.send("".join(lines).encode())
+            replies += [connection.read_line() for _ in lines]
+    return replies
+
+
+def read_until(cluster, choose, condition):
+    """Reads all keys again and again, until node 0's answer to `kiln clients` meets the condition."""
+
+    def met():
+        send(cluster, choose, "mg %s\r\n")
+        answer = cluster.nodes[0].verb("clients")
+        return answer if condition(answer) else None
+
+    return wait_until(met, lambda: f"the awaited state: {cluster.nodes[0].verb('clients')}", SECONDS)
+
+
+def follows(answer):
+    return answer["state"] == "following" and answer["one_hop_ratio"] == 1
+
+
+def test_an_observing_cluster_names_the_rule_and_follows_when_told_to():
+    with Cluster([1, 1, 1], "--follow", "observe") as cluster:
+        choose, server = modulo(2, 0, 1), ("--server", cluster.nodes[2].name)
+        assert cluster.nodes[1].verb("clients")["state"] == "no-traffic"
+        wait_until(lambda: set(send(cluster, choose, "set %s 0 0 1\r\nx\r\n")) == {b"STORED"}, "all are stored")
+        answer = read_until(cluster, choose, lambda answer: answer["state"] == "observing")
+        assert answer["rules"] == [{"rule": "crc32-mod-3", "libraries": ["gomemcache"]}]
+        assert (answer["placement"], answer["expected_one_hop_ratio"]) == ("xxh3", 1)
+        assert answer["one_hop_ratio"] < 0.6
+        wait_until(lambda: "100 % in one hop; run `kiln follow on`" in run_kiln("clients", *server).stdout, "the gain")
+        assert "clients hash by crc32-mod-3 (like gomemcache)" in json.dumps(cluster.nodes[0].verb("events"))
+
+        assert "follow mode is now on" in run_kiln("follow", "on", *server).stdout
+        assert read_until(cluster, choose, follows)["placement"] == "crc32-mod-3"
+        assert cluster.owners(KEYS) == {key: choose(key) for key in KEYS}
+        assert set(send(cluster, choose, "mg %s\r\n")) == {b"HD"}
+
+        assert run_kiln("follow", "off", *server).returncode == 0
+        read_until(cluster, choose, lambda answer: (answer["state"], answer["placement"]) == ("off", "xxh3"))
+        assert run_kiln("follow", *server).stdout.split()[:2] == ["follow", "off"]
+        with cluster.nodes[0].connect() as connection:
+            assert connection.ask_line(b"kiln follow me\r\n").startswith(b"CLIENT_ERROR kiln: give it as")
+
+
+def test_clients_that_ask_any_node_or_only_one_move_nothing():
+    with Cluster([1, 1, 1]) as cluster:
+        epoch = cluster.nodes[0].verb("clients")["epoch"]
+        answer = read_until(cluster, lambda _: 1, lambda answer: answer["state"] == "one-node")
+        assert answer["rules"] == [] and "kiln after-outage forget" in answer["warnings"][0]
+        answer = read_until(cluster, lambda _: random.randrange(3), lambda answer: answer["state"] == "no-rule")
+        assert (answer["rules"], answer["placement"], answer["epoch"]) == ([], "xxh3", epoch)
+
+
+def test_a_pool_is_replaced_one_server_at_a_time():
+    with Cluster([1, 1, 1]) as cluster:
+        for servers in ((None, 1, None), (2, 1, None), (2, 1, 0)):
+            choose = modulo(*servers)
+            listed = {key: choose(key) for key in KEYS if choose(key) is not None}
+            answer = read_until(cluster, choose, lambda a, k=listed: follows(a) and cluster.owners(list(k)) == k)
+            assert answer["placement"] == "crc32-mod-3"
+
+
+class AliasedCluster(Cluster):
+    """Nodes 1 and 2 are listed under names that they cannot find out themselves."""
+
+    def launch(self, number, flags):
+        return Node(*flags, *(["--known-as", f"alias{number}:11211,unused"] if number else []))
+
+
+def test_pymemcache_is_followed_under_the_names_in_its_list():
+    with AliasedCluster([1, 1, 1]) as cluster:
+        names = [f"localhost:{cluster.nodes[0].port}", "alias1:11211", "alias2:11211"]
+        hasher = RendezvousHash(names)
+        chosen = {key: names.index(hasher.get_node(key)) for key in KEYS}
+        answer = read_until(cluster, chosen.get, follows)
+        assert answer["placement"] == "murmur3-rendezvous" + "".join(f",name={name}" for name in sorted(names))
+
+
+@pytest.mark.parametrize("flags, prefix", [((), "secret:"), (("--redact-keys",), "*")])
+def test_a_prefix_is_never_logged_and_can_be_redacted(flags, prefix):
+    with Cluster([1, 1, 1], *flags) as cluster:
+        answer = read_until(cluster, modulo(0, 1, 2, skip=7), follows)
+        assert answer["placement"] == answer["rules"][0]["rule"] == f"crc32-mod-3,prefix={prefix},skip=7"
+        for node in cluster.nodes:
+            told = node.log() + json.dumps(node.verb("events"))
+            assert "crc32-mod-3" in told and "secret" not in told
+
+
+def test_nothing_is_learned_while_a_listed_node_is_down():
+    with Cluster([1, 1, 1]) as cluster:
+        read_until(cluster, modulo(0, 1, 2), follows)
+        cluster.nodes[2].kill()
+        answer = read_until(cluster, modulo(0, 1, 1), lambda answer: answer["state"] == "outage")
+        assert answer["reason"].startswith("n2 is down") and answer["sampled_keys"] == 0
+        cluster.restart(2)
+        read_until(cluster, modulo(0, 1, 2), follows)
+
+
+class MixedCluster(Cluster):
+    """Node 2 runs the previous release."""
+
+    def launch(self, number, flags):
+        with pytest.MonkeyPatch.context() as patch:
+            if number == 2:
+                patch.delenv("UNSAFE_FOR_TESTS_ONLY_KILN")
+                use_previous_release(patch)
+            return Node(*flags)
+
+
+def test_nothing_is_proposed_beside_the_previous_release():
+    with MixedCluster([1, 1, 1]) as cluster:
+        answer = read_until(cluster, modulo(0, 1, 2), lambda answer: answer["state"] == "former-release")
+        assert answer["placement"] == "xxh3" and answer["rules"][0]["rule"] == "crc32-mod-3"
+        assert "upgrade it" in run_kiln("follow", "on", "--server", cluster.nodes[0].name).stderr
+        assert cluster.nodes[2].is_running()

@@ -1,0 +1,162 @@
+import FoundationEssentials
+import HashingClients
+import Placement
+import Primitives
+import Testing
+
+@testable import ClientLearning
+
+@Suite struct ClientLearnerTests {
+    /// Returns the different keys among `count` requests of each client that reach a node.
+    private func keys(_ clients: [GeneratedClient], each count: Int) -> [SampledKey] {
+        var random = SeededGenerator(seed: 3)
+        let keys = clients.flatMap { client in
+            (0..<count).compactMap { number -> SampledKey? in
+                let key = client.key(number)
+                guard let node = client.server(for: key, &random), node >= 0 else { return nil }
+                return SampledKey(key, at: LearningCluster.id(node))
+            }
+        }
+        return keys.shuffled(using: &random)
+    }
+
+    private func learned(_ keys: [SampledKey]) -> PositionFunction {
+        var names: [NodeID: [String]] = [:]
+        for node in 0..<20 {
+            names[LearningCluster.id(node)] = [GeneratedClient.name(of: node), "other\(node):1"]
+        }
+        return ClientLearner.function(explaining: keys, names: names)
+    }
+
+    private func view(_ nodes: Int) -> ClusterView {
+        ClusterView(owners: (0..<nodes).map { ClusterView.Owner(LearningCluster.id($0)) })
+    }
+
+    /// The recordings have only 200 keys each, which must be enough for every rule but a ring's.
+    @Test func recordedClientsAreRecognized() throws {
+        let file = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
+            .appending(path: "PlacementTests/Golden/clients.txt")
+        let lines = try Data(contentsOf: file).withUnsafeBytes { Array($0) }.split(separator: 10)
+        var (rings, recognizedRings) = (0, 0)
+        for line in lines where line.first != UInt8(ascii: "#") {
+            let words = line.split(separator: 32).map { $0.split(separator: UInt8(ascii: "=")) }
+            let text = String(decoding: line.split(separator: 32)[1], as: UTF8.self)
+            var rule = try PositionFunction(text: text).rules[0]
+            var names: [NodeID: [String]] = [:]
+            if case .rendezvous(let list) = rule.reduction {
+                for (index, name) in list.enumerated() {
+                    names[NodeID(UInt64(index))] = ["a:1", name]
+                }
+                rule.reduction = .rendezvous(list.sorted())
+            }
+            let keys = words.dropFirst(3).map {
+                SampledKey(
+                    Array($0[0]), at: NodeID(UInt64(String(decoding: $0[1], as: UTF8.self)) ?? 0))
+            }
+            let found = ClientLearner.function(explaining: keys, names: names)
+            if rule.isRingLike {
+                rings += 1
+                recognizedRings += found.rules.count
+                #expect(found.rules == [rule] || found == .xxh3, "\(text): \(found.text)")
+            } else if rule.hash == .java || rule.hash == .javaAbs {
+                // The two differ only in the order of the buckets if the modulus is a power of two.
+                #expect(
+                    FunctionFit(found, keys).isExplained.trueShare == 1, "\(text): \(found.text)")
+            } else {
+                #expect(found.rules == [rule], "\(text): \(found.text)")
+            }
+        }
+        #expect(recognizedRings * 2 > rings)
+    }
+
+    @Test(arguments: [GeneratedClient.Library.dalli, .sessions, .ketama, .pecl])
+    func ringsReach98PercentFrom8192KeysPerNode(library: GeneratedClient.Library) {
+        let all = keys([GeneratedClient(library, servers: [2, 0, 1])], each: 3 * 8_192 + 2_000)
+        let known = Array(all.dropFirst(2_000))
+        let proposal = FollowProposal(learned(known), known, view(3))
+        let right = all.prefix(2_000).count { key in
+            let hash = KeyHash(of: key.bytes.span.bytes)
+            let position = proposal.function.position(of: key.bytes.span.bytes, hash)
+            return proposal.homes.home(at: position) == key.member
+        }
+        #expect(proposal.function.rules == [GeneratedClient(library, servers: [0]).rule])
+        #expect(right >= 1_960)
+    }
+
+    @Test(arguments: [
+        (GeneratedClient.Library.gomemcache, 30), (.pylibmc, 30), (.django, 30), (.dalli, 300),
+        (.pecl, 300),
+    ])
+    func fewKeysAreEnough(library: GeneratedClient.Library, count: Int) {
+        let client = GeneratedClient(library, servers: [0, 1, 2])
+        #expect(learned(keys([client], each: count)).rules == [client.rule])
+    }
+
+    @Test func eachApplicationOfAFleetGetsItsRule() {
+        let fleet = [GeneratedClient.Library.django, .dalli, .sessions].map {
+            GeneratedClient($0, servers: [0, 1, 2])
+        }
+        let other = GeneratedClient(.anyNode, servers: [0, 1, 2], prefix: "near/")
+        let found = learned(keys(fleet + [other], each: 1_000))
+        for client in fleet {
+            let key = client.key(7)
+            let rule = found.bucket(of: key.span.bytes).map { found.rules[$0.rule] }
+            #expect(rule?.hash == client.rule.hash && rule?.reduction == client.rule.reduction)
+            #expect(rule?.skip == client.rule.skip)
+        }
+        let key = other.key(7)
+        #expect(found.rules.count == 3 && found.bucket(of: key.span.bytes) == nil, "\(found.text)")
+    }
+
+    @Test func aSmallApplicationIsFoundBesideOneWithManyPrefixes() {
+        let large = (0..<12).map {
+            GeneratedClient(.gomemcache, servers: [0, 1, 2], prefix: "t\($0):")
+        }
+        let small = GeneratedClient(.gomemcache, servers: [1, 2, 0], prefix: "shop:")
+        let found = learned(keys(large + [small], each: 100))
+        #expect(found.text == "crc32-mod-3,prefix=shop:;crc32-mod-3")
+    }
+
+    @Test func strayKeysDoNotNarrowARuleToAPrefix() {
+        let strays = keys(
+            [GeneratedClient(.anyNode, servers: [0, 1, 2], prefix: "ping")], each: 20)
+        let client = GeneratedClient(.gomemcache, servers: [0, 1, 2])
+        #expect(learned(strays + keys([client], each: 1_000)).text == "crc32-mod-3")
+    }
+
+    @Test(arguments: [GeneratedClient.Library.django, .pylibmc, .gomemcache, .dskit, .dalli, .pecl])
+    func otherServersInTheListAreNoticed(library: GeneratedClient.Library) {
+        for servers in [[-1, 0, -2], [0, 1, -1, -2]] {
+            let client = GeneratedClient(library, servers: servers)
+            let arrived = keys([client], each: 2_000)
+            let proposal = FollowProposal(learned(arrived), arrived, view(5))
+            #expect(proposal.listsOtherServers, "\(servers): \(proposal.function)")
+            guard library != .django else { continue }
+            #expect(proposal.function.rules == [client.rule])
+            let homeless = proposal.homes.stretches.count { $0.member == nil }
+            #expect(homeless == (client.rule.isRingLike ? 0 : 2))
+        }
+        let whole = keys([GeneratedClient(library, servers: [0, 1])], each: 1_000)
+        #expect(!FollowProposal(learned(whole), whole, view(5)).listsOtherServers)
+    }
+
+    /// Regular keys fill the buckets of weak and of linear hashes unevenly, whoever sends them.
+    @Test(arguments: [40, 256, 1_110, 1_250])
+    func regularKeysAtOneNodeGiveNoRule(count: Int) {
+        let patterns: [(Int) -> String] = [
+            { "key:\($0)" }, { "\($0 * 3)" }, { "user:\($0):post:\($0)" }, { "k\(1_000 + $0):x" },
+            { "item-\(String($0 * 16, radix: 16))" }, { "t_\($0 % 10)_\($0 / 10)00" },
+            { "b" + String($0, radix: 2) }, { "user:\($0):next:\($0 + 1)" },
+        ]
+        for pattern in patterns {
+            let keys = (0..<count).map { SampledKey(Array(pattern($0).utf8), at: NodeID(0)) }
+            #expect(learned(keys) == .xxh3, "\(pattern(17))")
+        }
+    }
+
+    @Test(arguments: [0, 1, 15, 100, 2_000])
+    func clientsThatAskAnyNodeGiveNoRule(count: Int) {
+        let client = GeneratedClient(.anyNode, servers: [0, 1, 2])
+        #expect(learned(keys([client], each: count)) == .xxh3)
+    }
+}
