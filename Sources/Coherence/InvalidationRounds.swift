@@ -189,7 +189,7 @@ public struct InvalidationRounds: Sendable {
         effects: inout [Effect]
     ) -> NearRefusal? {
         if let key = keys[hash.value], key.round != nil || key.uploads > 0 { return .changing }
-        guard fetch.isHot || near.accounts.admits(hash) else {
+        guard near.accounts.admits(hash, isHot: fetch.isHot) else {
             near.unprofitableCount &+= 1
             return .unprofitable
         }

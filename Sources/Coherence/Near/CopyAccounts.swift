@@ -22,6 +22,10 @@ struct CopyAccounts: Sendable {
     ///
     /// Trying such a key again therefore adds at most 1/32 to its messages.
     static let refusalsPerInvalidation = 32
+    /// The number of copies of a hot key whose invalidation causes no refusals.
+    ///
+    /// A key is hot only with 19 reads or more for each write, which pay for this many copies.
+    static let hotCopies = 12
     /// Each write reduces the sums by this fraction, so they cover about this many writes.
     private static let memory = 8
     private static let scale = 16
@@ -76,8 +80,9 @@ struct CopyAccounts: Sendable {
     }
 
     /// Returns true if a key may be copied, and otherwise counts the refusal.
-    mutating func admits(_ hash: KeyHash) -> Bool {
-        guard let index = find(hash), accounts[index].refusals > 0 else { return true }
+    mutating func admits(_ hash: KeyHash, isHot: Bool = false) -> Bool {
+        let waived = isHot ? Self.hotCopies * Self.refusalsPerInvalidation : 0
+        guard let index = find(hash), accounts[index].refusals > waived else { return true }
         accounts[index].refusals -= 1
         return false
     }

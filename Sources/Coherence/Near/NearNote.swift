@@ -30,7 +30,7 @@ public struct NearFetch: Equatable, Sendable {
     public var key: [UInt8]
     /// True if the near node also wants to remember that the key is absent.
     public var keepsMiss = false
-    /// True if the key is hot or pinned, so that the owner's accounts do not apply.
+    /// True if the key is hot or pinned, so that the owner's accounts are more lenient.
     public var isHot = false
 
     /// Creates a request.

@@ -232,6 +232,15 @@ struct NearOwner {
         #expect(owner.fetch(apple) == nil)
     }
 
+    @Test("a hot key is refused only for the holders that its reads cannot pay for")
+    func sparesHotKeys() {
+        var accounts = CopyAccounts(byteLimit: 64, secret: 1)
+        accounts.record(apple, reads: 0, invalidations: CopyAccounts.hotCopies + 1)
+        var refused = 0
+        while !accounts.admits(apple, isHot: true) { refused += 1 }
+        #expect(refused == CopyAccounts.refusalsPerInvalidation)
+    }
+
     @Test("the accounts have a limit, and work without memory")
     func limitsAccounts() {
         for (bytes, expected) in [(1 << 30, 8 * CopyAccounts.accountLimit), (0, 0)] {
