@@ -17,8 +17,8 @@ struct NearCopy {
 }
 
 extension WholeCluster {
-    /// A memory limit that leaves a shard's directory three entries and one account.
-    static let tinyDirectoryBytes = 96
+    /// A memory limit that leaves a shard one entry in its directory, and no accounts.
+    private static let tinyDirectoryBytes = 48
 
     /// Gives a new process its directories, and in some seeds the regions of two accounts.
     func shareMemory(_ memory: ClusterMemory, of node: ClusterNode) {

@@ -110,7 +110,8 @@ struct NearWorld {
         for index in 0...NearStation.near {
             let (region, now) = (index == NearStation.near ? memory : nil, clock(index).instant)
             stations.append(NearStation(index, bootID: 1, region: region, at: now))
-            let bytes = random.chance(permille: 400) ? WholeCluster.tinyDirectoryBytes : 144
+            // The directory has room for three or four keys, so that their entries collide.
+            let bytes = random.chance(permille: 400) ? 96 : 144
             stations[index].shard.shard.rounds = InvalidationRounds(
                 near: NearHolders(byteLimit: bytes, secret: random.next()))
             try install(table, on: index)
