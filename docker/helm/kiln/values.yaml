@@ -17,6 +17,7 @@ resources:
   limits: {memory: 320Mi}
 
 # Options of `kiln serve` by their long names, such as {max-item-size: 4m, conn-limit: 4096}.
+# For clients that list the pods, set after-outage: auto, or keep if their values never change (Loki, Mimir).
 settings: {}
 
 # The time that a stopping pod has to hand its items to the others.
@@ -59,7 +60,7 @@ persistence:
   enabled: true
   size: 1Gi
   storageClass: ""
-  # The saved items are not encrypted.
+  # The saved items are not encrypted. With them, after-outage is keep unless the settings say otherwise.
   saveItems: true
 # Keep items in a memory volume, where they survive a crash of the container.
 memoryFile: false
