@@ -14,7 +14,7 @@ from common.report import cluster_arguments, finish
 
 from .plays import APPLICATIONS, PLAYS, SERVERS, Job, run
 from .records import Round
-from .tables import result_page, rule_table, summarise, table
+from .tables import loss_table, result_page, rule_table, summarise, table
 from .verdicts import IN_FLIGHT_SECONDS, RULES
 
 #: More rounds than this are split between sets of servers, which can run side by side.
@@ -128,6 +128,8 @@ def main() -> None:
         if rule.application in options.apps and options.plays.keys() & IN_FLIGHT_SECONDS.keys()
     }
     tables = f"{table(rows)}\n\n{rule_table(violations)}" if violations else table(rows)
+    if "django" in options.apps:
+        tables += f"\n\n{loss_table(rounds)}"
     print(tables)
     missed = {title: found["kiln"] for title, found in violations.items() if found.get("kiln")}
     for title, found in missed.items():

@@ -5,6 +5,7 @@ from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 from blackbox.cluster import Node
 from blackbox.faults import await_balance
@@ -100,6 +101,18 @@ class KilnFleet(Fleet):
 
     def leader(self) -> int:
         return self._cluster.leader()
+
+    def clients(self) -> dict[str, Any]:
+        """Returns the report of `kiln clients`."""
+        return self._cluster.nodes[self.leader()].verb("clients")
+
+    def follows_clients(self) -> bool:
+        return bool(self.clients()["mode"] == "on")
+
+    def allow_crossing(self) -> None:
+        """Ends the ten minutes for which a cluster waits after it has changed its hash."""
+        if self.clients()["state"] == "recent-crossing":
+            self._cluster.nodes[0].verb("follow on")
 
     def close(self) -> None:
         self._cluster.stop()

@@ -12,6 +12,7 @@ from blackbox.servers import failed_assertions
 from common.report import progress
 
 from .fleets import SIZE, Fleet, KilnFleet, MemcachedFleet
+from .lessons import teach
 from .records import Outage, Page, Round
 from .sites import Django, PhpSessions, WordPressCache
 from .traffic import Application, PageFailed, visiting
@@ -136,7 +137,9 @@ def play_round(fleet: Fleet, applications: list[Application], job: Job, number: 
     recovered = time.monotonic()
     with visiting(applications, job.load, f"after {job.play} {number}", pages):
         time.sleep(FINAL_SECONDS)
-    return Round(job.servers, job.play, number, outages, recovered, pages, *fleet.take_counts())
+    counts = fleet.take_counts()
+    lost = sum(application.count_lost_items() for application in applications)
+    return Round(job.servers, job.play, number, outages, recovered, pages, *counts, lost)
 
 
 def write_log(folder: Path, fleet: Fleet, played: Round) -> None:
@@ -168,6 +171,8 @@ def run(job: Job) -> list[Round]:
         for application in applications:
             stack.callback(application.stop)
             application.start()
+        if isinstance(fleet, KilnFleet):
+            teach(fleet, applications)
         for number in job.rounds:
             rounds.append(play_round(fleet, applications, job, number))
             failed = sum(bool(page.failure) for page in rounds[-1].pages)

@@ -71,6 +71,8 @@ class Round:
     pages: list[Page]
     requests: int
     forwarded: int
+    #: The number of warm items that were missing at the end.
+    lost_items: int = 0
 
     def pages_of(self, application: str) -> list[Page]:
         return [page for page in self.pages if page.application == application]

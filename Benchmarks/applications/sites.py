@@ -73,6 +73,9 @@ class Django(ObjectSite):
         else:
             browser.check_login(page, self.read(browser, page, chance))
 
+    def count_lost_items(self) -> int:
+        return int(self.browsers[0][0].load(self.unrecorded_page(), "/census")["missing"])
+
     def reset_clients(self) -> None:
         """Replaces gunicorn's workers. This saves waiting for the 60 s during which pymemcache avoids a server."""
         wait_until(lambda: len(self._workers()) == self.visitors, "gunicorn has all its workers")

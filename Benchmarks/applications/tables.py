@@ -68,6 +68,16 @@ def rule_table(violations: dict[str, dict[str, list[str]]]) -> str:
     return aligned(lines, 1)
 
 
+def loss_table(rounds: list[Round]) -> str:
+    """Formats the number of Django's articles that were missing from the cache at the end of the rounds."""
+    servers = [name for name in SERVERS if any(played.servers == name for played in rounds)]
+    lines = [["Django's articles lost", *(SERVERS[name] for name in servers)]]
+    for play in dict.fromkeys(played.play for played in rounds):
+        lost = [sum(one.lost_items for one in rounds if (one.play, one.servers) == (play, name)) for name in servers]
+        lines.append([play, *(f"{count:,}" for count in lost)])
+    return aligned(lines, 1)
+
+
 def aligned(lines: list[list[str]], text_columns: int) -> str:
     """Formats a Markdown table that also reads well in a terminal."""
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]

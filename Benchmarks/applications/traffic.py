@@ -145,6 +145,8 @@ class Application(ABC):
     #: The number of pages that can be in progress at once.
     visitors: ClassVar[int] = 4
     users_per_visitor: ClassVar[int] = 1
+    #: The page that reads the keys with the numbers `first` to `first + count`.
+    lesson: ClassVar[str] = "/lesson"
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -162,6 +164,16 @@ class Application(ABC):
     @abstractmethod
     def visit(self, browser: Browser, page: Page, chance: random.Random) -> None:
         """Requests one page, and records what it showed."""
+
+    def read_new_keys(self, first: int, count: int) -> None:
+        """Reads keys that look like the application's own and do not exist, through its cache client."""
+        Browser("Teacher", self.web_servers[0].port, 0).load(
+            self.unrecorded_page(), self.lesson, first=first, count=count
+        )
+
+    def count_lost_items(self) -> int:
+        """Returns how many of the items that `warm` stored are missing, if the application has enough to tell."""
+        return 0
 
     def reset_clients(self) -> None:  # noqa: B027
         """Makes cache clients use all servers again, if they remember failures between pages."""

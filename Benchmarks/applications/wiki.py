@@ -28,6 +28,7 @@ class MediaWiki(Application):
     title = "MediaWiki"
     pages_per_second = 2
     visitors = 2
+    lesson = "/index.php"
 
     def install(self) -> None:
         self._catalogue = Catalogue(ARTICLES)

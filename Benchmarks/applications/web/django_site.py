@@ -93,6 +93,17 @@ def warm(request: HttpRequest) -> JsonResponse:
     return JsonResponse({})
 
 
+def lesson(request: HttpRequest) -> JsonResponse:
+    first, count = int(request.GET["first"]), int(request.GET["count"])
+    cache.get_many([f"lesson{number}" for number in range(first, first + count)])
+    return JsonResponse({})
+
+
+def census(request: HttpRequest) -> JsonResponse:
+    keys = [key(number) for number in Article.objects.values_list("id", flat=True)]
+    return JsonResponse({"missing": len(keys) - len(cache.get_many(keys))})
+
+
 def origin_reads(request: HttpRequest) -> int:
     return getattr(request, "origin_reads", 0)
 
@@ -122,5 +133,5 @@ def report_failure(request: HttpRequest, exception: Exception | None = None) -> 
 
 
 handler400 = handler500 = report_failure
-urlpatterns = [path(view.__name__, view) for view in (read, write, login, warm)]
+urlpatterns = [path(view.__name__, view) for view in (read, write, login, warm, lesson, census)]
 application = get_wsgi_application()

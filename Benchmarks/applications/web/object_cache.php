@@ -30,6 +30,11 @@ final class ObjectCache
         return $this->send($this->pool, $command, $this->prefix . $object, ...$arguments);
     }
 
+    public function readNewKeys(int $first, int $count): void
+    {
+        $this->pool->get(array_map(fn ($number) => "wp:$number", range($first, $first + $count - 1)));
+    }
+
     private function connect(array $servers): Memcache
     {
         $client = new Memcache();
@@ -82,10 +87,12 @@ function post(int $version): array
 
 $origin = fopen(getenv('SITE_DIRECTORY') . '/origin', 'r+b');
 // The salt moves the flush number to another server in each round.
-$cache = new ObjectCache(explode(',', getenv('CACHE_SERVERS')), "wp{$_SERVER['HTTP_X_ROUND']}:");
+$cache = new ObjectCache(explode(',', getenv('CACHE_SERVERS')), "wp:{$_SERVER['HTTP_X_ROUND']}:");
 $report = ['versions' => [], 'origin_reads' => 0];
 
-if (isset($_GET['objects'])) {
+if (isset($_GET['first'])) {
+    $cache->readNewKeys((int) $_GET['first'], (int) $_GET['count']);
+} elseif (isset($_GET['objects'])) {
     foreach (array_map('intval', explode(',', $_GET['objects'])) as $object) {
         $post = $cache->call('get', $object);
         if ($post === false) {

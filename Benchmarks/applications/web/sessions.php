@@ -8,6 +8,17 @@ set_error_handler(function (int $level, string $message) use (&$warnings): bool 
     return true;
 });
 
+// A lesson opens new sessions and stores none of them.
+if (isset($_GET['first'])) {
+    ini_set('session.use_cookies', '0');
+    for ($number = 0; $number < $_GET['count'] / 2; $number++) {
+        session_id(bin2hex(random_bytes(13)));
+        session_start();
+        session_abort();
+    }
+    exit('{}');
+}
+
 // A login starts a new session.
 if (isset($_GET['user'])) {
     session_id(session_create_id());

@@ -11,7 +11,19 @@ $wgSessionCacheType = CACHE_MEMCACHED;
 $wgMemCachedServers = explode(',', getenv('CACHE_SERVERS'));
 
 // A few keys decide how an outage ends. The prefix moves them to other servers in each round.
-$wgCachePrefix = "wiki{$_SERVER['HTTP_X_ROUND']}";
+$wgCachePrefix = "wiki-{$_SERVER['HTTP_X_ROUND']}";
+
+// A lesson reads new keys with each of the prefixes that MediaWiki uses.
+if (isset($_GET['first'])) {
+    $wgExtensionFunctions[] = function (): void {
+        $keys = array_map(
+            fn ($number) => ['wiki-', 'global:', 'WANCache:'][$number % 3] . $number,
+            range((int) $_GET['first'], $_GET['first'] + $_GET['count'] - 1)
+        );
+        ObjectCache::getLocalClusterInstance()->getMulti($keys);
+        exit('{}');
+    };
+}
 
 // Debian's defaults would write to /var.
 $wgCacheDirectory = "$siteDirectory/cache";

@@ -17,6 +17,7 @@ def play(*words):
         pytest.skip(reason)
     command = [sys.executable, "-m", "applications", "--rounds=1", "--recovery=4", "--ignore-timeouts", *words]
     environment = {**os.environ, "PYTHONPATH": f"{REPOSITORY}/Benchmarks:{REPOSITORY}/Tests/Support"}
+    environment["UNSAFE_FOR_TESTS_ONLY_KILN"] = "follow-quickly"
     done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert done.stdout, done.stderr
     return done, json.loads(done.stdout.splitlines()[-1])["results"]
@@ -30,6 +31,7 @@ def test_living_nodes_fail_no_application_when_the_leader_is_killed_or_cut_off()
         counts = row["counts"]
         assert counts["pages"] > counts["failed pages"], row
         assert (row["forwarded"] > 0) == (row["servers"] == "kiln"), row
+        assert row["forwarded"] < 0.5, row
         # The fault must have reached the clients.
         if row["play"] == "cut":
             assert counts["slow pages"] > 0, row
@@ -38,7 +40,7 @@ def test_living_nodes_fail_no_application_when_the_leader_is_killed_or_cut_off()
 
 
 def test_the_run_fails_if_living_nodes_reply_with_errors():
-    options = "--kiln-options=--outage-answers errors"
+    options = "--kiln-options=--outage-answers errors --follow off"
     done, results = play("--plays=kill", "--apps=django,wordpress", "--servers=kiln", "--load=2", options)
     assert done.returncode == 1, done.stdout
     assert any("SERVER_ERROR" in text for found in results["violations"].values() for text in found["kiln"])

@@ -89,7 +89,8 @@ def test_under_ketama_an_address_comes_back_empty():
         check_outages(cluster, ketama_homes(cluster))
 
 
-def test_an_address_of_followed_clients_comes_back_empty():
+def test_an_address_of_followed_clients_comes_back_empty(monkeypatch):
+    monkeypatch.setenv("UNSAFE_FOR_TESTS_ONLY_KILN", "follow-quickly")
     with ListedCluster("--client-hash", "crc32-mod-3") as cluster:
         homes = {key: zlib.crc32(key.encode()) % 3 for key in KEYS}
 
