@@ -1,4 +1,5 @@
 // Opens the listeners for clients.
+internal import CLinux
 internal import Glibc
 internal import NodeTransport
 

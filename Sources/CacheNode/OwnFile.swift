@@ -1,4 +1,5 @@
 // The files through which other programs find a node: its Unix socket and its pid file.
+internal import CLinux
 internal import Glibc
 
 /// A file that this node created, identified by inode because another node may have replaced it.

@@ -193,7 +193,7 @@ package final class MemoryFile: Sendable {
         }
         if length == shape.byteCount, !header.isNew {
             do throws(LastingRefusal) {
-                // After a restart in place, only what the previous process has passed on is current.
+                // After a restart in place, only what was passed on is current.
                 if case .saved = inherited { throw .outdated }
                 if inherited != nil { header.limitBytes = shape.limitBytes }
                 let isVolatile = descriptor.map { kiln_is_in_memory($0) != 0 } ?? false

@@ -20,6 +20,12 @@ package struct MemorySettings {
     /// The longest time that a graceful stop takes, in seconds.
     package let stopSeconds: Int
 
+    /// The paths of the files that a node with these settings locks against other nodes.
+    package var lockedFiles: [String] {
+        let memory = memoryFile == ServiceManager.name ? nil : memoryFile
+        return [memory, saveFile.map { $0 + SaveLock.suffix }].compactMap { $0 }
+    }
+
     /// Creates the settings.
     package init(
         limitBytes: Int, threads: Int, itemSizeLimitBytes: Int, memoryFile: String?,

@@ -35,7 +35,7 @@ package final class SaveLock: Sendable {
         }
     }
 
-    private static let suffix = ".lock"
+    static let suffix = ".lock"
     private static let triesPerSecond = 100
     /// The time to wait for the lock if its holder has not announced a shutdown.
     ///

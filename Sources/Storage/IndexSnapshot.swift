@@ -55,7 +55,9 @@ extension IndexSnapshot {
 extension Store {
     /// Returns the state for ``resume(_:from:)``; nil if the next process must read the items.
     public mutating func snapshot() -> IndexSnapshot? {
-        guard reopening == nil, let record, record.flushes != nil else { return nil }
+        guard reopening == nil, counts.pendingBytes == 0, let record, record.flushes != nil else {
+            return nil
+        }
         record.latestVersion = latestVersion
         return IndexSnapshot(
             bucketCount: index.bucketCount, overflowEnd: index.overflowNumbers.end,

@@ -1,3 +1,4 @@
+internal import CLinux
 internal import Glibc
 
 /// Reads the clock offset of this process's Linux time namespace.

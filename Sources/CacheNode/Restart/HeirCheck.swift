@@ -2,6 +2,7 @@
 //
 // The child has the node's user, limits and sandbox, and the same command line. It therefore fails
 // wherever the heir would: on a file that only root can read, or on a new privileged port.
+internal import CLinux
 internal import Glibc
 internal import Handover
 internal import NodeMemory
@@ -16,6 +17,8 @@ public enum HeirCheck {
     private static let variable = "_KILN_RESTART_CHECK"
     /// The start of the line with which the child reports success, and its memory plan.
     private static let verdict = "kiln-heir: "
+    /// The start of a line that names a file which the heir would lock.
+    private static let lockLine = "kiln-heir-locks: "
     /// The longest time that a child may take.
     private static let timeoutSeconds = 30
     /// The most characters of a child's complaint that are reported.
@@ -33,14 +36,16 @@ public enum HeirCheck {
             return 78
         }
         try CacheNodeMain.check(configuration, InheritedSockets(record.sockets, isRehearsal: true))
+        for path in configuration.memory.lockedFiles { print(lockLine + path) }
         print(verdict + MemoryShape(configuration.memory).plan(for: configuration.memory))
         return 0
     }
 
     /// Checks the heir, and returns its memory plan; `tend` is called while waiting.
     static func run(
-        _ program: NodeProgram, sockets: [HandedSocket], _ clock: NodeClock, tend: () -> Void
+        _ program: NodeProgram, sockets: [HandedSocket], _ shared: NodeShared, tend: () -> Void
     ) throws(RestartFailure) -> String {
+        let clock = shared.clock
         // An older release would ignore the variable and start a second node, so ask it first.
         var probe = program
         probe.arguments = ["kiln", "restart", "--check-support"]
@@ -56,7 +61,26 @@ public enum HeirCheck {
         guard let line = lines.last(where: { $0.hasPrefix(verdict) }) else {
             throw RestartFailure(reason(lines))
         }
+        // The child cannot tell this process's locks from those of another node.
+        let own = shared.configuration.memory.lockedFiles.compactMap(inode)
+        for line in lines where line.hasPrefix(lockLine) {
+            let path = String(line.dropFirst(lockLine.count))
+            guard let file = inode(path), !own.contains(file), isLocked(path) else { continue }
+            throw RestartFailure("another process uses \(path)")
+        }
         return String(line.dropFirst(verdict.count))
+    }
+
+    private static func inode(_ path: String) -> [UInt]? {
+        var status = stat()
+        return stat(path, &status) == 0 ? [UInt(status.st_dev), UInt(status.st_ino)] : nil
+    }
+
+    private static func isLocked(_ path: String) -> Bool {
+        let descriptor = SavedFile.open(path)
+        guard descriptor >= 0 else { return false }
+        defer { close(descriptor) }
+        return flock(descriptor, LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK
     }
 
     /// Returns a child's error messages, or else its first line.

@@ -1,4 +1,5 @@
 // The heir's side of a restart in place: takes over what the previous process has passed on.
+internal import CLinux
 internal import DataPlane
 internal import Glibc
 internal import Handover

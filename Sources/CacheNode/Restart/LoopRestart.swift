@@ -80,7 +80,7 @@ struct LoopRestart {
         case .held: _ = hold(isLate: true, &clients, &router)
         case .ending:
             closeUnsettled(&clients, &router)
-            let handed = clients.all.compactMap(Self.handOver)
+            let handed = clients.all.compactMap { Self.handOver($0, router) }
             step = .ended
             clients.shared.restart.reports.withLock { $0.connections += handed }
         }
@@ -193,8 +193,17 @@ struct LoopRestart {
 
     /// Returns a connection's record, or closes its socket if it is not passed on.
     ///
-    /// The router is not told, because the clients' fill leases must stay.
-    private static func handOver(_ connection: ConnectionPointer) -> HandedConnection? {
+    /// The router is not told of a disconnect, because the clients' fill leases must stay.
+    private static func handOver(
+        _ connection: ConnectionPointer, _ router: borrowing ClusterRouter
+    ) -> HandedConnection? {
+        defer {
+            let unfinished = connection.state.close(.shutdown)
+            switch consume unfinished {
+            case .upload(let upload): router.abandonUpload(upload.value)
+            default: break
+            }
+        }
         // Other nodes connect again, and so do programs, to get a new region.
         guard !connection.pointee.isPeer, !connection.state.access.hasRegion else {
             Glibc.close(connection.pointee.descriptor)

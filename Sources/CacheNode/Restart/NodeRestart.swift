@@ -46,7 +46,7 @@ struct NodeRestart {
     /// Takes all steps that may fail, and returns true if the heir can use the memory in place.
     private mutating func prepare() throws(RestartFailure) -> Bool {
         let identity = program.identity
-        let plan = try HeirCheck.run(program, sockets: sockets, shared.clock, tend: tend)
+        let plan = try HeirCheck.run(program, sockets: sockets, shared, tend: tend)
         RestartMoment.checked.reach()
         shared.restart.status.withLock { $0.state = .preparing }
         try finishLoading()

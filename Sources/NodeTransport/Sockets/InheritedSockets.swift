@@ -1,4 +1,5 @@
 // The listening sockets that the previous process has passed on in a restart in place.
+internal import CLinux
 internal import Glibc
 package import Handover
 

@@ -68,6 +68,14 @@ def test_a_failed_check_leaves_the_old_process_serving(tmp_path):
         assert restart(node)["attempt"] == 6
 
 
+def test_the_files_of_another_node_fail_the_check(tmp_path):
+    memory, saved = tmp_path / "memory", tmp_path / "saved"
+    with Server("kiln", "-e", str(memory), "--save-to", str(saved)), InstalledServer(tmp_path) as node:
+        for settings in (f"memory-file = {memory}\n", f"save-to = {saved}\n"):
+            node.settings.write_text(settings)
+            assert "another process uses" in refusal(node)
+
+
 def test_the_previous_release_cannot_take_over(tmp_path):
     """KILN_FORMER_BINARY names an executable of that release; without it, a script answers as that does."""
     script = tmp_path / "former"
