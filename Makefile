@@ -1,6 +1,6 @@
 # Every task of the project by name; each is a script in scripts/ that can be run by itself.
 
-.PHONY: test-asan test-tsan fuzz-night help build package package-test run demo test check clients apps one-hop chart bench bench-peers lint setup install completions manuals asan tsan fuzz simulate soak mutants torture torture-teeth soak-node
+.PHONY: test-asan test-tsan fuzz-night help build package package-test run demo test check clients apps one-hop chart restarts bench bench-peers lint setup install completions manuals asan tsan fuzz simulate soak mutants torture torture-teeth soak-node
 .DEFAULT_GOAL := help
 
 ARGS ?=
@@ -49,6 +49,9 @@ one-hop:  ## check that clusters learn how seven real clients hash, and follow t
 
 chart:  ## run the Helm chart's pods as processes: install, scale, upgrade, lose a pod; ARGS="-k scaling" runs one play
 	scripts/chart-plays $(ARGS)
+
+restarts:  ## restart nodes in place 100 times under load, and measure the pause with 10 million items; ARGS="-k pause"
+	scripts/restarts $(ARGS)
 
 lint: setup  ## run only the style checks
 	scripts/lint

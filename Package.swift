@@ -201,6 +201,7 @@ let package = Package(
             swiftSettings: strict),
         // Tests
         tests("PrimitivesTests", ["Primitives"]),
+        tests("HandoverTests", ["Handover", "Primitives", "SchemaChecks"]),
         tests("TextFilesTests", ["TextFiles"]),
         tests("MemcacheProtocolTests", ["MemcacheProtocol", "Primitives"]),
         tests("StorageTests", ["Storage", "Primitives"]),
@@ -222,7 +223,7 @@ let package = Package(
             dependencies: [
                 "kiln", "CacheNode", "NodeTransport", "ControlPlane", "Routing", "DataPlane",
                 "TLS", "Coherence", "Placement", "SWIM", "Raft", "Storage", "MemcacheProtocol",
-                "Primitives", "TextFiles", "TestScripts", "ClientLearning",
+                "Primitives", "TextFiles", "TestScripts", "ClientLearning", "Handover",
             ],
             path: "Tests/Fuzz", exclude: ["Corpus", "RequestParser.dict"],
             swiftSettings: unoptimised),
@@ -288,7 +289,7 @@ let package = Package(
             dependencies: [
                 "Primitives", "MemcacheProtocol", "Storage", "Placement", "SWIM", "Raft",
                 "HotKeys", "Coherence", "NearRegion", "DataPlane", "ControlPlane", "Routing",
-                "CNearReader", "HashingClients",
+                "CNearReader", "HashingClients", "Handover",
             ],
             path: "Tests/Simulation/ClusterSimulator", swiftSettings: strict),
         .executableTarget(

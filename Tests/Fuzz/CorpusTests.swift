@@ -31,6 +31,10 @@ import Testing
         #expect(FuzzCorpus("ConfigurationFuzz").replay(fuzzConfiguration) > 0)
     }
 
+    @Test func handoverRecords() {
+        #expect(FuzzCorpus("HandoverFuzz").replay(fuzzHandover) > 0)
+    }
+
     @Test func accountLists() {
         #expect(FuzzCorpus("AccountListFuzz").replay(fuzzAccountList) > 0)
     }

@@ -12,6 +12,8 @@ public enum SimulatedProtocol: String, CaseIterable, Sendable {
     case near
     /// Learning how clients hash, and the decision to follow them.
     case clients
+    /// A connection that passes from process to process in restarts in place.
+    case handover
 
     /// Runs one seed to completion or to the first violation.
     public func run(_ options: SimulationOptions) -> SimulationReport {
@@ -21,6 +23,7 @@ public enum SimulatedProtocol: String, CaseIterable, Sendable {
         case .cluster: ClusterSimulation.run(options)
         case .near: NearSimulation.run(options)
         case .clients: ClientsSimulation.run(options)
+        case .handover: HandoverSimulation.run(options)
         }
     }
 
@@ -35,7 +38,7 @@ public enum SimulatedProtocol: String, CaseIterable, Sendable {
         case .swim: SWIMMeasurement.run(seeds: seeds, sizes: sizes, say)
         case .cluster: ClusterMeasurement.run(seeds: seeds, sizes: sizes, say)
         case .near: NearMeasurement.run(seed: seeds.lowerBound, sizes: sizes, say)
-        case .clients: say("there is nothing to measure")
+        case .clients, .handover: say("there is nothing to measure")
         }
     }
 
@@ -46,7 +49,7 @@ public enum SimulatedProtocol: String, CaseIterable, Sendable {
         case .swim: CoverageEvent.world + CoverageEvent.swim
         case .cluster: CoverageEvent.world + CoverageEvent.cluster + CoverageEvent.following
         case .near: CoverageEvent.near
-        case .clients: []
+        case .clients, .handover: []
         }
     }
 
