@@ -44,6 +44,8 @@ package struct HandoverRecord: Equatable, Sendable {
     package var connections: [HandedConnection] = []
     /// The number of client connections that could not be passed on.
     package var closedConnections = 0
+    /// True if one of them had written, so that its client may have dropped later writes.
+    package var closedWriters = false
     /// The key under which plain passwords are hashed, so that the heir can compare them.
     package var accountKey: [UInt8] = []
     package var items = Items.lost
@@ -144,5 +146,6 @@ extension HandoverRecord: ProtobufMessage {
         try fields.count(11, &indexes)
         try fields.parts(12, &shards, limit: Self.shardLimit)
         try fields.bytes(13, &cluster, limit: .max)
+        try fields.bool(14, &closedWriters)
     }
 }

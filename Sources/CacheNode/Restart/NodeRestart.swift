@@ -114,6 +114,7 @@ struct NodeRestart {
         (record.executable, record.sockets) = (program.path, sockets)
         record.connections = ended.connections
         record.closedConnections = held.closed + ended.closed
+        record.closedWriters = held.closedWriters || ended.closedWriters
         record.accountKey = shared.accounts?.passwordKey ?? []
         shared.shards.handOver(to: &record, keepsMemory: keepsMemory, at: shared.clock.now)
         guard !keepsMemory, let memory = shared.shards.file else { return record }

@@ -23,7 +23,7 @@ import Testing
         (record.attempt, record.pauseStart, record.closedConnections) = (3, 1_000, 2)
         (record.executable, record.failure) = ("/usr/bin/kiln", "gone")
         (record.items, record.memory, record.indexes) = (.kept, 20, 21)
-        (record.accountKey, record.cluster) = ([1, 2], [3])
+        (record.accountKey, record.cluster, record.closedWriters) = ([1, 2], [3], true)
         record.sockets = [HandedSocket(.peer, descriptor: 4, name: "::1", port: 9, isLocal: true)]
         record.sockets[0].datagram = 5
         var connection = HandedConnection(descriptor: 10)
