@@ -185,6 +185,19 @@ def test_watchers_and_tls_clients_are_closed_between_commands(authority, identit
             assert again.get(b"k") == b"v"
 
 
+def test_a_node_that_forgets_after_outages_does_so_only_if_a_writer_was_closed(authority, identity):
+    flags = (*tls_options(identity), "-l", "notls:127.0.0.2:0", "--after-outage", "forget")
+    with Server("kiln", *flags, context=authority.context()) as node:
+        plain = ("127.0.0.2", node.client_ports[1])
+        with Connection(plain) as client:
+            assert client.set(b"k", b"v") == b"STORED"
+            for writes, items, value in [(False, "kept", b"v"), (True, "lost", None)]:
+                with node.connect() as encrypted:
+                    assert encrypted.set(b"k", b"v") == b"STORED" if writes else encrypted.get(b"k") == b"v"
+                    assert restart(f"{plain[0]}:{plain[1]}")["items"] == items
+                assert client.get(b"k") == value
+
+
 def test_a_unix_socket_and_a_pid_file_are_kept_and_removed_at_the_end(tmp_path):
     path, pid_file = tmp_path / "socket", tmp_path / "pid"
     with Server("kiln", "-P", str(pid_file), unix_socket=path) as node, socket.socket(socket.AF_UNIX) as client:

@@ -12,6 +12,13 @@ import Testing
         node.stop()
     }
 
+    @Test func doesNotRestartItsHost() throws {
+        let node = try EmbeddedNode.start()
+        #expect(
+            ask("kiln restart\r\n", port: node.port)
+                == "CLIENT_ERROR kiln: restart: this node is embedded in another program\r\n")
+    }
+
     @Test func saysWhyItDoesNotStart() throws {
         let first = try EmbeddedNode.start()
         var settings = EmbeddedNode.Settings()
