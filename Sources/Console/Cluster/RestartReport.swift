@@ -35,7 +35,7 @@ public struct RestartReport: Report {
         while report.status.state != "done" {
             if report.status.state == "failed" {
                 let reason = report.status.reason ?? "it gives no reason"
-                throw failure(server, "\(reason); the node keeps serving")
+                throw failure(server, "\(reason) (the node keeps serving)")
             }
             guard seconds < end else {
                 throw .timedOut(server: server.description, seconds: timeoutSeconds)

@@ -12,8 +12,9 @@ from pathlib import Path
 import pytest
 
 from blackbox.keeping import found
-from blackbox.restarting import restart
+from blackbox.restarting import InstalledServer, restart
 from blackbox.servers import Server
+from blackbox.waiting import wait_until
 
 ITEMS = int(os.environ.get("KILN_ITEMS", "10000000"))
 VALUE = b"v" * 100
@@ -64,3 +65,14 @@ def test_pause(has_file: bool) -> None:
                 )
                 assert client.statistics()["curr_items"] == str(ITEMS)
             assert len(found(client, "k", range(BATCH, 11 * BATCH))) == min(ITEMS, 10 * BATCH)
+
+
+def test_pause_with_another_layout(tmp_path: Path) -> None:
+    with InstalledServer(tmp_path, "threads = 1\n", "-m", str(max(64, ITEMS // 5_000))) as node:
+        fill(node)
+        node.settings.write_text("threads = 4\n")
+        start = time.monotonic()
+        report = restart(node)
+        assert report["items"] == "reloaded"
+        wait_until(lambda: node.statistics()["curr_items"] == str(ITEMS), "all items are loaded", 120)
+        print(f"\n{ITEMS} items, other threads: pause {report['pause_ms']} ms, loaded {time.monotonic() - start:.1f} s")

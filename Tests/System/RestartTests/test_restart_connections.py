@@ -1,5 +1,6 @@
 """What the clients of a standalone node see of `kiln restart`."""
 
+import itertools
 import os
 import signal
 import socket
@@ -167,6 +168,20 @@ def test_a_full_cache_keeps_evicting_and_its_memory_does_not_double():
         store(client, "b", "y" * 2000, range(40_000))
         assert len(found(client, "b", range(39_000, 40_000))) == 1000
         assert int(client.statistics()["bytes"]) <= 64 << 20
+
+
+def test_writes_during_the_move_into_a_file_are_kept(node):
+    values: dict[bytes, bytes] = {}
+    with node.connect() as client:
+        store(client, "filler", "x" * 2000, range(10_000))
+        thread = threading.Thread(target=restart, args=(node,))
+        thread.start()
+        for number in itertools.takewhile(lambda _: thread.is_alive(), itertools.count()):
+            key = b"k%d" % (number % 200)
+            values[key] = (b"%d," % number).ljust([10, 3_000, 20_000, 100_000][number % 7 % 4], b"v")
+            assert client.set(key, values[key]) == b"STORED"
+        assert "restarted in place" in node.log()
+        assert {key: client.get(key) for key in values} == values
 
 
 def test_watchers_and_tls_clients_are_closed_between_commands(authority, identity):
