@@ -16,7 +16,7 @@ from world import World
 READER = Path(__file__).with_name("near_reader.c")
 #: The layout of the board is in the reader's source.
 C = {name: int(number) for name, number in re.findall(r"^    ([A-Z_]+) = (\d+),$", READER.read_text(), re.MULTILINE)}
-KEYS = C["KEYS"]
+KEYS, PINNED = C["KEYS"], C["PINNED"]
 VERSION_BITS = 48
 
 
@@ -79,6 +79,17 @@ class Board:
             place = self._place(key, "ANSWERED")
             self._numbers[place] = max(self._numbers[place], least)
 
+    def was_stored(self, key: int, version: int, sent_at: int) -> None:
+        """Records an acknowledged write."""
+        self.stored[key] = version
+        self._numbers[self._place(key, "STORED_AT")] = sent_at
+        self._numbers[self._place(key, "STORED")] = version
+        self.answered(key, version)
+
+    def missed(self, key: int) -> int:
+        """A version that shared memory reported as absent just after it was stored, or 0."""
+        return self._numbers[self._place(key, "MISSED")]
+
     def may_be_late(self, key: int, version: int) -> None:
         """Notes a version that may be stored at any time, or never."""
         place = self._place(key, "LATE")
@@ -129,7 +140,15 @@ class Writer(threading.Thread):
         self.pause_seconds = pause_seconds
         self.is_over = False
         self.stored = self.deleted = self.unknown = 0
+        #: The stored values that went through a near node, which drops its own copy without being told to.
+        self.stored_near = 0
         self.wrong: list[Wrong] = []
+        #: Keys and versions that shared memory reported as absent, although a later write found them.
+        self.wrongly_absent: list[tuple[int, int]] = []
+        self._groups = [[key for key in keys if key < PINNED], [key for key in keys if key >= PINNED]]
+        #: The version that each known unique number belongs to.
+        self._present = dict.fromkeys(keys, 0)
+        self._is_near = False
         #: The last version that was tried, and what is known to be there: its unique number, or 0 for nothing.
         self._versions = dict.fromkeys(keys, 0)
         self._uniques: dict[int, int | None] = dict.fromkeys(keys)
@@ -139,7 +158,7 @@ class Writer(threading.Thread):
     def run(self) -> None:
         while not self.is_over:
             try:
-                self._act(self._connect(), self.random.choice(self.keys))
+                self._act(self._connect(), self.random.choice(self.random.choice(self._groups)))
             except (OSError, ServerClosed):
                 self._hang_up()
                 time.sleep(0.02)
@@ -149,7 +168,9 @@ class Writer(threading.Thread):
     def _connect(self) -> Connection:
         if self._connection is None or self._requests_left == 0:
             self._hang_up()
-            self._connection = self.random.choice(self.world.nodes).connect(timeout=PATIENCE_SECONDS)
+            number = self.random.randrange(len(self.world.nodes))
+            self._is_near = number in self.world.near
+            self._connection = self.world.nodes[number].connect(timeout=PATIENCE_SECONDS)
             self._requests_left = self.random.randint(20, 200)
         self._requests_left -= 1
         return self._connection
@@ -162,7 +183,7 @@ class Writer(threading.Thread):
     def _act(self, connection: Connection, key: int) -> None:
         if self._uniques[key] is None:
             self._look(connection, key)
-        elif self._uniques[key] and self.random.random() < 0.05:
+        elif self._uniques[key] and self.random.random() < (0.05 if key < PINNED else 0.2):
             self._remove(connection, key)
         else:
             self._store(connection, key)
@@ -183,7 +204,7 @@ class Writer(threading.Thread):
             self.wrong.append(Wrong(key, least, first, 1, 1, time.monotonic_ns()))
         elif version < least and not self.board.is_late(key, version):
             self.wrong.append(Wrong(key, least, first, 0, 1, time.monotonic_ns()))
-        self._uniques[key] = int(unique[1:])
+        self._uniques[key], self._present[key] = int(unique[1:]), version
         self.board.answered(key, version)
 
     def _store(self, connection: Connection, key: int) -> None:
@@ -193,15 +214,18 @@ class Writer(threading.Thread):
         value = ((key + 1) << VERSION_BITS | version).to_bytes(8, "little") * self.random.choice((1, 3, 13, 60, 500))
         how = b"C%d" % unique if unique else b"ME"
         self._uniques[key] = None
+        missed, sent_at = self.board.missed(key), time.monotonic_ns()
         try:
             line = connection.ask_line(b"ms near-%d %d %b c\r\n%b\r\n" % (key, len(value), how, value))
         except (OSError, ServerClosed):
             line = b""
         if line.startswith(b"HD c"):
-            self._uniques[key] = int(line[4:])
-            self.board.stored[key] = version
-            self.board.answered(key, version)
+            if unique and missed == self._present[key]:
+                self.wrongly_absent.append((key, missed))
+            self._uniques[key], self._present[key] = int(line[4:]), version
+            self.board.was_stored(key, version, sent_at)
             self.stored += 1
+            self.stored_near += self._is_near
         elif line not in (b"EX", b"NF", b"NS"):
             self.unknown += 1
             if not unique:

@@ -23,10 +23,19 @@
 
 enum {
     PAGE = 512,
-    KEYS = 24,
+    KEYS = 1024,
+    /// The first keys are pinned and written often. The others are never hot, so only being read gets them copied.
+    PINNED = 24,
     // Of a key's page: versions below the higher of the first two are old.
     ANSWERED = 0,
     SEEN = 8,
+    /// The last version that was acknowledged as stored, and the time at which its write was sent.
+    STORED = 1,
+    STORED_AT = 2,
+    /// A version that shared memory reported as absent just after it was stored. Its writer checks if it was.
+    MISSED = 9,
+    /// No other node can take over a key within this time, so only a flush or a delete can remove a new item.
+    FRESH_NS = 1000000000,
     /// Versions that may still come although they are old, as nobody knows whether they were stored: how many, and the last.
     LATE = 16,
     LATE_LIMIT = 256,
@@ -35,6 +44,8 @@ enum {
     ASKED = 1,
     ANSWERS = 2,
     WRONG = 3,
+    UNPINNED_HITS = 4,
+    KNOWN_MISSES = 5,
     FIRST_WRONG = 8,
     WRONG_LIMIT = 32,
     WRONG_WORDS = 6,
@@ -158,8 +169,17 @@ static int read_near(kiln_near *near, int key) {
     kiln_near_item item;
     size_t const length = (size_t)sprintf(name, "near-%d", key);
     uint64_t const wanted = least(key);
-    if (kiln_near_get(near, name, length, value, sizeof value, &item) != KILN_NEAR_HIT) return 1;
+    uint64_t *const page = keys + key * PAGE;
+    uint64_t const stored = load(page + STORED), stored_at = load(page + STORED_AT);
+    int const answer = kiln_near_get(near, name, length, value, sizeof value, &item);
+    if (answer == KILN_NEAR_KNOWN_MISS) {
+        if (now() < stored_at + FRESH_NS) __atomic_store_n(page + MISSED, stored, __ATOMIC_SEQ_CST);
+        mine[KNOWN_MISSES]++;
+        return 0;
+    }
+    if (answer != KILN_NEAR_HIT) return 1;
     judge(key, wanted, value, item.size, 0);
+    if (key >= PINNED) mine[UNPINNED_HITS]++;
     __atomic_store_n(mine + HITS, mine[HITS] + 1, __ATOMIC_RELAXED);
     return 0;
 }
@@ -175,11 +195,12 @@ int main(int count, char **words) {
     mine = board + (1 + number) * PAGE;
     keys = board + (1 + readers) * PAGE;
     uint64_t state = (uint64_t)number + 1;
-    while (!load(board)) {
+    for (int burst = 0; !load(board); burst++) {
+        int const first = burst % 2 ? PINNED : 0, choices = burst % 2 ? KEYS - PINNED : PINNED;
         int missing = -1;
         for (int read = 0; read < BURST; read++) {
             state = state * 6364136223846793005u + 1442695040888963407u;
-            int const key = (int)((state >> 33) % KEYS);
+            int const key = first + (int)(state >> 33) % choices;
             if (read_near(near, key)) missing = key;
         }
         if (asked_key >= 0) hear();

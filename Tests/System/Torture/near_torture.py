@@ -1,7 +1,8 @@
 """Programs read near nodes' memory while nodes and programs are broken: `scripts/torture near --reads 100000000`.
 
 Three nodes own the keys, three share copies of them, each with four programs that read without asking anybody. Each read
-is held against the last write that was answered, or read by anybody, before it began.
+is held against the last write that was answered, or read by anybody, before it began. A few keys are pinned. A
+thousand others are not hot, and are often absent. Writes go through all nodes, including the near nodes.
 """
 
 import argparse
@@ -20,7 +21,7 @@ from blackbox.servers import REPOSITORY
 from blackbox.wire import ServerClosed
 from driver import Driver, parser, set_switches
 from faults import APART, FAULTS, Fault, stopped
-from near_board import KEYS, READER, Board, Writer, flush
+from near_board import KEYS, PINNED, READER, Board, Writer, flush
 from violations import Kind, Violation
 from world import World
 
@@ -142,9 +143,9 @@ class Disturber(threading.Thread):
 
 
 def pin_keys(world: World) -> None:
-    """Has all keys copied, whoever reads them. A node's operators are who can open its socket."""
+    """Has the first keys copied, whoever reads them. A node's operators are who can open its socket."""
     with Client(world.socket(world.near[0])) as client:
-        for key in range(KEYS):
+        for key in range(PINNED):
             reply = client.ask(b"kiln hotkeys pin near-%d copies=1\r\n" % key)
             assert reply.startswith(b"VALUE "), reply
 
@@ -184,13 +185,16 @@ class NearTorture(Driver):
                 codes = programs.end()
             self.judge(board, writers, codes)
             self.judge_nodes(world)
+        unpinned, absent = board.total("UNPINNED_HITS"), board.total("KNOWN_MISSES")
+        own_writes = sum(writer.stored_near for writer in writers)
         self.say(
-            f"{sum(board.hits())} reads from memory judged, {board.total('ANSWERS')} from sockets,"
-            f" {sum(writer.stored for writer in writers)} writes, {sum(writer.deleted for writer in writers)} deletions,"
+            f"{sum(board.hits())} reads from memory judged ({unpinned} of keys that are not hot), {absent} known misses,"
+            f" {board.total('ANSWERS')} reads from sockets, {sum(writer.stored for writer in writers)} writes"
+            f" ({own_writes} through near nodes), {sum(writer.deleted for writer in writers)} deletions,"
             f" {sum(writer.unknown for writer in writers)} without an answer, {disturber.flushes} flushes,"
             f" {disturber.stops} stops of programs"
         )
-        return self.report(min(board.hits()) > 0 and all(writer.stored for writer in writers))
+        return self.report(all([*board.hits(), unpinned, absent, own_writes, *(writer.stored for writer in writers)]))
 
     def torment(self, world: World, board: Board) -> None:
         """Breaks one thing after the other until time and reads are over, always while programs read."""
@@ -226,6 +230,11 @@ class NearTorture(Driver):
         found += [("writer", wrong) for writer in writers for wrong in writer.wrong]
         self.violations += [
             Violation(wrong.kind, f"near-{wrong.key}", f"{who} {wrong}", []) for who, wrong in found
+        ]
+        self.violations += [
+            Violation(Kind.STALE_READ, f"near-{key}", f"memory said that it was absent while it had write {version}", [])
+            for writer in writers
+            for key, version in writer.wrongly_absent
         ]
         self.violations += [
             Violation(Kind.DEATH, f"program {number}", f"it has ended with {code}", [])
