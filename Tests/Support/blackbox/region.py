@@ -39,6 +39,8 @@ class Found(NamedTuple):
     value: bytes
     flags: int
     cas: int
+    #: The bits `KIND_MISS` and `KIND_BINARY_KEY`.
+    kind: int
 
 
 class Client:
@@ -172,7 +174,7 @@ class Region:
             if self._map[at : at + (about & 0xFF)] != key:
                 continue
             at += (len(key) + 7) // 8 * 8
-            kept = Found(self._map[at : at + size], about >> 32, self.word(item + C["ITEM_CAS"]))
+            kept = Found(self._map[at : at + size], about >> 32, self.word(item + C["ITEM_CAS"]), about >> 8 & 0xFF)
             session, expiry = self.word(item + C["ITEM_SESSION"]), self.word(item + C["ITEM_EXPIRY"])
             return slot, session, about >> 16 & 0xFFFF, expiry, kept
         return None
