@@ -23,7 +23,7 @@ package: build  ## build the Debian package (in dist) and the Python package kil
 package-test:  ## pre-release checks: the package on plain Debian, the image build, an embedded node, the README's quick start
 	scripts/package-test
 
-demo:  ## run a three-node demo that copies a hot key and kills a node
+demo:  ## run a three-node demo that copies a hot key, kills a node and reads from a near node
 	scripts/demo
 
 test:  ## install test dependencies, lint, build and run every test; ends with "N passed, N failed, N skipped"

@@ -131,7 +131,8 @@ let package = Package(
             "LoadGenerator",
             [
                 "Primitives", "MemcacheProtocol", "Placement", "TLS", "TextFiles", "CLinux",
-                "CIntrinsics", .product(name: "DequeModule", package: "swift-collections"),
+                "CIntrinsics", "CNearClient",
+                .product(name: "DequeModule", package: "swift-collections"),
                 .product(name: "Histogram", package: "hdrhistogram-swift"),
             ]),
         // Rank 6

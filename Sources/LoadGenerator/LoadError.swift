@@ -22,6 +22,8 @@ public enum LoadError: Error, Equatable, Sendable {
     case cannotStore(server: String, reply: String)
     /// A server did not reply before the timeout.
     case timedOut(server: String, seconds: Int)
+    /// A near node did not provide `what`: its shared memory, or a copy in it.
+    case notShared(server: String, what: String, seconds: Int)
     /// No tested request rate met the latency objective; the string is the error message.
     case objectiveMissed(String)
     /// A system call failed; `reason` is the system's error message.
@@ -32,7 +34,7 @@ public enum LoadError: Error, Equatable, Sendable {
         switch self {
         case .malformed, .contradiction, .unreadableTrace: 64
         case .cannotConnect, .connectionLost, .loginRefused, .loginWanted: 69
-        case .timedOut: 75
+        case .timedOut, .notShared: 75
         case .unexpectedReply, .cannotStore, .objectiveMissed, .system: 1
         }
     }
@@ -75,6 +77,8 @@ extension LoadError: CustomStringConvertible {
             "\(shown(server)) refused to store a key: \(shown(reply))"
         case .timedOut(let server, let seconds):
             "\(shown(server)) did not answer within \(seconds) s"
+        case .notShared(let server, let what, let seconds):
+            "the near node at \(shown(server)) did not provide \(what) within \(seconds) s"
         case .objectiveMissed(let reason):
             "\(reason): relax --slo, or start lower with --rate"
         case .system(let call, let reason):

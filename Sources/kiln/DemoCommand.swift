@@ -5,7 +5,8 @@ import Console
 struct DemoCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "demo",
-        abstract: "Start three local nodes, replicate a hot key, and kill a node.",
+        abstract:
+            "Start three local nodes, copy a hot key, kill a node, and read from a near node.",
         discussion: """
             The demo uses free ports on 127.0.0.1 and a directory under /tmp, and cleans up at the \
             end. On a terminal it first waits for Enter, so that you can explore the cluster.

@@ -31,7 +31,7 @@ settings.configure(
     # These two settings are all that Django's manual asks for.
     CACHES={
         "default": {
-            "BACKEND": "django.core.cache.backends.memcached.PyMemcacheCache",
+            "BACKEND": os.environ.get("CACHE_BACKEND", "django.core.cache.backends.memcached.PyMemcacheCache"),
             "LOCATION": os.environ["CACHE_SERVERS"].split(","),
         }
     },

@@ -12,6 +12,7 @@ public final class LocalCluster {
     private var peerPorts: [Int: Int] = [:]
     private var pagePorts: [Int: Int] = [:]
     private var nodes: [Int: pid_t] = [:]
+    private var nearNodes: [Int: pid_t] = [:]
     private var stopping: [pid_t] = []
     /// The load generators and other child commands that have not been reaped yet.
     private var loads: [pid_t] = []
@@ -130,9 +131,12 @@ public final class LocalCluster {
     /// Stops all processes and removes the directory.
     public func end() {
         for load in loads { interrupt(load) }
+        // Near nodes go first, while there still is a cluster to leave.
+        for node in nearNodes.values { Glibc.kill(node, SIGTERM) }
+        for node in nearNodes.values { finish(node) }
         for node in nodes.values { Glibc.kill(node, SIGTERM) }
         for node in nodes.values + stopping { finish(node) }
-        (nodes, stopping) = ([:], [])
+        (nodes, nearNodes, stopping) = ([:], [:], [])
         Self.remove(directory)
     }
 
@@ -141,7 +145,50 @@ public final class LocalCluster {
         Glibc.remove(path)
     }
 
+    // MARK: Near nodes
+
+    /// Returns the path of a near node's socket.
+    public func nearPath(_ number: Int) -> String { "\(directory)/near-\(number).sock" }
+
+    /// Returns the arguments that start a near node with `mebibytes` of shared memory.
+    func nearWords(_ number: Int, mebibytes: Int) -> [String] {
+        let peer = nodes.keys.min().flatMap { peerPorts[$0] } ?? 0
+        return [
+            "near", "--join", "127.0.0.1:\(peer)", "-s", nearPath(number), "--node-name",
+            "near-\(number)", "--near-memory", "\(mebibytes)",
+        ]
+    }
+
+    /// Starts a near node, and waits until it serves.
+    public func startNear(_ number: Int, mebibytes: Int) throws(ConsoleError) {
+        let words = nearWords(number, mebibytes: mebibytes)
+        nearNodes[number] = try ProcessSupervisor.start { () throws(ConsoleError) in
+            try spawn(words, output: "\(directory)/log-near-\(number)")
+        }
+        let address = try ServerAddress(nearPath(number))
+        try wait(for: "node near-\(number)") {
+            do throws(ConsoleError) { _ = try MemcachedClient(to: address) } catch { return false }
+            return true
+        }
+    }
+
+    /// Stops a near node's process with SIGSTOP, or resumes it.
+    public func setNearStopped(_ number: Int, _ isStopped: Bool) {
+        guard let node = nearNodes[number] else { return }
+        Glibc.kill(node, isStopped ? SIGSTOP : SIGCONT)
+        var status: Int32 = 0
+        while isStopped, waitpid(node, &status, WUNTRACED) < 0, errno == EINTR {}
+    }
+
     // MARK: Queries
+
+    /// Waits until no keys are moving or have yet to move.
+    public func awaitBalance(asking number: Int) throws(ConsoleError) {
+        try wait(for: "the rebalancing") { () throws(ConsoleError) in
+            let plan = try ask(number, ["rebalance"], for: RebalancingAnswer.self)
+            return plan.handOffs.isEmpty && plan.remainingShare == 0
+        }
+    }
 
     /// Returns the node number of the Raft leader.
     func leader() throws(ConsoleError) -> Int {

@@ -1,6 +1,6 @@
 import Glibc
 
-/// The steps of `kiln demo`: three nodes, a hot key, a node failure and its recovery.
+/// The steps of `kiln demo`: three nodes, a hot key, a node failure, and a near read.
 public struct Demo {
     private let cluster: LocalCluster
     private let seconds: Int
@@ -28,6 +28,7 @@ public struct Demo {
         let other = try tellOfDeath()
         try say("What happened, as node \(other) saw it:")
         try cluster.show(["events", "--kind", "member", "--kind", "leader"], asking: other)
+        try NearDemo(cluster: cluster).tell(writing: other)
         try stay(asking: other)
         try say("Stopping everything.")
     }

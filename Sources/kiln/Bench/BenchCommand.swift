@@ -13,7 +13,7 @@ struct BenchCommand: ParsableCommand {
             """,
         subcommands: [
             LoadCommand.self, HotspotCommand.self, StampedeCommand.self, VerifyCommand.self,
-            LockBenchCommand.self, ResizeCommand.self, KillNodeCommand.self,
+            LockBenchCommand.self, ResizeCommand.self, KillNodeCommand.self, NearBenchCommand.self,
         ],
         defaultSubcommand: LoadCommand.self)
 }

@@ -56,6 +56,7 @@ def test_it_stays_for_a_person_and_keeps_what_they_type_from_the_shell() -> None
             while select.select([terminal], [], [], 1)[0]:
                 said += os.read(terminal, 65536)
             assert b"Stopping" not in said
+            assert b"the key is in shared memory" in said and b'next read returns "sale is over"' in said
             os.write(terminal, b"typed\n")
             assert b"left: <>" in read_until(terminal, b"the end")
         finally:

@@ -1,0 +1,32 @@
+#!/usr/bin/env python3
+"""Runs both parts of `kiln bench near`, and writes their tables as one result."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+from common.report import cluster_arguments, finish
+
+RUNS = (("--keys", "1000000", "--zipf", "0.99", "--machines", "5"), ("--writes",))
+
+
+def main() -> None:
+    options = cluster_arguments(__doc__).parse_args()
+    parts, is_met = [], True
+    for words in RUNS:
+        done = subprocess.run([options.ours, "bench", "near", *words], stdout=subprocess.PIPE, text=True, check=False)
+        if not done.stdout:
+            sys.exit(done.returncode or 1)
+        parts.append(f"```\n$ kiln bench near {' '.join(words)}\n{done.stdout}```\n")
+        is_met = is_met and done.returncode == 0
+    text = "\n".join(parts)
+    print(text)
+    if options.markdown:
+        about = "Nodes and clients share the machine. [bench.md](../../docs/bench.md#near-nodes) has the method.\n"
+        options.markdown.write_text(f"# Local reads and the cost to writes with near nodes\n\n{text}\n{about}")
+    finish("near_share", options, {}, is_met)
+
+
+if __name__ == "__main__":
+    main()

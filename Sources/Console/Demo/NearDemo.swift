@@ -1,0 +1,63 @@
+import LoadGenerator
+
+/// The step of `kiln demo` in which a program reads a key from a near node's shared memory.
+struct NearDemo {
+    let cluster: LocalCluster
+
+    private static let key = "banner"
+    /// The numbers of timed reads, which take a few milliseconds each way.
+    private static let (networkReads, memoryReads) = (201, 100_000)
+
+    /// Starts a near node, which keeps running, and reads through it while node `number` writes.
+    func tell(writing number: Int) throws(ConsoleError) {
+        let typed = LocalCluster.typed(cluster.nearWords(1, mebibytes: 8))
+        try Terminal.write("\nA near node runs on an application's machine:\n$ \(typed)\n")
+        try cluster.startNear(1, mebibytes: 8)
+        try cluster.awaitBalance(asking: number)
+        try cluster.show(["set", Self.key, "sale ends today"], asking: number)
+        let client = try near { () throws(LoadError) in try NearClient(path: cluster.nearPath(1)) }
+        let reads = try near { () throws(LoadError) in try client.awaitCopy(Self.key) }
+        var table = Table(["READ FROM", ">TIME"])
+        table.append(["the cluster, over TCP", duration(nanoseconds: try timeNetwork(number))])
+        table.append(["shared memory", duration(nanoseconds: try timeMemory(client))])
+        try Terminal.write(
+            "\nAfter \(counted(reads, "read")) through the near node, the key is in shared memory:\n"
+                + table.text(styled: Terminal.isStyled)
+                + "\nA write through any node removes it from there before it is acknowledged:\n")
+        try cluster.show(["set", Self.key, "sale is over"], asking: number)
+        let value = try near { () throws(LoadError) in try client.read(Self.key) }
+        let shown = value.map { "\"\(printable($0))\"" } ?? "a miss"
+        try Terminal.write("The program's next read returns \(shown).\n")
+    }
+
+    /// Returns the median nanoseconds of a read from a cluster node.
+    private func timeNetwork(_ number: Int) throws(ConsoleError) -> Double {
+        var client = try MemcachedClient(to: ServerAddress(cluster.address(number)))
+        var times: [Int64] = []
+        for _ in 0..<Self.networkReads {
+            let began = LocalCluster.now
+            _ = try client.fetch(Self.key)
+            times.append(LocalCluster.now - began)
+        }
+        return Double(times.sorted()[times.count / 2])
+    }
+
+    /// Returns the mean nanoseconds of a read that shared memory answers.
+    private func timeMemory(_ client: NearClient) throws(ConsoleError) -> Double {
+        try near { () throws(LoadError) in _ = try client.awaitCopy(Self.key) }
+        let began = LocalCluster.now
+        for _ in 0..<Self.memoryReads where client.readMemory(Self.key) == nil {
+            // The read lease ran out on a busy machine.
+            try near { () throws(LoadError) in _ = try client.awaitCopy(Self.key) }
+        }
+        return Double(LocalCluster.now - began) / Double(Self.memoryReads)
+    }
+
+    private func near<Result>(
+        _ body: () throws(LoadError) -> Result
+    ) throws(ConsoleError) -> Result {
+        do throws(LoadError) { return try body() } catch {
+            throw .streamFailed(name: "the near node", reason: error.description)
+        }
+    }
+}
