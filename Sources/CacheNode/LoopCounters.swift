@@ -71,6 +71,10 @@ enum LoopCounter: Int, CaseIterable {
     case clientKeys, forwardedKeys
     /// The same two counts for the last second.
     case clientKeyRate, forwardedKeyRate
+    /// Keys that clients read from other nodes, and the bytes that copies kept off the network.
+    case forwardedReads, savedBytes
+    /// Frames received from other nodes' event loops, and the reports about hot keys among them.
+    case peerMessages, peerReports
     /// Forwarded requests that were resent after a routing table change.
     case resentRequests
     /// The highest latency of a resent request, in nanoseconds.

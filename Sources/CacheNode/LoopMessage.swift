@@ -32,6 +32,10 @@ enum LoopMessage: Sendable {
     case send([(receiver: NodeID, bytes: [UInt8])])
     /// Add item sizes and TTLs to a hot-key report, then send it to the given node.
     case tellAccount(CoherenceMessage.Account, to: NodeID)
+    /// Answer the given node's `kiln why` about one of this node's keys.
+    case tellWhy(CoherenceMessage.Inquiry, to: NodeID)
+    /// Pass the JSON of `kiln why` about one of this node's keys to `then`.
+    case explain([UInt8], then: @Sendable (String) -> Void)
     /// Invalidate all copies of these keys, which are no longer hot.
     case coolDown([KeyHash])
     /// Tell these nodes that their read sessions have ended, so they must drop their copies.
@@ -65,7 +69,7 @@ extension Mailbox<LoopMessage> {
                 }
             case .makeRoom:
                 waiting.removeAll { if case .makeRoom = $0 { true } else { false } }
-            case .broadcast, .send, .tellAccount: return waiting.count < Self.updateLimit
+            case .broadcast, .send, .tellAccount, .tellWhy: return waiting.count < Self.updateLimit
             default: break
             }
             return true

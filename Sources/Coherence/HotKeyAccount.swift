@@ -72,6 +72,10 @@ extension CoherenceMessage {
         public var owedDeletes = 0
         /// The keys per second that the node's clients ask for, and those that it forwards.
         public var (clientKeys, forwardedKeys) = (0, 0)
+        /// The reads of a near node's clients; nil for other nodes.
+        public var near: NearLoad?
+        /// The waits of this node's writes, by holder.
+        public var writeWaits: [WriteWaits] = []
 
         /// Creates a load report with no traffic.
         public init() {}

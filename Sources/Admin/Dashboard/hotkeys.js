@@ -49,10 +49,15 @@ async function explain(row) {
       ["Reads served by copies", percent(why.benefit)],
       ["Policy", why.policy_prefix === null ? why.policy : `${why.policy} for ${why.policy_prefix}*`],
     ];
+    if (why.near) {
+      const refusal = why.near.refusal ? `; not copied: ${why.near.refusal.replace("_", " ")}` : "";
+      facts.push(["Near nodes", `${why.near.holders.join(", ") || "none"}${refusal}`]);
+    }
     const decisions = why.decisions.slice(0, 5).map((decision) =>
       make("li", "", `${moment(decision.time_unix_s)}  ${decision.action}: ${decision.reason}`));
     cell.replaceChildren(
       make("code", "", row.name), make("p", "", sentence(why.because)),
+      ...(why.advice ? [make("p", "", `Its reads arrive only at ${nodeName(why.arrives_only_at)}. ${sentence(why.advice)}`)] : []),
       make("dl", "", facts.map(([term, fact]) => make("div", "", make("dt", "", term), make("dd", "", fact)))),
       make("ol", "", decisions));
   } catch (error) {

@@ -56,13 +56,13 @@ function showNodes(loads) {
   const elements = state.members.map((member) => {
     const load = loads.find((one) => one.name === member.client);
     const busiest = load?.loops.length ? Math.max(...load.loops.map((loop) => loop.busy)) : null;
-    const role = state.cluster?.leader === member.name ? "leader" : member.voter ? "voter" : state.cluster ? "learner" : "standalone";
+    const role = state.cluster?.leader === member.name ? "leader" : member.voter ? "voter" : load?.near ? "near" : state.cluster ? "learner" : "standalone";
     const isSilent = member.state === "alive" && state.silence.get(member.client) > 2;
     const row = nodeRow(member);
     row.swatch.className = `swatch ${state.colours.get(member.name) ?? ""}`;
     [
       make("span", `tag ${isSilent ? "silent" : member.state}`, isSilent ? "silent" : member.state),
-      role, short(load?.ops_per_s), percent(load?.hit_ratio), percent(load?.one_hop_ratio), short(load?.connections),
+      role, short(load?.ops_per_s), percent(load?.hit_ratio), percent(load?.near ? null : load?.one_hop_ratio), short(load?.connections),
       load?.limit_bytes ? meter(load.bytes / load.limit_bytes, bytes(load.bytes), "two") : "–",
       busiest === null ? "–" : meter(busiest, percent(busiest), "three"),
       member.zone || "–",
@@ -76,6 +76,26 @@ function showNodes(loads) {
   write(byId("consensus"), cluster
     ? `Epoch ${cluster.epoch}, term ${cluster.term}, commit index ${cluster.commit_index}, ${count(cluster.voters, "voter", "voters")}`
     : "Standalone node");
+}
+
+/** Shows what each near node saves its machine, and how long writes wait for it. */
+function showNearNodes(loads) {
+  const machines = loads.filter((load) => load.near).map((load) => load.near).sort((one, other) => one.name.localeCompare(other.name));
+  byId("near-section").hidden = machines.length === 0;
+  const reads = machines.reduce((sum, near) => sum + (near.reads_per_s ?? 0), 0);
+  const local = machines.reduce((sum, near) => sum + (near.reads_per_s ?? 0) * (near.local_share ?? 0), 0);
+  write(byId("near-note"), reads ? `${percent(local / reads)} of their reads stayed on the machine in the last 5 seconds` : "No reads in the last 5 seconds");
+  byId("near").tBodies[0].replaceChildren(...machines.map((near) => {
+    const name = make("td", "", near.name);
+    name.setAttribute("role", "rowheader");
+    const numbers = [
+      percent(near.shared_memory_share), bytes(near.saved_bytes_per_s), short(near.copies), short(near.delayed_writes_per_s),
+      duration(near.write_delay_ms === null ? null : 1e6 * near.write_delay_ms),
+    ];
+    return make("tr", "", name, make("td", "number", short(near.reads_per_s)),
+      make("td", "bar", near.local_share === null ? "–" : meter(near.local_share, percent(near.local_share), "two")),
+      numbers.map((text) => make("td", "number", text)));
+  }));
 }
 
 /** Returns a node's name, linked to its dashboard if it is another node and advertises an HTTP address. */

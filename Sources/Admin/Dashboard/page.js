@@ -129,6 +129,7 @@ async function update() {
     if (state.ring?.members) showShares(state.ring, overview.nodes);
     showMoves(plan);
     showNodes(overview.nodes);
+    showNearNodes(overview.nodes);
     showEvents(events);
     state.events = events;
     write(byId("updated"), `Updated ${clock(overview.time_unix_s)}`);

@@ -87,7 +87,7 @@ extension ServerAnswer {
         if let owner = shared.otherOwner(of: key) {
             return ask(.key(key, owner: owner), .why)
         }
-        answer(WhyAnswer.json(key, shared.hotKeys.current, shared))
+        answer(WhyAnswer.json(key, shared))
     }
 
     // MARK: region, usage and flush

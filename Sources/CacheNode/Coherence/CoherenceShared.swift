@@ -1,6 +1,7 @@
 // Hot-key replication state shared by a node's event loops.
 internal import Coherence
 internal import NodeTransport
+internal import NodeViews
 internal import Primitives
 internal import Synchronization
 
@@ -12,6 +13,8 @@ final class CoherenceShared: Sendable {
     let sessions: Mutex<ReadSessions>
     /// The read leases for this node's copies of other nodes' keys.
     let leases = ReadLeases()
+    /// The recent rates of reads on a near node, and of waits for holders on an owner.
+    let nearMeter = Mutex(NearMeter())
     /// The hot keys of other nodes, by owner.
     private let hotKeys = Mutex<HotDirectory>([])
 

@@ -137,5 +137,6 @@ extension DataLoop {
     ) {
         if sampling.detector.countDown() { takeSample(entry, key, result, replyStart: replyStart) }
         counters.add(.copyReads, 1)
+        counters.add(.savedBytes, key.count + max(0, clients.reply.count - replyStart))
     }
 }

@@ -40,9 +40,11 @@ extension DataLoop {
             if purpose == .message {
                 serveMessage(frame, window, at: start + PeerFrame.headerBytes)
                 windows[window].parsed = start + total
+                counters.add(.peerMessages, 1)
                 continue
             }
             if mustWaitForTable(frame, connection) { return }
+            counters.add(.peerMessages, 1)
             windows[window].parsed = start + PeerFrame.headerBytes + frame.noteCount
             windows[window].count = start + total
             serve(frame, window)

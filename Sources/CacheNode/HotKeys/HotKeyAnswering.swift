@@ -41,8 +41,11 @@ struct HotKeyAnswering {
         case .request(let request): begin(request, at: now)
         case .inquiry(let inquiry, let node):
             guard let cluster = shared.cluster else { return }
+            guard inquiry.key.isEmpty || inquiry.usagePrefix != nil else {
+                return shared.inboxes[0].post(.tellWhy(inquiry, to: node))
+            }
             let answer = account(of: inquiry, at: now)
-            guard inquiry.key.isEmpty && inquiry.usagePrefix == nil else {
+            guard inquiry.usagePrefix == nil else {
                 let bytes = CoherenceMessage(sender: cluster.member.id, body: .account(answer))
                     .protobuf
                 return shared.inboxes[0].post(.send([(node, bytes)]))
@@ -61,13 +64,9 @@ struct HotKeyAnswering {
             return account
         }
         let state = shared.hotKeys.current
-        guard inquiry.key.isEmpty else {
-            var account = CoherenceMessage.Account(number: inquiry.number)
-            let text = WhyAnswer.json(inquiry.key, state, shared).closed.utf8
-            account.text = Array(text.prefix(CoherenceMessage.accountTextLimit))
-            return account
-        }
-        return state.account(of: inquiry, at: now, originSeconds: shared.clock.originSeconds)
+        var account = state.account(of: inquiry, at: now, originSeconds: shared.clock.originSeconds)
+        shared.addNearRates(to: &account.load)
+        return account
     }
 
     private mutating func begin(_ request: HotKeyRequest, at now: Instant) {

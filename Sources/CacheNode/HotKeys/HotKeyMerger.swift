@@ -31,6 +31,7 @@ enum HotKeyMerger {
             answering.run(until: end + delayNanoseconds)
             let table = shared.cluster?.table.withLock { $0?.gate.table }
             let now = shared.clock.now
+            shared.sampleNearCounters(at: now)
             let banned =
                 shared.coherence?.sessions.withLock { sessions -> [NodeID] in
                     sessions.observe(now)

@@ -195,7 +195,12 @@ extension HotKeyStream {
 
     /// Returns the load of all nodes.
     static func nodes(of picture: HotKeyReport, _ shared: NodeShared) -> [JSONLine] {
-        picture.nodes.map { node($0, shared) }
+        let near = NearReport(picture, shared)
+        return picture.nodes.map { one in
+            var json = node(one, shared)
+            json.add("near", optional: near.json(of: one))
+            return json
+        }
     }
 
     private static func node(_ node: HotKeyReport.Node, _ shared: NodeShared) -> JSONLine {

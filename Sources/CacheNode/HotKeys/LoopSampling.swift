@@ -113,6 +113,7 @@ struct LoopSampling: ~Copyable {
             let client = UInt64(region.number) &+ 1 << 32
             for hash in hashes {
                 region.read(hash) { key, valueCount in
+                    heat.bytes += Double(key.byteCount + valueCount)
                     guard heat.detector.countDown() else { return }
                     let sample = KeySample(
                         hash: hash.value, isWrite: false, isHit: true, byteCount: valueCount,
@@ -143,13 +144,14 @@ struct LoopSampling: ~Copyable {
         let scale = heat.reads / max(1, heat.samples)
         let report = heat.detector.endSubWindow(at: now, hasCopies: true).scaled(by: scale)
         shared.counters[number].add(.nearReads, Int(heat.reads))
+        shared.counters[number].add(.savedBytes, Int(heat.bytes * scale))
         let rate = heat.reads * 1e9 / Double(max(1, report.end - report.start))
         for region in regions.all {
             let period = region.counts.period
             let next = RegionCounts.period(forReadsPerSecond: rate, now: period)
             if next != period { region.counts.setPeriod(next) }
         }
-        (heat.reads, heat.samples) = (0, 0)
+        (heat.reads, heat.samples, heat.bytes) = (0, 0, 0)
         shared.hotKeys.put(report, loop: shared.configuration.threads)
     }
 }
@@ -159,6 +161,8 @@ final class RegionHeat {
     var detector: HotKeyDetector
     /// The number of shared-memory reads, and the number of them that were sampled.
     var (reads, samples) = (0.0, 0.0)
+    /// The bytes of the sampled reads' keys and values.
+    var bytes = 0.0
 
     init(_ detector: consuming HotKeyDetector) { self.detector = detector }
 }

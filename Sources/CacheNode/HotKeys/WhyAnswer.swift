@@ -1,4 +1,4 @@
-// The reply to `kiln why`, which the key's owner builds on whichever thread gets the request.
+// The reply to `kiln why`, which the key's owner builds on an event loop.
 internal import Coherence
 internal import HotKeys
 internal import NodeControl
@@ -8,9 +8,9 @@ internal import Primitives
 
 /// Builds the reply to `kiln why`, which explains whether a key is hot and why.
 enum WhyAnswer {
-    static func json(_ key: [UInt8], _ state: HotKeyAggregator.State, _ shared: NodeShared)
-        -> JSONLine
-    {
+    /// Returns the reply; call this only on an event loop, because it reads the key's shard.
+    static func json(_ key: [UInt8], _ shared: NodeShared) -> JSONLine {
+        let state = shared.hotKeys.current
         let hash = KeyHash(of: key.span.bytes).value
         let settings = state.policy.settings
         let tracked = state.policy.state(of: hash)
@@ -35,6 +35,10 @@ enum WhyAnswer {
         json.add("copies", tracked?.copies ?? 1)
         json.add("holders", known.holders.map { holder($0, shared) })
         json.add("benefit", known.benefit)
+        let node = onlyNode(tracked, known, settings, shared)
+        json.add("arrives_only_at", optional: node)
+        json.add("advice", optional: node.map { _ in KeyArrival.advice })
+        json.add("near", optional: NearKeyReport.json(key, isHot: tracked?.state == .hot, shared))
         let rule = state.policy.rules.rule(for: key)
         json.add("policy", rule?.policy.rawValue ?? "auto")
         json.add("policy_prefix", optional: rule?.shownPrefix)
@@ -50,6 +54,19 @@ enum WhyAnswer {
                 decision($0, shared)
             })
         return json
+    }
+
+    /// Returns the node that serves a hot key alone; nil if that is a near node, as it should be.
+    private static func onlyNode(
+        _ tracked: PromotionPolicy.Tracked?, _ key: CoherenceMessage.Account.Key,
+        _ settings: PromotionSettings, _ shared: NodeShared
+    ) -> String? {
+        switch KeyArrival(tracked, key, settings: settings, at: shared.clock.now) {
+        case .owner: shared.ownerName(of: key.key)
+        case .holder(let id) where shared.topology?.nearName(of: id) == nil:
+            shared.clientName(of: id)
+        default: nil
+        }
     }
 
     /// Explains the key's state in one sentence.
@@ -83,6 +100,7 @@ enum WhyAnswer {
         var json = JSONLine()
         json.add("node", shared.clientName(of: holder.node))
         json.add("reads_per_s", holder.reads)
+        if let name = shared.topology?.nearName(of: holder.node) { json.add("near_name", name) }
         return json
     }
 

@@ -19,6 +19,7 @@ extension MetricList {
         addMemory(totals, gapBytes: shared.shards.pool.gapBytes)
         addHotKeys(shared)
         addCopies(totals)
+        addNear(shared, totals)
         addForwards(totals)
         addFills(totals)
         addUsage(shared)

@@ -114,7 +114,7 @@ public struct NodeView: Sendable {
         }
         let shared = shared
         guard let owner = shared.otherOwner(of: key) else {
-            return then { .json(WhyAnswer.json(key, shared.hotKeys.current, shared).closed) }
+            return shared.inboxes[0].post(.explain(key) { text in then { .json(text) } })
         }
         let request = HotKeyRequest(.key(key, owner: owner)) { picture in
             then {

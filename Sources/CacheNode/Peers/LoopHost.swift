@@ -80,6 +80,11 @@ final class LoopHost: RouterHost {
 
     func handle(_ message: CoherenceMessage) -> CoherenceMessage.Body? {
         switch message.body {
+        case .hotKeys, .heat, .inquiry, .account, .decided:
+            shared.counters[loop].add(.peerReports, 1)
+        default: break
+        }
+        switch message.body {
         case .hotKeys(let keys):
             clustered.copies.learn(keys, of: message.sender) { all in
                 for box in shared.inboxes { box.post(.hotKeys(all)) }

@@ -86,6 +86,7 @@ extension PeerTraffic {
         do throws(PeerFrameError) {
             used = try router.receive(bytes, over: link.slot, at: link.receivedAt)
         } catch { throw PeerFailure(error.description) }
+        clients.counters.add(.peerMessages, Self.countFrames(in: bytes, upTo: used))
         carryOut(&clients, &router)
         guard link.state != .down else { return }
         if used == link.input.count && link.input.capacity <= 4 * Self.receiveBytes {
@@ -93,6 +94,18 @@ extension PeerTraffic {
         } else {
             link.input.consume(used)
         }
+    }
+
+    /// Returns the number of frames in the first `end` bytes, which the router has accepted.
+    private static func countFrames(in bytes: UnsafeRawBufferPointer, upTo end: Int) -> Int {
+        var (count, position) = (0, 0)
+        while position < end, let base = bytes.baseAddress,
+            let frame = PeerFrame(at: base + position)
+        {
+            position += PeerFrame.headerBytes + frame.payloadCount
+            count += 1
+        }
+        return count
     }
 
     /// Closes a link until its next reconnect, leaving its requests in flight unanswered.

@@ -148,6 +148,7 @@ extension LoopCounters {
             case (.silent, true): .holderSilent
             }
         add(counter, Int(request.readCount))
+        add(.forwardedReads, Int(request.readKeys))
         let waited = max(0, request.endedAt.nanoseconds - request.beganAt.nanoseconds)
         if request.wasResent { raise(.longestResent, to: UInt64(waited)) }
         guard request.result == .answered else { return }

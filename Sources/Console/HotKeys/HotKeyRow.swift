@@ -4,6 +4,8 @@ struct HotKeyRow: Decodable, Equatable, Sendable {
     struct Holder: Decodable, Equatable, Sendable {
         let node: String
         let readsPerS: Double
+        /// The holder's name if it is a near node.
+        var nearName: String?
     }
 
     /// The key's position in the list of hot keys, starting at 1.
@@ -42,5 +44,6 @@ struct HotKeyRow: Decodable, Equatable, Sendable {
 func holderText(_ holders: [HotKeyRow.Holder]) -> String {
     holders.isEmpty
         ? "none"
-        : holders.map { "\(printable($0.node)) \(rateText($0.readsPerS))" }.joined(separator: ", ")
+        : holders.map { "\(printable($0.nearName ?? $0.node)) \(rateText($0.readsPerS))" }.joined(
+            separator: ", ")
 }

@@ -11,6 +11,37 @@ struct WhyAnswer: ClusterAnswer {
         let copies: Int
     }
 
+    /// The key's copies on near nodes.
+    struct Near: Decodable, Sendable {
+        let holderCount, reads, invalidations: Int
+        let holders: [String]
+        let refusal: String?
+
+        var lines: [(name: String, value: String)] {
+            let more = holderCount > holders.count ? " and \(holderCount - holders.count) more" : ""
+            let held = holders.isEmpty ? "no near node" : holders.joined(separator: ", ") + more
+            let balance = "\(counted(invalidations, "invalidation")) for \(counted(reads, "read"))"
+            var lines = [("near", "held by \(printable(held))")]
+            if let refusal {
+                lines.append(("", "not copied: \(Self.reason(refusal, balance))"))
+            } else if invalidations > 0 {
+                lines.append(("", "its recent copies cost \(balance)"))
+            }
+            return lines
+        }
+
+        private static func reason(_ refusal: String, _ balance: String) -> String {
+            switch refusal {
+            case "unprofitable": "its recent copies cost \(balance)"
+            case "too_large": "the value exceeds 256 KiB, the limit for shared memory"
+            case "forbidden": "the policy for its prefix forbids copies"
+            case "directory_full": "the owner cannot track more copies; raise its -m"
+            case "mode": "the owner does not run with --hot-keys on"
+            default: printable(refusal)
+            }
+        }
+    }
+
     let key, owner, mode, state: String
     let heat, opsPerS, bytesPerS, share, writeShare: Double
     let promoteHeat, promoteOpsPerS, promoteBytesPerS, writeShareLimit: Double
@@ -21,6 +52,8 @@ struct WhyAnswer: ClusterAnswer {
     let pinnedCopies: Int?
     let holders: [HotKeyRow.Holder]?
     let benefit: Double?
+    let arrivesOnlyAt, advice: String?
+    let near: Near?
 
     var heading: [(name: String, value: String)] {
         let flapped = flaps > 0 ? ", flapped \(flaps) times" : ""
@@ -60,7 +93,9 @@ struct WhyAnswer: ClusterAnswer {
             lines.append(("copies", holderText(holders)))
             lines.append(("benefit", "\(benefit) of the reads are served by copies"))
         }
-        return lines + [("mode", mode)]
+        if let node = arrivesOnlyAt { lines.append(("arrives", "only at \(printable(node))")) }
+        if let advice { lines.append(("advice", printable(advice))) }
+        return lines + (near?.lines ?? []) + [("mode", mode)]
     }
 
     /// Returns the key's details, followed by the hot-key policy's decisions for it, newest first.

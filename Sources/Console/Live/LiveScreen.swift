@@ -18,7 +18,7 @@ struct LiveScreen {
         }
         var drawn = [title(state)]
         if let snapshot = state.snapshot {
-            drawn += warning(snapshot.down ?? []) + nodes(snapshot)
+            drawn += warning(snapshot.down ?? []) + nodes(snapshot) + nearNodes(snapshot)
         }
         drawn.append("")
         let events = eventLines(state)
@@ -56,7 +56,7 @@ struct LiveScreen {
     ///
     /// The lines take up at most a third of the screen.
     private func nodes(_ snapshot: LiveSnapshot) -> [String] {
-        let shown = snapshot.nodes.prefix(max(1, lines / 3))
+        let shown = snapshot.nodes.filter { $0.near == nil }.prefix(max(1, lines / 3))
         let nameWidth = min(24, shown.map(\.name.count).max() ?? 0)
         return shown.map { node in
             let busy = node.loops.map(\.busy).max() ?? 0
@@ -79,6 +79,12 @@ struct LiveScreen {
     /// clients.
     private func oneHop(_ node: LiveSnapshot.Node) -> String {
         node.oneHopRatio.map { "  one hop \(decimal($0 * 100, places: 0)) %" } ?? ""
+    }
+
+    /// Returns the table of near nodes, which takes up at most a fifth of the screen.
+    private func nearNodes(_ snapshot: LiveSnapshot) -> [String] {
+        let table = NearTable.lines(snapshot.nodes, limit: max(1, lines / 5)).map(clipped)
+        return table.prefix(1).map { style($0, .bold) } + table.dropFirst()
     }
 
     /// Returns a node's soft answers and owed deletes, or nothing if it has had none.
@@ -119,7 +125,9 @@ struct LiveScreen {
     private func body(_ state: LiveState, room: Int) -> [String] {
         switch state.overlay {
         case .none: return table(state, room: room)
-        case .help: return Self.help.map(clipped)
+        case .help:
+            let hasNearNodes = state.snapshot?.nodes.contains { $0.near != nil } ?? false
+            return (Self.help + (hasNearNodes ? NearTable.help : [])).map(clipped)
         case .detail(let key):
             guard let row = state.snapshot?.hotKeys.first(where: { $0.key == key }) else {
                 return [clipped("\(printable(key)) is no longer among the hot keys")]

@@ -24,6 +24,18 @@ struct LiveSnapshot: Decodable, Equatable, Sendable {
         var softAnswers, owedDeletes: Int?
         /// The share of its clients' keys that a cluster node answers without forwarding.
         var oneHopRatio: Double?
+        /// The details of a near node; nil for other nodes.
+        var near: Near?
+    }
+
+    /// The reads on a near node's machine, which are nil if it is silent, and its cost to writes.
+    struct Near: Decodable, Equatable, Sendable {
+        let name: String
+        let readsPerS, localShare, sharedMemoryShare, savedBytesPerS: Double?
+        let copies: Int?
+        let delayedWritesPerS: Double
+        /// The mean wait of those writes in milliseconds; nil if there were none.
+        let writeDelayMs: Double?
     }
 
     /// A member that the others cannot reach.

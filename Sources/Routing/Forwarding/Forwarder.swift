@@ -143,6 +143,8 @@ public struct FinishedRequest: Equatable, Sendable {
     public let beganAt, endedAt: Instant
     /// The number of reads that were batched into the request.
     public let readCount: Int32
+    /// The number of keys that the request reads.
+    public let readKeys: Int32
     /// The request's command.
     public let verb: Verb
     /// The outcome of the request.
@@ -156,6 +158,7 @@ public struct FinishedRequest: Equatable, Sendable {
         beganAt = request.beganAt
         endedAt = end
         readCount = request.readCount
+        readKeys = Int32(truncatingIfNeeded: request.readKeys)
         verb = request.verb
         self.result = result
         isToHolder = request.isToHolder

@@ -133,8 +133,9 @@ def test_every_metric_is_in_the_guide(trio: Cluster) -> None:
     told = dict(re.findall(r"^# TYPE ((?:kiln|process)_\S+) (\S+)$", "".join(bodies), re.MULTILINE))
     guide = (REPOSITORY / "docs/metrics.md").read_text()
     listed = dict(re.findall(r"^\| `(\w+)` \| (\w+) \|", guide, re.MULTILINE))
-    # Histograms of forwards are there once something was forwarded.
-    assert told | {"kiln_forward_duration_seconds": "histogram"} == listed
+    # These are there once something was forwarded, and once a write has waited for a holder.
+    waits = dict.fromkeys(("kiln_write_waits_total", "kiln_write_wait_seconds_total"), "counter")
+    assert told | {"kiln_forward_duration_seconds": "histogram"} | waits == listed
 
 
 def test_prefixes_that_were_named_have_metrics() -> None:

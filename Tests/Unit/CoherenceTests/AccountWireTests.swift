@@ -32,6 +32,11 @@ import Testing
         account.load.loops = [0.5, 1, 0.25]
         (account.load.softAnswers, account.load.owedDeletes) = (12, 3)
         (account.load.clientKeys, account.load.forwardedKeys) = (900, 40)
+        var near = CoherenceMessage.NearLoad()
+        (near.memoryReads, near.socketReads, near.forwardedReads) = (1.5, 2.5, 3.5)
+        (near.savedBytes, near.copies) = (4.5, 5)
+        account.load.near = near
+        account.load.writeWaits = [.init(holder: NodeID(.max), writes: 0.5, nanoseconds: 1e5)]
         var key = CoherenceMessage.Account.Key([107, 0, 255])
         (key.reads, key.writes, key.hits, key.misses) = (1.5, 2.5, 3.5, 4.5)
         (key.bytes, key.error, key.clients) = (5.5, 6.5, .max)
@@ -70,6 +75,11 @@ import Testing
                 sampling_period: 8 connections: 5 live_bytes: 6 limit_bytes: 17592186044416
                 loops: 0.5 loops: 1 loops: 0.25 soft_answers: 12 owed_deletes: 3
                 client_keys: 900 forwarded_keys: 40
+                near {
+                  memory_reads: 1.5 socket_reads: 2.5 forwarded_reads: 3.5 saved_bytes: 4.5
+                  copies: 5
+                }
+                write_waits { holder: 18446744073709551615 writes: 0.5 nanoseconds: 1e5 }
               }
               keys {
                 key: "k\\000\\377" reads: 1.5 writes: 2.5 hits: 3.5 misses: 4.5 bytes: 5.5
@@ -131,6 +141,14 @@ import Testing
                 account.message(field: 3) {
                     $0.packedFixed64(
                         [UInt64](repeating: 1, count: CoherenceMessage.loopLimit + more), field: 10)
+                }
+            } == isTaken)
+        #expect(
+            Self.isTaken { account in
+                account.message(field: 3) { load in
+                    for _ in 0..<CoherenceMessage.WriteWaits.limit + more {
+                        load.message(field: 81) { _ in }
+                    }
                 }
             } == isTaken)
         var list = ProtobufWriter()
