@@ -14,11 +14,14 @@ public struct NearReadScenario {
         /// True if the most written keys are also the most read ones.
         public var hasSameKeys: Bool
 
-        /// The mixes of a run, from the best case for copies to the worst.
+        /// The mixes of a run, in order.
+        ///
+        /// The two in which copies do not pay come first. After the long warm-up they would
+        /// measure the one-time cost of invalidating all its copies.
         public static let all = [
+            Mix(writeShare: 0.5, hasSameKeys: true), Mix(writeShare: 0.2, hasSameKeys: true),
             Mix(writeShare: 0.05, hasSameKeys: false), Mix(writeShare: 0.01, hasSameKeys: true),
-            Mix(writeShare: 0.05, hasSameKeys: true), Mix(writeShare: 0.2, hasSameKeys: true),
-            Mix(writeShare: 0.5, hasSameKeys: true),
+            Mix(writeShare: 0.05, hasSameKeys: true),
         ]
     }
 
@@ -56,7 +59,7 @@ public struct NearReadScenario {
     public var keys = 1_000_000
     /// The exponent of the Zipf distribution.
     public var exponent = 0.99
-    /// The operations of each machine before the first measurement.
+    /// The operations of each machine before the mix with writes on other keys.
     public var warmUpOperations = 1_000_000
     /// The measured operations of each machine in each mix.
     public var operations = 10_000
@@ -68,7 +71,7 @@ public struct NearReadScenario {
     ///
     /// Measurements send one at a time, because pipelined requests would share messages.
     private static let pipelineDepth = 200
-    /// The unmeasured operations after a change of the mix, as a multiple of ``operations``.
+    /// The unmeasured operations before each other mix, as a multiple of ``operations``.
     private static let settlingFactor = 4
 
     private let owners: [ServerTarget]
@@ -89,7 +92,7 @@ public struct NearReadScenario {
         var result = Result(leastLocalShare: leastLocalShare)
         for (number, mix) in Mix.all.enumerated() {
             let name = "mix \(number + 1)/\(Mix.all.count)"
-            let unmeasured = number == 0 ? warmUpOperations : Self.settlingFactor * operations
+            let unmeasured = mix.hasSameKeys ? Self.settlingFactor * operations : warmUpOperations
             var row = Row(mix: mix)
             for done in stride(from: 0, to: unmeasured, by: Self.pipelineDepth) {
                 try machines.step(min(Self.pipelineDepth, unmeasured - done), &row)

@@ -24,7 +24,7 @@ struct NearBenchCommand: ParsableCommand {
 
     @Option(
         help: ArgumentHelp(
-            "Operations of each machine before the first measurement. (default: --keys)",
+            "Operations of each machine that fill the near nodes. (default: --keys)",
             valueName: "operations"))
     var warmup: Int?
 
