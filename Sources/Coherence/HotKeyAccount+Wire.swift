@@ -68,7 +68,7 @@ extension CoherenceMessage.Load: ProtobufMessage {
         try fields.count(30, &clientKeys)
         try fields.count(31, &forwardedKeys)
         try fields.part(80, &near)
-        try fields.parts(81, &writeWaits, limit: CoherenceMessage.WriteWaits.limit)
+        try fields.parts(81, &writeWaits, limit: WriteWaits.limit)
     }
 }
 

@@ -21,8 +21,8 @@ struct NearDemo {
         table.append(["the cluster, over TCP", duration(nanoseconds: try timeNetwork(number))])
         table.append(["shared memory", duration(nanoseconds: try timeMemory(client))])
         try Terminal.write(
-            "\nAfter \(counted(reads, "read")) through the near node, the key is in shared memory:\n"
-                + table.text(styled: Terminal.isStyled)
+            "\nAfter \(counted(reads, "read")) through the near node,"
+                + " the key is in shared memory:\n" + table.text(styled: Terminal.isStyled)
                 + "\nA write through any node removes it from there before it is acknowledged:\n")
         try cluster.show(["set", Self.key, "sale is over"], asking: number)
         let value = try near { () throws(LoadError) in try client.read(Self.key) }

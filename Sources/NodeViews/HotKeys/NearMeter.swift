@@ -6,8 +6,8 @@ package import Primitives
 package struct NearMeter: Sendable {
     /// A node's counters since it started.
     package struct Totals: Sendable {
-        package var reads = CoherenceMessage.NearLoad()
-        package var waits: [CoherenceMessage.WriteWaits] = []
+        package var reads = NearLoad()
+        package var waits: [WriteWaits] = []
 
         package init() {}
     }
@@ -37,8 +37,8 @@ package struct NearMeter: Sendable {
     }
 
     /// The reads of this node's clients per second.
-    package var reads: CoherenceMessage.NearLoad {
-        var load = CoherenceMessage.NearLoad()
+    package var reads: NearLoad {
+        var load = NearLoad()
         guard let (first, last, seconds) = window else { return load }
         load.memoryReads = (last.reads.memoryReads - first.reads.memoryReads) / seconds
         load.socketReads = (last.reads.socketReads - first.reads.socketReads) / seconds
@@ -49,17 +49,17 @@ package struct NearMeter: Sendable {
     }
 
     /// The waits per second for the holders that delayed writes most, longest first.
-    package var waits: [CoherenceMessage.WriteWaits] {
+    package var waits: [WriteWaits] {
         guard let (first, last, seconds) = window else { return [] }
         let before = Dictionary(first.waits.map { ($0.holder, $0) }) { known, _ in known }
         let rates = last.waits.map { waits in
-            CoherenceMessage.WriteWaits(
+            WriteWaits(
                 holder: waits.holder,
                 writes: (waits.writes - (before[waits.holder]?.writes ?? 0)) / seconds,
                 nanoseconds: (waits.nanoseconds - (before[waits.holder]?.nanoseconds ?? 0))
                     / seconds)
         }
         let longestFirst = rates.filter { $0.writes > 0 }.sorted { $0.nanoseconds > $1.nanoseconds }
-        return Array(longestFirst.prefix(CoherenceMessage.WriteWaits.limit))
+        return Array(longestFirst.prefix(WriteWaits.limit))
     }
 }

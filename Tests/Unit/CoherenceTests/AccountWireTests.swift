@@ -32,7 +32,7 @@ import Testing
         account.load.loops = [0.5, 1, 0.25]
         (account.load.softAnswers, account.load.owedDeletes) = (12, 3)
         (account.load.clientKeys, account.load.forwardedKeys) = (900, 40)
-        var near = CoherenceMessage.NearLoad()
+        var near = NearLoad()
         (near.memoryReads, near.socketReads, near.forwardedReads) = (1.5, 2.5, 3.5)
         (near.savedBytes, near.copies) = (4.5, 5)
         account.load.near = near
@@ -146,7 +146,7 @@ import Testing
         #expect(
             Self.isTaken { account in
                 account.message(field: 3) { load in
-                    for _ in 0..<CoherenceMessage.WriteWaits.limit + more {
+                    for _ in 0..<WriteWaits.limit + more {
                         load.message(field: 81) { _ in }
                     }
                 }

@@ -14,7 +14,7 @@ import Testing
         var (meter, totals) = (NearMeter(), NearMeter.Totals())
         totals.reads.memoryReads = 1e6
         meter.record(totals, at: at(0))
-        #expect(meter.reads == CoherenceMessage.NearLoad())
+        #expect(meter.reads == NearLoad())
         for quarter in 1...40 {
             totals.reads.memoryReads += quarter <= 20 ? 1_000 : 10
             totals.reads.socketReads += 2
@@ -30,14 +30,14 @@ import Testing
 
     @Test func onlyTheHoldersThatDelayedWritesMostAreReported() {
         var (meter, totals) = (NearMeter(), NearMeter.Totals())
-        let idle = CoherenceMessage.WriteWaits(holder: NodeID(0), writes: 9, nanoseconds: 1e12)
+        let idle = WriteWaits(holder: NodeID(0), writes: 9, nanoseconds: 1e12)
         totals.waits = [idle]
         meter.record(totals, at: at(0))
         totals.waits += (1...300).map {
             .init(holder: NodeID(UInt64($0)), writes: 2, nanoseconds: Double(2 * $0))
         }
         meter.record(totals, at: at(8))
-        #expect(meter.waits.count == CoherenceMessage.WriteWaits.limit)
+        #expect(meter.waits.count == WriteWaits.limit)
         #expect(meter.waits.first == .init(holder: NodeID(300), writes: 1, nanoseconds: 300))
     }
 }
