@@ -9,8 +9,8 @@ Five nodes and five memcached are each limited to the same share of a CPU (with 
 import argparse
 import statistics
 import sys
-from collections.abc import Sequence
-from contextlib import ExitStack
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
@@ -65,7 +65,17 @@ def run(servers: Sequence[Server], keys: int, routing: str, seconds: float, warm
     reads = next(operation for operation in result["operations"] if operation["operation"] == "get")
     if reads["hit_ratio"] < MIN_HIT_RATIO:
         sys.exit(f"hit ratio {reads['hit_ratio']:.3f} although all keys were stored; is the machine busy?")
+    if not result["verdict"]["valid"]:
+        progress(f"the servers may not be the bottleneck ({result['verdict']['reasons']}); try a lower --percent")
     return Figures(result["rate"], reads["latency_ns"]["p50"] / 1e3, result["server_cpu_s_per_request"] * 1e6)
+
+
+@contextmanager
+def limited(servers: Sequence[Server], percent: int) -> Iterator[None]:
+    with ExitStack() as stack:
+        for number, server in enumerate(servers):
+            stack.callback(Cap(str(number), server.process.pid, percent).lift)
+        yield
 
 
 def measure(options: argparse.Namespace) -> dict[str, list[Figures]]:
@@ -79,20 +89,22 @@ def measure(options: argparse.Namespace) -> dict[str, list[Figures]]:
             load = ("--key-count", str(KEYS), "--routing", hashing, "--load", "--requests", "100", "--warmup", "0")
             bench([server.name for server in servers], *load)
         teach(cluster, hashing, KEYS)
-        for number, server in enumerate([*cluster.nodes, *pool]):
-            stack.callback(Cap(str(number), server.process.pid, options.percent).lift)
         uniform = [("uniform keys, Kiln", cluster.nodes, hashing), ("uniform keys, memcached", pool, hashing)]
         hot = [
             ("one key, memcached", pool, hashing),
             ("one key, Kiln, one node per client", cluster.nodes, "sticky"),
             ("one key, Kiln, any node", cluster.nodes, "any"),
         ]
-        # A hot key needs a second to get its copies.
-        for setups, keys, rounds, warmup in ((uniform, KEYS, options.rounds, 0.3), (hot, 1, HOT_KEY_ROUNDS, 1.0)):
-            for number in range(rounds):
-                for name, servers, routing in in_turn(setups, number):
-                    runs.setdefault(name, []).append(run(servers, keys, routing, options.seconds, warmup))
-                    progress(f"{name}: {runs[name][-1].rate:,.0f}/s")
+        for setups, keys, rounds, percent, warmup in (
+            (uniform, KEYS, options.rounds, options.percent, 0.3),
+            # A hot key needs a second to get its copies.
+            (hot, 1, HOT_KEY_ROUNDS, options.hot_percent, 1.0),
+        ):
+            with limited([*cluster.nodes, *pool], percent):
+                for number in range(rounds):
+                    for name, servers, routing in in_turn(setups, number):
+                        runs.setdefault(name, []).append(run(servers, keys, routing, options.seconds, warmup))
+                        progress(f"{name}: {runs[name][-1].rate:,.0f}/s")
     return runs
 
 
@@ -106,6 +118,7 @@ def judge(runs: dict[str, list[Figures]]) -> list[Verdict]:
     return [
         at_least("uniform keys: rate / memcached's", ratio(*uniform, "rate"), 1),
         at_most("uniform keys: median latency / memcached's", ratio(*uniform, "median_us"), 1),
+        at_most("uniform keys: CPU time per get / memcached's", ratio(*uniform, "cpu_us"), 1),
         *(at_least(f"{name}: rate / memcached's", ratio(name, "one key, memcached", "rate"), 4) for name in hot),
     ]
 
@@ -124,7 +137,8 @@ def page(options: argparse.Namespace, runs: dict[str, list[Figures]]) -> str:
 
 {table(runs)}
 Five Kiln nodes with default settings and five memcached run on one machine, each limited to {options.percent} % of
-a CPU. {CLIENTS} clients of `kiln bench` read {KEYS:,} keys with 100-byte values, without pipelining. They hash as
+a CPU ({options.hot_percent} % for one key).
+{CLIENTS} clients of `kiln bench` read {KEYS:,} keys with 100-byte values, without pipelining. They hash as
 {options.routing} does, except where the table says otherwise, and the cluster has learnt that before the runs.
 The figures are medians of {options.rounds} runs of {options.seconds} s ({HOT_KEY_ROUNDS} runs for one key).
 The ratios are medians over neighbouring runs.
@@ -135,6 +149,9 @@ def main() -> None:
     parser = cluster_arguments(__doc__.splitlines()[0])
     parser.add_argument("--routing", default="gomemcache", help="the clients' hash, as for kiln bench")
     parser.add_argument("--percent", type=int, default=15, help="share of a CPU for each server")
+    parser.add_argument(
+        "--hot-percent", type=int, default=5, help="the same for one key; the load generator must outrun five nodes"
+    )
     parser.add_argument("--seconds", type=float, default=3, help="length of one run")
     parser.add_argument("--rounds", type=int, default=9, help="runs of each kind of server with uniform keys")
     options = parser.parse_args()

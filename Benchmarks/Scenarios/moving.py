@@ -55,7 +55,6 @@ def move(gigabytes: float) -> dict[str, float]:
         before = int(source.statistics()["curr_items"])
         start, spent = time.monotonic(), source.cpu_seconds()
         target = add(cluster)
-        # Each of some twenty hand-offs goes through all items once, in a fifth of the loops' time.
         wait_until(
             lambda: is_balanced(cluster) and int(target.statistics()["curr_items"]) > before / 3,
             "the newcomer has its half", 900,
@@ -107,7 +106,8 @@ def main() -> None:
     options = parser.parse_args()
     moved, written = move(options.gigabytes), write_hard()
     lines = [
-        f"{moved['moved_gb']:.2f} GB in {moved['seconds']:.1f} s: {moved['source_share']:.1%} of a core at the source, "
+        f"{moved['moved_gb']:.2f} GB in {moved['seconds']:.1f} s, or {moved['seconds'] / moved['moved_gb']:.1f} s per GB: "
+        f"{moved['source_share']:.1%} of a core at the source, "
         f"{moved['target_share']:.1%} at the target",
         f"{written['writes']} writes beside hand-offs: {written['completed']} completed, {written['aborted']} called off, "
         f"{written['errors']} errors, the longest took {written['longest_ms']:.1f} ms",

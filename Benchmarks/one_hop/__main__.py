@@ -24,7 +24,7 @@ def parse_options() -> argparse.Namespace:
     add("--clients", type=some_of(LIBRARIES), default=",".join(LIBRARIES), help="the client libraries")
     add("--rate", type=count, default=300, help="keys that each client reads in a second")
     add("--items", type=count, default=1_000_000, help="items in the plays failover and grow")
-    add("--jobs", type=count, default=8, help="clusters that run side by side")
+    add("--jobs", type=count, default=6, help="clusters that run side by side")
     add("--patience", type=positive, default=1.0, help="factor for the limits on times, for a busy machine")
     options = parser.parse_args()
     if not set(options.plays) <= set(possible):
@@ -50,7 +50,7 @@ def page(options: argparse.Namespace, verdicts: list[Verdict]) -> str:
 # Clusters that follow real clients
 
 Each client has its default settings. It stores {KEPT_ITEMS:,} items, and then reads {options.rate} of {TRAFFIC_KEYS:,}
-other keys a second and sets those that miss. Times count from the start of that traffic.
+other keys a second and sets those that miss. Times count from its first request.
 [The plays](../README.md#real-clients-in-one-hop) are described with the benchmarks.
 {markdown(verdicts)}"""
 

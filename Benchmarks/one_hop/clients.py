@@ -83,12 +83,15 @@ class Client:
         self._lock = threading.Lock()
         self._is_stopped = threading.Event()
         self._traffic = threading.Thread(target=self._send_traffic)
+        #: The time at which the client began to store its items.
+        self.began = time.monotonic()
         self._kept = [f"{library.key_prefix}{random.getrandbits(64):x}" for _ in range(KEPT_ITEMS)]
 
     def start_traffic(self) -> None:
         self._traffic.start()
 
     def store_items(self) -> None:
+        self.began = time.monotonic()
         self._misses(self._kept)
 
     def share_of_items_lost(self) -> float:

@@ -2,6 +2,7 @@
 
 import os
 import tempfile
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
@@ -94,10 +95,12 @@ def naming_verdict(job: Job, seen: Observation) -> Verdict:
     return at_most("seconds until named", seen.named_after, NAMING_SECONDS * job.patience)
 
 
-def follow(job: Job, cluster: Cluster, clients: Sequence[Client], *, is_named: bool = False) -> list[Verdict]:
-    """Waits until the cluster follows the clients, and counts their items."""
+def follow(
+    job: Job, cluster: Cluster, clients: Sequence[Client], *, is_named: bool = False, since: float | None = None
+) -> list[Verdict]:
+    """Waits until the cluster follows the clients, and counts their items. Times count from their first request."""
     limit = FOLLOWING_SECONDS * job.patience
-    seen = watch(cluster, clients, limit)
+    seen = watch(cluster, clients, limit, since=since or min(client.began for client in clients))
     if seen.one_hop_after is None:
         print(f"{job.play}, {job.library}: kiln clients says {seen.report}", flush=True)
     lost = max(client.share_of_items_lost() for client in clients)
@@ -174,7 +177,9 @@ def pool(job: Job) -> list[Verdict]:
         for number in range(3):
             servers[number] = add(cluster) if number else cluster.nodes[0]
             await_balance(cluster)
-            # This allows a crossing at once, where the last one would delay it for ten minutes.
+            # Switching to `on` ends the ten minutes' pause after a crossing. Nodes check the mode once a second.
+            command(cluster, "follow", "observe")
+            time.sleep(2)
             command(cluster, "follow", "on")
             with traffic(job, names(servers)) as clients:
                 verdicts += in_step(f"{number + 1} of 3 replaced", follow(job, cluster, clients))
@@ -267,7 +272,8 @@ def upgrade(job: Job) -> list[Verdict]:
             holds("a gain is predicted", (report.get("expected_one_hop_ratio") or 0) > 1 - FORWARDED_LIMIT),
         ]
         command(cluster, "follow", "on")
-        return [*in_step("upgraded", observing), *in_step("follow on", follow(job, cluster, clients))]
+        following = follow(job, cluster, clients, since=time.monotonic())
+        return [*in_step("upgraded", observing), *in_step("follow on", following)]
 
 
 #: Each play with its libraries, the longest first.

@@ -38,9 +38,11 @@ def _key_counts(cluster: Cluster) -> tuple[int, int]:
     return keys, forwarded
 
 
-def watch(cluster: Cluster, clients: Sequence[Client], seconds: float, *, until: str = "one hop") -> Observation:
+def watch(
+    cluster: Cluster, clients: Sequence[Client], seconds: float, *, until: str = "one hop", since: float | None = None
+) -> Observation:
     """Looks at the cluster once a second, until the clients take `one hop`, are `named`, or the time is `over`."""
-    seen, start = Observation(), time.monotonic()
+    seen, start = Observation(), since or time.monotonic()
     counts = [_key_counts(cluster)]
     while time.monotonic() - start < seconds:
         time.sleep(1)
