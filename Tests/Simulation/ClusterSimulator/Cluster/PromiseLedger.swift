@@ -59,6 +59,11 @@ struct PromiseLedger {
     /// Returns the time at which a value was stored.
     func timeOfWriting(_ item: StoredValue) -> Int64? { writers[item.value]?.executedAt }
 
+    /// Returns true if a read that begins now must not return this value.
+    func isOutdated(_ key: Int, _ item: StoredValue) -> Bool {
+        writers[item.value]?.executedAt ?? .max < floors[key].began
+    }
+
     /// Records that a returning node kept an item, which is valid again under a new version.
     mutating func kept(_ key: Int, _ item: StoredValue) throws(Finding) {
         guard stored[key]?.value == item.value else {

@@ -10,7 +10,7 @@ struct ItemEnd {
 
 extension WholeCluster {
     /// The allowance for a few seconds of clock drift.
-    private static let slack: Int64 = 200_000_000
+    static let slack: Int64 = 200_000_000
 
     /// Checks that a command found no expired item, and records the expiry of what it wrote.
     mutating func judgeTime(

@@ -110,15 +110,21 @@ extension WholeCluster {
         }
     }
 
-    /// Checks that every value in a machine's shared memory is the latest.
+    /// Checks that every value in a machine's shared memory is the latest, unflushed and unexpired.
     func judgeNearCopies(on holder: ClusterNode) throws(Finding) {
         for key in keys.indices {
-            for case let item? in nearCopies(of: key, on: holder).map(\.item)
-            where item != ledger.latest(key) {
+            for case let item? in nearCopies(of: key, on: holder).map(\.item) {
+                guard item == ledger.latest(key), !ledger.isOutdated(key, item) else {
+                    throw Finding(
+                        "shared memory holds no old value",
+                        "programs on \(holder.name) read \(item) as key-\(key), stored was "
+                            + String(describing: ledger.latest(key)))
+                }
+                guard let end = ends[item.value], end.leaps == nodes.reduce(0, { $0 + $1.leaps }),
+                    world.now > end.at + Self.slack
+                else { continue }
                 throw Finding(
-                    "what a lease covers is the last that was stored",
-                    "programs on \(holder.name) read \(item) as key-\(key), stored was "
-                        + String(describing: ledger.latest(key)))
+                    "nothing outlives its time", "programs on \(holder.name) still read \(item)")
             }
         }
     }

@@ -130,6 +130,13 @@ extension NearWorld {
         let name = Self.name(random.below(Self.keyCount))
         let read = WireCommand(text: Array("get ".utf8) + name + [13, 10])
         if node.submit(read, key: name) != nil { world.coverage.add(.nearReads) }
+        if random.chance(permille: 100) {
+            // A loop publishes a copy after it has read it, and may stall in between.
+            let other = Self.name(random.below(Self.keyCount))
+            RegionMirror.publish(
+                other.span.bytes, KeyHash(of: other.span.bytes), in: memory, of: node.host,
+                at: now.instant)
+        }
         try finishTurn(of: NearStation.near)
         if random.chance(permille: 15) { memory.crowdOut() }
         world.schedule(.nodesTurn(bootID: node.bootID), after: 3_000_000)
