@@ -2,9 +2,13 @@
 
 `data/format-1.tar.gz` has the data directories of three nodes as commit 0094b09 left them: n1 to n3 on
 127.0.0.1:17111 to 17113, peers 10,000 above, with the key `celebrity` pinned and n3 given weight 50.
+
+`data/format-2.tar.gz` has the same nodes in the format of commit fadf349. Their cluster was created with
+`--client-hash oaat-mod-3`, and has crossed to clients that hash by CRC-32 over n1, n2 and n3.
 """
 
 import tarfile
+import zlib
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -16,7 +20,7 @@ from blackbox.servers import kiln_binary
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
 
-DATA = Path(__file__).with_name("data") / "format-1.tar.gz"
+DATA = Path(__file__).with_name("data")
 
 
 class StoredNode(Node):
@@ -41,11 +45,11 @@ class StoredNode(Node):
 
 
 @pytest.fixture
-def nodes(tmp_path: Path) -> Iterator[list[StoredNode]]:
+def nodes(tmp_path: Path, data_format: int) -> Iterator[list[StoredNode]]:
     reason = reason_to_skip()
     if reason:
         pytest.skip(reason)
-    with tarfile.open(DATA) as archive:
+    with tarfile.open(DATA / f"format-{data_format}.tar.gz") as archive:
         archive.extractall(tmp_path, filter="data")
     network = Network(0)
     started: list[StoredNode] = []
@@ -58,6 +62,7 @@ def nodes(tmp_path: Path) -> Iterator[list[StoredNode]]:
         network.close()
 
 
+@pytest.mark.parametrize("data_format", [1])
 def test_format_1_opens(nodes: list[StoredNode]) -> None:
     def members() -> dict[str, dict] | None:
         answer = nodes[0].verb("members")
@@ -71,3 +76,16 @@ def test_format_1_opens(nodes: list[StoredNode]) -> None:
         wait_until(lambda n=node: n.why("celebrity")["pinned_copies"], "the pin is known")
         weights = {member["name"]: member["set_weight"] for member in node.verb("members")["members"]}
         assert weights == {"n1": None, "n2": None, "n3": 50}
+
+
+@pytest.mark.parametrize("data_format", [2])
+def test_format_2_opens(nodes: list[StoredNode]) -> None:
+    keys = [f"key:{number}" for number in range(40)]
+    homes = [f"n{zlib.crc32(key.encode()) % 3 + 1}" for key in keys]
+
+    def is_followed(node: StoredNode) -> bool:
+        if node.verb("ring").get("function") != "crc32-mod-3":
+            return False
+        return [item["owner"] for item in node.verb("ring locate " + " ".join(keys))["keys"]] == homes
+
+    wait_until(lambda: all(map(is_followed, nodes)), lambda: f"homes: {[node.log()[-1500:] for node in nodes]}", 60)
