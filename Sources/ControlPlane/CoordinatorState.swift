@@ -121,8 +121,8 @@ extension Topology {
         case .answer(let softly): return try answering(softly: softly)
         case .followMode(let mode): return try setting(mode)
         case .follow(let function, let homes): return try following(function, homes)
-        case .beginCrossing(let epoch): return try beginningCrossing(asOf: epoch)
-        case .endCrossing(let epoch): return try endingCrossing(asOf: epoch)
+        case .beginCrossing(let epoch): return try Relabelling(self).beginning(asOf: epoch)
+        case .endCrossing(let epoch): return try Relabelling(self).ending(asOf: epoch)
         case .afterOutage(let setting): return try setting.applied(to: self)
         case .forgetItems(let address, let setting):
             return try AddressKeys(of: address.member, in: self)

@@ -16,7 +16,8 @@ enum CrossingPlan {
     /// Returns the command that begins or ends the table's crossing, once all items are renewed.
     static func step(_ topology: Topology, _ leaderState: LeaderState) -> Command? {
         guard let crossing = topology.crossing else { return nil }
-        for case (let member, let renewal?) in zip(topology.members, topology.renewals) {
+        let relabelling = Relabelling(topology)
+        for case (let member, let renewal?) in zip(topology.members, relabelling.renewals) {
             guard let entry = leaderState.entry(member.id), entry.bootID == member.bootID,
                 entry.renewedEpoch >= renewal.epoch
             else { return nil }
@@ -24,10 +25,10 @@ enum CrossingPlan {
         // A command that the table refuses would be proposed forever, and block all others.
         let epoch = topology.epoch
         guard crossing.hasBegun else {
-            let next = try? topology.beginningCrossing(asOf: epoch)
+            let next = try? relabelling.beginning(asOf: epoch)
             return next == nil ? nil : .beginCrossing(asOf: epoch)
         }
-        let next = try? topology.endingCrossing(asOf: epoch)
+        let next = try? relabelling.ending(asOf: epoch)
         return next == nil ? nil : .endCrossing(asOf: epoch)
     }
 }

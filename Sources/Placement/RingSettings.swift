@@ -38,7 +38,7 @@ public struct RingSettings: Hashable, Sendable {
     ///
     /// Operators can change this later. It is false in clusters that an older release created.
     public var answersSoftly: Bool
-    /// Whether the cluster follows its clients; nil in clusters that an older release created.
+    /// The setting for following the clients; nil in clusters that an older release created.
     public var followMode: FollowMode?
     /// The clients' function and homes, or nil if the cluster follows nothing.
     var following: Following?

@@ -121,29 +121,6 @@ extension Topology {
         guard handOffs.contains(where: { $0.id == id && $0.phase == phase }) else { return nil }
         return try renewed(handOffs: handOffs.filter { $0.id != id })
     }
-
-    /// Checks that the hand-offs are consistent with each other and with the members, and are
-    /// within the limits.
-    ///
-    /// Arc ownership is not checked here; the change that starts a hand-off ensures it.
-    func checkHandOffs() throws(PlacementError) {
-        guard !handOffs.isEmpty else { return }
-        guard handOffs.count <= members.count else {
-            throw .tooManyHandOffs(count: handOffs.count, limit: members.count)
-        }
-        var targets: Set<NodeID> = []
-        for (index, item) in handOffs.enumerated() {
-            let isKnown = index > 0 && handOffs[index - 1].id == item.id
-            let isSourceThere = members.contains { $0.isSource(of: item) }
-            guard (1...epoch).contains(item.id), !isKnown, item.source != item.target,
-                members.contains(where: { $0.isTarget(of: item) }),
-                isSourceThere || item.phase == .switched,
-                targets.insert(item.target).inserted,
-                (1...HandOff.arcLimit).contains(item.arcs.count),
-                item.arcs.allSatisfy({ $0.isOfRanges == placement.hasRanges })
-            else { throw .invalidHandOff(id: item.id) }
-        }
-    }
 }
 
 extension HandOff {
@@ -155,11 +132,11 @@ extension HandOff {
 }
 
 extension Member {
-    fileprivate func isSource(of handOff: HandOff) -> Bool {
+    func isSource(of handOff: HandOff) -> Bool {
         id == handOff.source && bootID == handOff.sourceBootID
     }
 
-    fileprivate func isTarget(of handOff: HandOff) -> Bool {
+    func isTarget(of handOff: HandOff) -> Bool {
         id == handOff.target && bootID == handOff.targetBootID
     }
 }

@@ -94,10 +94,7 @@ public struct Topology: Equatable, Sendable {
             layout = ArcLayout(
                 try HashRing(self.members, ring), ring, self.members, self.overrides, self.records)
         }
-        try checkMembers()
-        try checkOverrides()
-        try checkRecords()
-        try checkHandOffs()
+        try TopologyRules(self).check()
         if let former { numberClientList(after: former) }
     }
 
@@ -109,64 +106,6 @@ public struct Topology: Equatable, Sendable {
     /// Returns true if this process of a node is a member.
     public func lists(_ id: NodeID, bootID: UInt64) -> Bool {
         members.contains { $0.id == id && $0.bootID == bootID }
-    }
-}
-
-extension Topology {
-    private func checkMembers() throws(PlacementError) {
-        for (member, next) in zip(members, members.dropFirst()) where member.name == next.name {
-            throw .duplicateMember(name: member.name)
-        }
-        let byID = members.sorted { $0.id < $1.id }
-        for (member, next) in zip(byID, byID.dropFirst()) where member.id == next.id {
-            throw .duplicateMember(name: next.name)
-        }
-    }
-
-    private func checkOverrides() throws(PlacementError) {
-        guard overrides.count <= Self.overrideLimit else {
-            throw .tooManyOverrides(count: overrides.count, limit: Self.overrideLimit)
-        }
-        for item in overrides {
-            guard item.replicas.count <= Override.replicaLimit else {
-                throw .tooManyReplicas(item.mark, limit: Override.replicaLimit)
-            }
-        }
-        try checkMarks(overrides.map(\.mark))
-    }
-
-    private func checkRecords() throws(PlacementError) {
-        guard let first = records.first else { throw .incompleteRecords }
-        guard records.count <= Self.recordLimit else {
-            throw .tooManyRecords(count: records.count, limit: Self.recordLimit)
-        }
-        guard !placement.hasRanges || first.mark == ring.firstMark else { throw .incompleteRecords }
-        for record in records {
-            // Reject a minimum version from a future epoch, because it would make every item a
-            // miss.
-            guard (1...epoch).contains(record.epoch),
-                record.minVersion.value >> Version.counterBits <= epoch
-            else { throw .recordOutOfRange(record.mark, epoch: record.epoch) }
-        }
-        try checkMarks(records.map(\.mark))
-    }
-
-    /// Checks that the sorted `marks` are distinct and of the right kind for the ring.
-    private func checkMarks(_ marks: [ArcMark]) throws(PlacementError) {
-        for mark in marks {
-            switch mark {
-            case .position where !placement.hasRanges: continue
-            case .boundary(let bytes) where placement.hasRanges:
-                guard bytes.count <= RangeMap.splitBytesLimit else {
-                    throw .splitLengthOutOfRange(
-                        count: bytes.count, limit: RangeMap.splitBytesLimit)
-                }
-            default: throw .foreignMark(mark)
-            }
-        }
-        for (mark, next) in zip(marks, marks.dropFirst()) where mark == next {
-            throw .duplicateMark(mark)
-        }
     }
 }
 

@@ -1,6 +1,6 @@
 // The operator's choice of whether a cluster follows its clients.
 
-/// Whether a cluster moves its keys to the nodes at which its clients ask for them.
+/// The setting that lets a cluster move its keys to the nodes at which clients ask for them.
 public enum FollowMode: UInt8, CaseIterable, Sendable {
     /// The cluster learns how its clients hash, and moves its keys accordingly.
     case on = 1

@@ -5,14 +5,20 @@
 // 3. Previous owners and replicas are dropped, because their arcs mean nothing afterwards.
 import Primitives
 
-extension Topology {
+/// The derivation of a table in which all keys have new positions and keep their owners.
+public struct Relabelling {
+    private let table: Topology
+
+    /// Prepares the next step of the crossing in `table`.
+    public init(_ table: Topology) { self.table = table }
+
     /// The renewal that each member must complete before the crossing's next step, in member order.
     ///
     /// All are nil while that step has to wait for hand-offs.
     public var renewals: [Renewal?] {
-        guard let crossing, handOffs.isEmpty,
+        guard let crossing = table.crossing, table.handOffs.isEmpty,
             crossing.grid.map({ owners(ofColumnsIn: $0) != nil }) ?? true
-        else { return members.map { _ in nil } }
+        else { return table.members.map { _ in nil } }
         return recordsByOwner.map(Renewal.init)
     }
 
@@ -22,26 +28,26 @@ extension Topology {
     /// the epoch `renewed`, under which the owners have renewed their items.
     ///
     /// - Throws: ``PlacementError`` if a limit is exceeded or epochs are exhausted.
-    public func beginningCrossing(asOf renewed: UInt64) throws(PlacementError) -> Topology? {
-        guard let crossing, !crossing.hasBegun, mayRelabel(asOf: renewed), let rows = rows(),
-            let columns = columns(crossing.homes),
+    public func beginning(asOf renewed: UInt64) throws(PlacementError) -> Topology? {
+        guard let crossing = table.crossing, !crossing.hasBegun, mayRelabel(asOf: renewed),
+            let rows = rows(), let columns = columns(crossing.homes),
             let grid = CrossingGrid(rows: rows, columns: columns)
         else { return nil }
         let begun = Crossing(crossing.function, crossing.homes, grid: grid)
         let stretches = rows.lanes.enumerated().compactMap { row, lane in
-            memberIndex(of: lane.member).map { (last: grid.end(ofRow: row), owner: $0) }
+            table.memberIndex(of: lane.member).map { (last: grid.end(ofRow: row), owner: $0) }
         }
-        return try relabelled(Following(function, homes, crossing: begun), stretches)
+        return try relabelled(Following(table.function, table.homes, crossing: begun), stretches)
     }
 
     /// Returns the topology that uses the crossing's new function alone.
     ///
     /// Returns nil unless each column has one owner, and in the cases that
-    /// ``beginningCrossing(asOf:)`` names.
+    /// ``beginning(asOf:)`` names.
     ///
     /// - Throws: ``PlacementError`` if a limit is exceeded or epochs are exhausted.
-    public func endingCrossing(asOf renewed: UInt64) throws(PlacementError) -> Topology? {
-        guard let crossing, let grid = crossing.grid, mayRelabel(asOf: renewed),
+    public func ending(asOf renewed: UInt64) throws(PlacementError) -> Topology? {
+        guard let crossing = table.crossing, let grid = crossing.grid, mayRelabel(asOf: renewed),
             let owners = owners(ofColumnsIn: grid)
         else { return nil }
         let stretches = grid.columns.stretches.map {
@@ -51,15 +57,15 @@ extension Topology {
     }
 
     private func mayRelabel(asOf renewed: UInt64) -> Bool {
-        handOffs.isEmpty && records.allSatisfy { $0.lastChange <= renewed }
+        table.handOffs.isEmpty && table.records.allSatisfy { $0.lastChange <= renewed }
     }
 
     /// Returns the current owner of every position.
     private func rows() -> Lanes? {
-        let stretches = ArcLayout.union(layout.marks, [.position(.max)]).map { mark in
-            let owner = members[layout.owners[layout.index(covering: mark)]]
+        let stretches = ArcLayout.union(table.layout.marks, [.position(.max)]).map { mark in
+            let owner = table.members[table.layout.owners[table.layout.index(covering: mark)]]
             return Lanes.Stretch(
-                last: ArcLayout.position(of: mark, ring), lane: Lanes.Lane(member: owner.id))
+                last: ArcLayout.position(of: mark, table.ring), lane: Lanes.Lane(member: owner.id))
         }
         return Lanes(stretches)
     }
@@ -68,12 +74,13 @@ extension Topology {
     /// none, its owner on the ring.
     private func columns(_ homes: ClientHomes) -> Lanes? {
         let marks = ArcLayout.union(
-            ArcLayout.baseMarks(layout.ring, ring), homes.marks.map { .position($0.last) })
+            ArcLayout.baseMarks(table.layout.ring, table.ring),
+            homes.marks.map { .position($0.last) })
         let stretches = marks.map { mark in
-            let last = ArcLayout.position(of: mark, ring)
+            let last = ArcLayout.position(of: mark, table.ring)
             let lane =
                 homes.home(at: last).map { Lanes.Lane(member: $0, isHome: true) }
-                ?? Lanes.Lane(member: members[layout.baseOwner(mark)].id)
+                ?? Lanes.Lane(member: table.members[table.layout.baseOwner(mark)].id)
             return Lanes.Stretch(last: last, lane: lane)
         }
         return Lanes(stretches)
@@ -83,8 +90,8 @@ extension Topology {
     private func owners(ofColumnsIn grid: CrossingGrid) -> [Int]? {
         var result: [Int] = []
         for column in grid.columns.lanes.indices {
-            let owners = grid.arcs(ofColumn: column).flatMap { layout.indices(in: $0) }
-                .map { layout.owners[$0] }
+            let owners = grid.arcs(ofColumn: column).flatMap { table.layout.indices(in: $0) }
+                .map { table.layout.owners[$0] }
             guard owners.allSatisfy({ $0 == owners[0] }) else { return nil }
             result.append(owners[0])
         }
@@ -93,9 +100,9 @@ extension Topology {
 
     /// The records of each member's arcs, in member order.
     private var recordsByOwner: [[ArcRecord]] {
-        var result = members.map { _ in [ArcRecord]() }
-        for (arc, record) in records.indices(covering: layout.marks).enumerated() {
-            result[layout.owners[arc]].append(records[record])
+        var result = table.members.map { _ in [ArcRecord]() }
+        for (arc, record) in table.records.indices(covering: table.layout.marks).enumerated() {
+            result[table.layout.owners[arc]].append(table.records[record])
         }
         return result
     }
@@ -106,24 +113,24 @@ extension Topology {
     private func relabelled(
         _ following: Following?, _ stretches: [(last: UInt64, owner: Int)]
     ) throws(PlacementError) -> Topology {
-        var ring = ring
+        var ring = table.ring
         ring.following = following
         let merged = recordsByOwner.map(ArcRecord.merging)
         let updated = stretches.map { last, owner in
-            var record = merged[owner] ?? ArcRecord(.position(last), startingAt: epoch + 1)
+            var record = merged[owner] ?? ArcRecord(.position(last), startingAt: table.epoch + 1)
             record.mark = .position(last)
             return record
         }
         let bare = try Topology(
-            epoch: epoch + 1, ring: ring, members: members, overrides: [], records: updated,
-            after: self)
+            epoch: table.epoch + 1, ring: ring, members: table.members, overrides: [],
+            records: updated, after: table)
         var plan = try OverridePlan(bare)
         for (piece, stretch) in updated.indices(covering: plan.pieces.map(\.mark)).enumerated() {
             plan.pieces[piece].owner = stretches[stretch].owner
         }
         var next = try Topology(
-            epoch: epoch + 1, ring: ring, members: members, overrides: plan.overrides,
-            records: ArcRecord.compact(updated, limit: Self.recordLimit), after: bare)
+            epoch: table.epoch + 1, ring: ring, members: table.members, overrides: plan.overrides,
+            records: ArcRecord.compact(updated, limit: Topology.recordLimit), after: bare)
         next.previousOwners = []
         return next
     }

@@ -49,7 +49,7 @@ public struct OwnHandOffs: Sendable {
         }
         let own = topology.members[index]
         inheritedSince = topology.inheritance(of: own.id)
-        renewal = topology.renewals[index]
+        renewal = Relabelling(topology).renewals[index]
         for handOff in topology.handOffs {
             let isSource = handOff.source == own.id && handOff.sourceBootID == own.bootID
             let isTarget = handOff.target == own.id && handOff.targetBootID == own.bootID

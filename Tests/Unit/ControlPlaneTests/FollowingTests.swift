@@ -67,7 +67,7 @@ import Testing
         run(7_000)
         _ = ask(.follow(function, homes))
         run(30_000)
-        let renewal = try #require(table?.renewals.first ?? nil)
+        let renewal = try #require(table.flatMap { Relabelling($0).renewals[0] })
         cluster.step(.itemsRenewed(epoch: renewal.epoch - 1), on: "a")
         run(1_000)
         #expect(table?.crossing?.hasBegun == false)

@@ -31,7 +31,7 @@ import Testing
     /// Returns a table in which a crossing has begun.
     static func begun(_ text: String = "crc32-mod-3") throws -> Topology {
         let planned = try planned(text)
-        return try #require(try planned.beginningCrossing(asOf: planned.epoch))
+        return try #require(try Relabelling(planned).beginning(asOf: planned.epoch))
     }
 
     private func owners(_ topology: Topology) throws -> [NodeID] {
@@ -64,7 +64,7 @@ import Testing
 
     private func crossed(_ begun: Topology) throws -> Topology {
         let gathered = try moved(begun)
-        let ended = try #require(try gathered.endingCrossing(asOf: gathered.epoch))
+        let ended = try #require(try Relabelling(gathered).ending(asOf: gathered.epoch))
         #expect(try owners(ended) == owners(gathered))
         return ended
     }
@@ -90,7 +90,7 @@ import Testing
 
     @Test func aCrossingBackLeavesATableThatOlderReleasesCanRead() throws {
         let planned = try #require(try crossed(Self.begun()).following(.xxh3, .none))
-        let ended = try crossed(#require(try planned.beginningCrossing(asOf: planned.epoch)))
+        let ended = try crossed(#require(try Relabelling(planned).beginning(asOf: planned.epoch)))
         #expect(ended.ring == RingSettings() && ended.ring.protobuf.starts(with: [8, 1]))
         #expect(planned.ring.protobuf.starts(with: [8, 4]))
     }
@@ -98,23 +98,24 @@ import Testing
     @Test func mergedRecordsHaveTheHighestVersionAndDoNotLookEmpty() throws {
         let (planned, begun) = (try Self.planned(), try Self.begun())
         let floor = Version(epoch: 2, counter: 0)
-        #expect(planned.renewals.allSatisfy { $0?.floor == floor && $0?.epoch == 2 })
+        #expect(Relabelling(planned).renewals.allSatisfy { $0?.floor == floor && $0?.epoch == 2 })
         #expect(begun.records.allSatisfy { $0.minVersion == floor && $0.epoch == 3 })
-        #expect(try planned.flushed().renewals.allSatisfy { $0 == nil })
+        #expect(try Relabelling(planned.flushed()).renewals.allSatisfy { $0 == nil })
     }
 
     @Test func bothEndsWaitForRenewalsAndHandOffs() throws {
         let (planned, begun) = (try Self.planned(), try Self.begun())
-        #expect(try planned.beginningCrossing(asOf: 1) == nil)
-        #expect(try planned.endingCrossing(asOf: planned.epoch) == nil)
-        #expect(try begun.beginningCrossing(asOf: begun.epoch) == nil)
-        #expect(try begun.endingCrossing(asOf: begun.epoch) == nil, "columns have three owners")
+        #expect(try Relabelling(planned).beginning(asOf: 1) == nil)
+        #expect(try Relabelling(planned).ending(asOf: planned.epoch) == nil)
+        #expect(try Relabelling(begun).beginning(asOf: begun.epoch) == nil)
+        #expect(
+            try Relabelling(begun).ending(asOf: begun.epoch) == nil, "columns have three owners")
         let gathered = try moved(begun)
-        #expect(try gathered.endingCrossing(asOf: begun.epoch) == nil)
+        #expect(try Relabelling(gathered).ending(asOf: begun.epoch) == nil)
         let busy = try #require(
             try gathered.beginningHandOff(
                 of: gathered.homeArcs(of: id("a")), from: id("a"), to: id("b")))
-        #expect(try busy.endingCrossing(asOf: busy.epoch) == nil)
+        #expect(try Relabelling(busy).ending(asOf: busy.epoch) == nil)
     }
 
     @Test func aPlanCanChangeUntilTheCrossingBegins() throws {
@@ -149,7 +150,7 @@ import Testing
     @Test func marksOfDifferentPlacementsAreNotCompared() throws {
         let (planned, begun) = (try Self.planned(), try Self.begun())
         let idle = try planned.changing(members: planned.members + [member("e", weight: 0)])
-        let next = try #require(try idle.beginningCrossing(asOf: idle.epoch))
+        let next = try #require(try Relabelling(idle).beginning(asOf: idle.epoch))
         #expect(!idle.keepsAll(of: id("e"), in: next))
         let (low, high) = (Arc.positions(after: 1, through: 2), Arc.positions(after: 5, through: 6))
         #expect(!ArcSet([low], on: planned.placement).overlaps(ArcSet([high], on: .xxh3)))

@@ -72,7 +72,7 @@ import Testing
         var ring = planned.ring
         ring.following = Following(crossing.function, crossing.homes)
         return [
-            try #require(try planned.beginningCrossing(asOf: planned.epoch)),
+            try #require(try Relabelling(planned).beginning(asOf: planned.epoch)),
             try Topology(founding: planned.members, ring: ring),
         ]
     }

@@ -68,7 +68,8 @@ extension WholeCluster {
         guard let topology = control.topology, topology.placement.followsClients else { return nil }
         if let crossing = topology.crossing {
             return "the crossing to \(crossing.function) has not"
-                + (crossing.hasBegun ? " ended" : " begun") + "; renewals \(topology.renewals)"
+                + (crossing.hasBegun ? " ended" : " begun")
+                + "; renewals \(Relabelling(topology).renewals)"
         }
         guard topology.followMode != .off else { return "the cluster follows although it is off" }
         let overrides = control.state.operatorOverrides
