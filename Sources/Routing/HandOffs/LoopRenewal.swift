@@ -7,25 +7,37 @@ internal import Storage
 
 /// One event loop's part in the renewal of a node's items.
 struct LoopRenewal {
-    /// The renewal in progress and the table that asks for it.
-    private var task: (renewal: Renewal, gate: ServeGate)?
+    /// A renewal in progress and the table that asks for it.
+    ///
+    /// It is a class because every turn checks for one, which would copy a gate stored inline.
+    private final class Job {
+        let renewal: Renewal
+        var gate: ServeGate
+
+        init(_ renewal: Renewal, _ table: RoutingTable) {
+            self.renewal = renewal
+            gate = ServeGate(table)
+        }
+    }
+
+    private var job: Job?
     /// The scan of the loop's first shard that is not renewed yet.
     private var scan = RenewalScan()
 
-    var isActive: Bool { task != nil }
+    var isActive: Bool { job != nil }
 
     /// Starts, continues or stops the renewal, as a new routing table requires.
     mutating func install(_ own: OwnHandOffs) {
-        if own.renewal != task?.renewal { scan = RenewalScan() }
-        task = own.renewal.map { ($0, ServeGate(own.table)) }
+        if own.renewal != job?.renewal { scan = RenewalScan() }
+        job = own.renewal.map { Job($0, own.table) }
     }
 
     /// Renews items until the time slice ends, and returns true if more could be done at once.
     mutating func step(_ host: any RouterHost, at now: Instant, within budget: HandOffBudget)
         -> Bool
     {
-        task?.gate.begin(host.lease, at: now)
-        guard let (renewal, gate) = task, gate.servesAll else { return false }
+        job?.gate.begin(host.lease, at: now)
+        guard let renewal = job?.renewal, let gate = job?.gate, gate.servesAll else { return false }
         for number in stride(from: host.loop, to: host.count, by: host.loops) {
             while host.use(number, { $0.renewedEpoch < renewal.epoch }) {
                 guard host.use(number, { step(renewal, gate, in: &$0, at: now) }) else {
@@ -34,7 +46,7 @@ struct LoopRenewal {
                 guard budget.hasTime(at: host.now) else { return true }
             }
         }
-        task = nil
+        job = nil
         if host.allSatisfy({ $0.renewedEpoch >= renewal.epoch }) {
             host.notify(.itemsRenewed(epoch: renewal.epoch))
         }
