@@ -100,6 +100,8 @@ public struct ReadSessions: Sendable {
     private var recalled: [(holder: NodeID, session: UInt64)] = []
     /// The time that writes have waited for each holder.
     public private(set) var waits: [HolderWaits] = []
+    /// False once the node has begun to restart in place.
+    private var isLending = true
 
     /// Creates an owner without sessions.
     ///
@@ -146,7 +148,7 @@ public struct ReadSessions: Sendable {
         let now = latest
         forgetEnded(at: now)
         let nanoseconds = min(Self.longestLease, serveUntil.nanoseconds - now.nanoseconds)
-        guard nanoseconds > 0 else { return nil }
+        guard nanoseconds > 0, isLending else { return nil }
         let place = place(of: id, bootID: bootID)
         // The holder has restarted. Close its old sessions but keep tracking them, because the
         // previous process may still be serving copies.
@@ -286,6 +288,9 @@ public struct ReadSessions: Sendable {
     }
 
     // MARK: Recall
+
+    /// Denies all further leases, because this process is about to stop.
+    public mutating func stopLending() { isLending = false }
 
     /// Closes all sessions and returns them, so that the caller can notify their holders.
     ///

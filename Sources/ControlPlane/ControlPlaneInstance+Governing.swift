@@ -63,7 +63,7 @@ extension ControlPlaneInstance {
     }
 
     /// True while a proposal of this leader is in flight.
-    private var isGoverning: Bool {
+    var isGoverning: Bool {
         pending.contains { $0.purpose == .governing }
             || tickets.contains { ticket in
                 if case .proposal(.governing) = ticket.kind { true } else { false }
@@ -107,6 +107,7 @@ extension ControlPlaneInstance {
     private func departure(
         of member: Member, _ leaderState: LeaderState, at now: Instant
     ) -> Departure? {
+        if leaderState.restarts.isRestarting(member.id, in: state.topology, at: now) { return nil }
         if member.id != id {
             guard let known = swim.member(member.id) else {
                 // SWIM has never seen this member, or has forgotten it.
@@ -152,14 +153,17 @@ extension ControlPlaneInstance {
             // An outdated table may lack a member whose release does not support inheritance, or
             // not show that this node's address must forget its items first.
             if appliedIndex < leaderState?.inheritedIndex ?? 0 { continue }
+            member.restartedInPlace =
+                leaderState?.restarts.isInPlace(member, topology, at: now) == true
             if let index = topology.memberIndex(of: member.id) {
                 let present = topology.members[index]
                 guard present.bootID <= member.bootID, !present.isSame(as: member) else {
                     continue
                 }
-                // Admit a restarted node only after its previous process's lease has expired.
+                // Admit a restarted node only after its previous process's lease has ended.
                 if present.bootID < member.bootID, let leaderState,
-                    now < leaderState.end(of: member.id)
+                    !leaderState.restarts.mayReplace(
+                        present, leaseEnd: leaderState.end(of: member.id), at: now)
                 {
                     continue
                 }
@@ -197,6 +201,9 @@ extension ControlPlaneInstance {
     func mayArrive(_ known: SWIMInstance.Member, at now: Instant) -> Bool {
         if known.id == id { return leaving == nil }
         if hasDeparted(known.id) || isTooOld(known) { return false }
+        if leaderState?.restarts.succession(of: known.id, by: known.bootID, at: now) != nil {
+            return true
+        }
         if let trial = known.trialUntil, now < trial, !isFreshStart(known), !isLastOwner(known.id) {
             return false
         }

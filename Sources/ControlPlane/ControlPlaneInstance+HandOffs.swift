@@ -97,7 +97,9 @@ extension ControlPlaneInstance {
     mutating func nextStep(_ topology: Topology, at now: Instant) -> Command? {
         for handOff in topology.handOffs {
             switch (handOff.phase, handOffs.news(of: handOff.id, at: now)) {
-            case (.copying, .caughtUp) where isAlive(handOff.target):
+            case (.copying, .caughtUp)
+            where isAlive(handOff.target) && !isRestarting(handOff.target, at: now)
+                && !isRestarting(handOff.source, at: now):
                 return .switchHandOff(handOff.id)
             case (.copying, .failed):
                 handOffs.noteFailure(
@@ -118,7 +120,8 @@ extension ControlPlaneInstance {
         guard settings.movesItems, !state.operatorOverrides.isPaused else { return nil }
         let rebalancing = handOffs.rebalancing(
             topology, state.operatorOverrides, ranges.latest(at: now))
-        let (alive, scheduler) = (topology.members.map(\.id).filter(isAlive), handOffs)
+        let alive = topology.members.map(\.id).filter { isAlive($0) && !isRestarting($0, at: now) }
+        let scheduler = handOffs
         func isReady(_ member: NodeID) -> Bool {
             alive.contains(member) && !scheduler.isPaused(member, at: now)
         }
@@ -144,6 +147,10 @@ extension ControlPlaneInstance {
     /// Returns how much longer rebalancing waits for a lost member to come back.
     public func remainingReturnWait(at now: Instant) -> Duration {
         max(.zero, now.duration(to: max(now, handOffs.returnEnd)))
+    }
+
+    private func isRestarting(_ node: NodeID, at now: Instant) -> Bool {
+        leaderState?.restarts.isRestarting(node, in: state.topology, at: now) == true
     }
 
     private func isAlive(_ node: NodeID) -> Bool {

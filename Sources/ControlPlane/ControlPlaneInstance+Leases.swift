@@ -20,7 +20,8 @@ extension ControlPlaneInstance {
         askAt = now.advanced(by: settings.leaseAsk)
         // A node that is barred from voting asks even without a routing table, so that the leader
         // can confirm that the node is not a voter.
-        guard state.topology != nil || identity.isVoteVoid, let leader = raft.leader else { return }
+        let leader = raft.leader ?? restart.previousLeader
+        guard state.topology != nil || identity.isVoteVoid, let leader else { return }
         // Ask more often while waiting for permission to serve newly gained arcs. The interval
         // grows with the cluster's size, to limit the load on the leader.
         if let topology = state.topology, settled.epoch < installedEpoch {
@@ -30,11 +31,12 @@ extension ControlPlaneInstance {
         // Cap `sweptFlush` at `knownFlush`, because shards may remove flushed items before their
         // copies are invalidated. Otherwise the cluster could drop the flush too early, and this
         // node would appear to have missed it.
-        let request = LeaseRequest(
+        var request = LeaseRequest(
             clock: now.nanoseconds, bootID: identity.bootID, installedEpoch: installedEpoch,
             settledEpoch: settled.epoch, mayVote: hasDisk && !identity.isVoteVoid,
             knownFlush: knownFlush, sweptFlush: min(sweptFlush, knownFlush),
             willVote: hasDisk && identity.isVoteVoid, renewedEpoch: renewedEpoch)
+        restart.report(in: &request, at: now)
         guard leader != id else { return receive(request, from: id, at: now, &effects) }
         send(.leaseRequest(request), to: leader, &effects)
     }
@@ -67,6 +69,8 @@ extension ControlPlaneInstance {
         _ response: LeaseResponse, at now: Instant, _ effects: inout [Effect]
     ) {
         guard response.bootID == identity.bootID, response.clock <= now.nanoseconds else { return }
+        guard restart.stage != .stopped else { return }
+        restart.note(response, from: raft.leader)
         if response.isNoVoter {
             confirmDemotion(asOf: response.clock)
             hasNoVote(asOf: response.commitIndex)
@@ -159,9 +163,13 @@ extension ControlPlaneInstance {
             } ?? false || removedMembers.contains { $0.id == sender && $0.bootID == request.bootID }
         leaderState?.note(request, from: sender, isNamed: isNamed, at: now)
         settled.learn(request.settledEpoch)
+        leaderState?.restarts.note(request, from: sender, state.topology, at: now)
         let isPatient = mayWait(sender, request, at: now)
         let ticket = addTicket(.lease(from: sender, request))
         stepRaft(.read(ticket: ticket, isPatient: isPatient), at: now, &effects)
+        guard request.predecessor != 0, !isNamed else { return }
+        leaderState?.nextLook = now
+        govern(at: now, &effects)
     }
 
     /// Returns true if the answer to a lease request can wait for the next regular heartbeat.
@@ -208,7 +216,8 @@ extension ControlPlaneInstance {
             isNoVoter: !knownVoters.contains(asker) && !raft.configuration.voters.contains(asker),
             commitIndex: raft.commitIndex, spreadFlush: spreadFlush,
             sweptFlush: leaderState?.sweptFlush(state.flushes.newest, of: topology) ?? 0,
-            latestFlush: state.flushes.newest)
+            latestFlush: state.flushes.newest,
+            isRestartNoted: request.restart == .preparing && !isGoverning)
         guard asker != id else { return receive(response, at: now, &effects) }
         send(.leaseResponse(response), to: asker, &effects)
     }

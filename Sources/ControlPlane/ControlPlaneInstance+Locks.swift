@@ -173,7 +173,7 @@ extension ControlPlaneInstance {
         }
     }
 
-    private func isStillThere(_ orphan: PendingLockRequests.OrphanedLock) -> Bool {
+    func isStillThere(_ orphan: PendingLockRequests.OrphanedLock) -> Bool {
         guard let lock = state.locks.lock(orphan.name) else { return false }
         return lock.holder.caller == orphan.caller
             || lock.waiters.contains { $0.caller == orphan.caller }

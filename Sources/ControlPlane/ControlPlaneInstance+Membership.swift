@@ -10,13 +10,15 @@ extension ControlPlaneInstance {
 
     /// Founds or joins a cluster, or rejoins the one recorded on disk.
     mutating func begin(at now: Instant, _ effects: inout [Effect]) {
-        let known = knownAddresses
+        // A successor contacts the leader first, which admits only members that it knows.
+        let (known, leader) = (knownAddresses, restart.previousLeader.flatMap { address(of: $0) })
+        let first = leader.map { [$0] } ?? []
         switch start {
         case .found(let ring):
             if identity.cluster == 0 { return found(ring, at: now, &effects) }
-            stepSWIM(.join(known), at: now, &effects)
+            stepSWIM(.join(first + known), at: now, &effects)
         case .join(let seeds), .expect(_, let seeds, _):
-            stepSWIM(.join(seeds + known), at: now, &effects)
+            stepSWIM(.join(first + seeds + known), at: now, &effects)
         }
     }
 

@@ -34,7 +34,7 @@ extension ControlPlaneInstance {
         let wanted = isDraining ? 0 : state.operatorOverrides.weight(of: member.id) ?? member.weight
         guard wanted == 0, settings.movesItems, let index = topology.memberIndex(of: member.id),
             case let present = topology.members[index], present.weight > 0,
-            present.bootID == member.bootID,
+            present.bootID == member.bootID || present.bootID == member.heirOf,
             // Also keep the weight while the member is receiving arcs. Otherwise those arcs would
             // go to a member that has none of their items.
             topology.owns(present.id)

@@ -57,6 +57,8 @@ public struct ControlPlaneInstance: Sendable {
         case request(Request, ticket: UInt64)
         /// The request's client has disconnected; only needed for lock requests.
         case abandoned(ticket: UInt64)
+        /// A step of a restart in place.
+        case restart(OwnRestart.Input)
         /// Leave the cluster gracefully; answered by ``Effect/left``.
         case leave
     }
@@ -85,6 +87,8 @@ public struct ControlPlaneInstance: Sendable {
         case answered(ticket: UInt64, Answer)
         /// An event for operators, with its time.
         case happened(Event, EventTime = EventTime())
+        /// A step of a restart in place.
+        case restart(OwnRestart.Effect)
         /// The node has left the cluster; no more effects follow.
         case left
         /// The node must stop.
@@ -187,6 +191,7 @@ public struct ControlPlaneInstance: Sendable {
     var renewedEpoch: UInt64 = 0
     var leaving: Leaving?
     var reopening = Reopening()
+    var restart: OwnRestart
     /// Recently removed members, with their boot IDs and the reasons.
     var removedMembers: [(id: NodeID, bootID: UInt64, departure: Departure)] = []
     /// Members removed by `kiln forget`.
@@ -209,6 +214,7 @@ public struct ControlPlaneInstance: Sendable {
     /// - start: The way to found or join a cluster.
     /// - disk: The state read from disk; nil for a diskless node.
     /// - knownFlush: The latest prefix flush that its shards know; 0 without inherited items.
+    /// - predecessor: The previous process's record, after a restart in place.
     /// - settings: Times and limits.
     /// - seed: The random seed, which must differ at each start.
     /// - now: The current time.
@@ -216,8 +222,8 @@ public struct ControlPlaneInstance: Sendable {
     /// - Throws: ``ControlPlaneError`` if the settings or the stored state are invalid.
     public init(
         identity: Identity, member: Member, start: Start, disk: RaftInstance.PersistedState?,
-        knownFlush: UInt64 = 0, settings: Settings = Settings(), seed: UInt64, at now: Instant,
-        effects: inout [Effect]
+        knownFlush: UInt64 = 0, predecessor: Succession? = nil, settings: Settings = Settings(),
+        seed: UInt64, at now: Instant, effects: inout [Effect]
     ) throws(ControlPlaneError) {
         var random = SeededGenerator(seed: seed)
         var member = member
@@ -229,7 +235,8 @@ public struct ControlPlaneInstance: Sendable {
         self.start = start
         self.settings = settings
         hasDisk = disk != nil
-        let persisted = disk ?? RaftInstance.PersistedState()
+        restart = OwnRestart(after: predecessor, at: now, &effects)
+        let persisted = disk ?? predecessor?.log ?? RaftInstance.PersistedState()
         do throws(PlacementError) {
             state = try CoordinatorState(
                 snapshot: persisted.snapshot.data, at: persisted.snapshot.index)
@@ -243,7 +250,7 @@ public struct ControlPlaneInstance: Sendable {
                 cluster: identity.cluster, seed: random.next(), at: now)
         } catch { throw .membership(error) }
         var raftSettings = settings.raft
-        raftSettings.mayVote = disk != nil
+        raftSettings.mayVote = disk != nil || predecessor?.mayVote == true
         do throws(RaftError) {
             raft = try RaftInstance(
                 id: identity.id, state: persisted, settings: raftSettings, seed: random.next(),
@@ -265,6 +272,7 @@ public struct ControlPlaneInstance: Sendable {
         effects.append(.leaseChanged(lease))
         if let topology = state.topology {
             settled.begin(at: topology)
+            if let predecessor { settled.learn(predecessor.settledEpoch) }
             effects.append(.install(TableUpdate(topology, flushes: knownFlushes)))
             effects.append(.pinsChanged(state.pins.pins))
         }
@@ -276,6 +284,7 @@ public struct ControlPlaneInstance: Sendable {
     ///
     /// - Precondition: `now` is not earlier than in the call before.
     public mutating func step(_ input: Input, at now: Instant, effects: inout [Effect]) {
+        guard !restart.isOver else { return }
         switch input {
         case .tick: tick(at: now, &effects)
         case .dated(let date): dateOfZero = date - now.nanoseconds / 1_000_000
@@ -303,8 +312,10 @@ public struct ControlPlaneInstance: Sendable {
         case .request(let request, let ticket):
             take(request, ticket, at: now, &effects)
         case .abandoned(let ticket): abandon(ticket, at: now, &effects)
+        case .restart(let input): OwnRestart.take(input, &self, at: now, &effects)
         case .leave: leave(at: now, &effects)
         }
+        OwnRestart.advance(&self, at: now, &effects)
     }
 
     private mutating func tick(at now: Instant, _ effects: inout [Effect]) {

@@ -51,6 +51,8 @@ struct LeaderState: Sendable {
     /// Processes that this leader is about to remove; they get no more leases.
     var pendingRemovals: [(id: NodeID, bootID: UInt64)] = []
     var quarantines: [Quarantine] = []
+    /// The members that restart in place.
+    var restarts = RestartLedger()
     /// Voters that are not alive, and since when.
     var absentVoters: [(id: NodeID, since: Instant)] = []
     /// Members that joined during this leadership, and when.

@@ -86,6 +86,8 @@ extension LeaseRequest: ProtobufMessage {
         (knownFlush, sweptFlush) = (known ?? .max, swept ?? .max)
         try fields.bool(8, &willVote)
         try fields.varint(17, &renewedEpoch)
+        try fields.code(40, &restart)
+        try fields.varint(41, &predecessor)
     }
 }
 
@@ -114,6 +116,7 @@ extension LeaseResponse: ProtobufMessage {
         try fields.varint(8, &spreadFlush)
         try fields.varint(9, &sweptFlush)
         try fields.varint(10, &latestFlush)
+        try fields.bool(40, &isRestartNoted)
     }
 }
 

@@ -95,6 +95,10 @@ public struct LeaseRequest: Equatable, Sendable {
     public var willVote = false
     /// The epoch of the latest renewal for a crossing that the node has completed.
     public var renewedEpoch: UInt64 = 0
+    /// The node's part in a restart in place.
+    public var restart = RestartReport.none
+    /// The boot ID of the process that this one succeeds, which has given its lease back; else 0.
+    public var predecessor: UInt64 = 0
 }
 
 /// The leader's answer to a request for a lease.
@@ -120,6 +124,8 @@ public struct LeaseResponse: Equatable, Sendable {
     public var sweptFlush: UInt64 = 0
     /// An upper bound on the numbers of completed flushes; nil from a leader of an older release.
     public var latestFlush: UInt64?
+    /// True if the leader knows that the node will restart, and is proposing no hand-off for it.
+    public var isRestartNoted = false
 }
 
 /// An owner's report of its ranges' item counts and suggested split keys.

@@ -81,6 +81,8 @@ extension ControlPlaneInstance {
         public var outageAnswersVersion: UInt16 = 1
         /// The first protocol version that can place keys by the clients' hash.
         public var clientHashingVersion: UInt16 = 1
+        /// The first protocol version that supports restarts in place.
+        public var restartVersion: UInt16 = 1
         /// The timeout of a client's or operator's request, in milliseconds.
         public var requestMilliseconds = 5_000
         /// Milliseconds that a leaving node gets to hand off its items; 0 leaves without hand-offs.

@@ -63,11 +63,11 @@ package final class ClusterStart {
     /// Creates the control plane of a clustered node.
     ///
     /// `pages` returns the admin HTTP address for the advertised host. `former` represents the
-    /// items saved by the previous process.
+    /// items saved by the previous process, and `handover` its state after a restart in place.
     package init(
         _ told: ClusterConfiguration, client: Listener, sockets: PeerSockets,
         pages: (_ host: String) -> NodeAddress?, _ clock: NodeClock, loops: Int, isNear: Bool,
-        former: (any InheritedItems)?, _ logger: Logger
+        former: (any InheritedItems)?, handover: ClusterHandover? = nil, _ logger: Logger
     ) throws(NodeError) {
         var member = try Self.member(told, client, sockets)
         member.isNear = isNear
@@ -77,16 +77,19 @@ package final class ClusterStart {
         let date = UInt64(clamping: clock.wallMicroseconds / 1_000)
         var identity = Identity(name: member.name, bootID: date)
         var persisted: RaftInstance.PersistedState?
+        let predecessor: Succession?
         if let path = told.dataDirectory {
             let directory = try DataDirectory.open(path: path)
             try identity.resume(from: directory.identity, in: path)
+            predecessor = handover?.resume(&identity, hasDisk: true)
             member.heirOf = former?.heritage(in: identity.cluster, logger) ?? 0
             cluster = try ClusterShared(told, member: member, bootID: identity.bootID, loops: loops)
             let (thread, state) = try DiskThread.start(directory, cluster)
             disk = thread
             persisted = state
         } else {
-            _ = former?.heritage(in: 0, logger)
+            predecessor = handover?.resume(&identity, hasDisk: false)
+            member.heirOf = former?.heritage(in: identity.cluster, logger) ?? 0
             cluster = try ClusterShared(told, member: member, bootID: identity.bootID, loops: loops)
             disk = nil
         }
@@ -101,12 +104,13 @@ package final class ClusterStart {
         settings.heritageVersion = PeerVersions.heritage
         settings.outageAnswersVersion = PeerVersions.outageAnswers
         settings.clientHashingVersion = PeerVersions.clientHashing
+        settings.restartVersion = PeerVersions.restartsInPlace
         settings.drainMilliseconds = told.drainSeconds * 1_000
         var effects: [ControlPlaneInstance.Effect] = []
         do throws(ControlPlaneError) {
             instance = try ControlPlaneInstance(
                 identity: identity, member: member, start: start, disk: persisted,
-                knownFlush: former?.knownFlush ?? 0,
+                knownFlush: former?.knownFlush ?? 0, predecessor: predecessor,
                 settings: UnsafeSwitches.active.settings(settings),
                 seed: UInt64.random(in: 0...UInt64.max), at: clock.now,
                 effects: &effects)

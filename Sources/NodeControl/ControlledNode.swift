@@ -2,6 +2,7 @@
 internal import Coherence
 package import Logging
 package import NodeTransport
+package import Placement
 package import Primitives
 package import TLS
 
@@ -75,6 +76,8 @@ package enum LoopOrder: Sendable {
     case adoptEpoch(UInt64)
     /// Stop (true) or resume (false) sending requests to a member.
     case suspect(NodeID, Bool)
+    /// Begin a stage of a restart in place.
+    case restart(RestartStage)
 }
 
 /// A peer connection that the control thread passes to an event loop.

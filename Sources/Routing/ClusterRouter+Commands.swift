@@ -34,7 +34,9 @@ extension ClusterRouter {
         isAlone: Bool, of connection: ConnectionNumber?
     ) -> KeyRoute {
         guard let gate else { return .refused(place.refusal) }
-        if place.isElsewhere, command.isAnsweredByCopy, let held = heldKey(key, hash) {
+        if place.isElsewhere, command.isAnsweredByCopy, let held = heldKey(key, hash),
+            !forwarder.links.isHeld(at: Int(held.owner))
+        {
             return .copy(held)
         }
         if case .other(let owner) = place {

@@ -27,6 +27,7 @@ extension ClusterRouter {
             switch frame.kind {
             case .refused: throw .refused(String(decoding: payload, as: UTF8.self))
             case .coherence: answers.append(try CoherenceMessage(payload, of: node))
+            case .restart: try LinkHold.receive(RestartSignal(payload), over: link, &forwarder)
             case .handOff:
                 var effects: [LoopHandOffs.Effect] = []
                 guard
@@ -71,11 +72,12 @@ extension ClusterRouter {
 
     // MARK: Messages on incoming links
 
-    /// Handles a coherence or hand-off message from another node, and appends the reply.
+    /// Handles a message from another node, and appends the reply.
     public mutating func handleMessage(
         _ frame: PeerFrame, _ payload: UnsafeRawBufferPointer, of node: NodeID,
         over connection: ConnectionNumber, answer output: inout ByteWriter
     ) throws(PeerFrameError) {
+        if frame.kind == .restart { return try restart.receive(payload, connection, &forwarder) }
         guard frame.kind == .handOff else {
             let message = try CoherenceMessage(payload, of: node)
             guard let body = answer(message, epoch: frame.epoch, connection) else { return }

@@ -13,6 +13,7 @@
 //     DeferredCommands  writes that wait until copies of this node's keys are invalidated
 //     LoopFills         fill leases, and the reads that wait for them
 //     LoopHandOffs      incoming and outgoing arcs; `SlowedClients` throttles their writers
+//     LoopRestart       this node's restart in place; `LinkHold` holds requests during another's
 public import Coherence
 internal import DataPlane
 public import MemcacheProtocol
@@ -35,6 +36,7 @@ public struct ClusterRouter: ~Copyable {
     var handOffs: LoopHandOffs
     var slowed = SlowedClients()
     var outages: LoopOutages
+    var restart = LoopRestart()
     @usableFromInline var barrier = FlushBarrier()
 
     let host: any RouterHost
@@ -180,6 +182,7 @@ public struct ClusterRouter: ~Copyable {
             deferred.tellHolders(&forwarder)
         }
         if fills.waitMilliseconds != nil { fills.finishTurn(at: now, hasRoom: hasRoom, &forwarder) }
+        if restart.isBusy { restart.step(host, &forwarder) }
         guard gate != nil else { return }
         copies.renewLeases(bootID: bootID, &forwarder)
         if !forwarder.retries.isEmpty { outages.resend(&forwarder) }
@@ -196,6 +199,7 @@ public struct ClusterRouter: ~Copyable {
         // Wake up soon to retry, because a routing table change usually completes quickly.
         if !forwarder.retries.isEmpty { wait = min(wait, 3) }
         if forwarder.outages.isWatching { wait = min(wait, LinkWatch.checkMilliseconds) }
+        wait = min(wait, restart.waitMilliseconds(forwarder) ?? wait)
         wait = min(wait, outages.waitMilliseconds(forwarder) ?? wait)
         if deferred.isWaiting { wait = min(wait, DeferredCommands.stepMilliseconds) }
         if let due = copies.renewalDue {

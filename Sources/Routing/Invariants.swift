@@ -55,8 +55,8 @@ extension ClusterRouter {
         }
         for queue in replies.connections.queues {
             let (number, read) = (queue.pointee.number, fills.reads.read(of: queue.pointee.number))
-            // Allow 1.5 s extra, because a request sent just before the deadline may be in flight.
-            if let read, read.deadline.advanced(by: .milliseconds(1_500)) < forwarder.now {
+            // Allow 3.5 s extra: a request made just before the deadline may be held, then sent.
+            if let read, read.deadline.advanced(by: .milliseconds(3_500)) < forwarder.now {
                 throw BrokenInvariant(description: "\(number) is waiting past its deadline")
             }
             for slot in queue.pointee.reservedNumbers
@@ -79,7 +79,7 @@ extension Forwarder {
                 }
                 open.pointee.forEach { claims.add($0) }
             }
-            for (request, _) in link.pointee.state.waiting { claims.add(request) }
+            for (request, _) in link.pointee.unsent { claims.add(request) }
         }
         for retry in retries.waiting { claims.add(retry.request) }
         for write in outages.doubtful { claims.add(write.request) }

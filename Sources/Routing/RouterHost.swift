@@ -85,6 +85,8 @@ public enum RouterEvent: Sendable {
     case copiesRecalled
     /// Other nodes may hold copies of items that new flushes have invalidated.
     case flushedCopies
+    /// The event loop has ended a stage of its node's restart in place.
+    case restartStageEnded(RestartStage)
     /// The adopted table lists this process, so memory that survives a restart must now name it as
     /// the owner of the items.
     case admitted

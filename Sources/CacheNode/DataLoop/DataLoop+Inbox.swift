@@ -62,11 +62,15 @@ extension DataLoop {
 
     private mutating func obey(_ order: LoopOrder) {
         switch order {
-        case .adoptPeer(let peer): clients.adopt(peer)
+        case .adoptPeer(let peer):
+            clients.adopt(peer)
+            // The router must know even an idle link, to tell its node of a restart in place.
+            if let link = clients.latest, link.pointee.isPeer { _ = router.queue(of: link) }
         case .install(let table):
             if table.epoch != router.epoch { sampling.use(table.gate.table) }
             traffic.install(table, &clients, &router)
         case .adoptEpoch(let epoch): traffic.adopt(epoch: epoch, &router)
+        case .restart(let stage): LoopRestart.enter(stage, &router)
         case .suspect(let id, let isSuspect):
             traffic.mark(id, isSuspect: isSuspect, at: now.instant, &router)
         }

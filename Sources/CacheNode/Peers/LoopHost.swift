@@ -1,5 +1,6 @@
 // The node's interface for one loop's router.
 internal import Coherence
+internal import ControlPlane
 internal import DataPlane
 internal import Logging
 internal import MemcacheProtocol
@@ -119,6 +120,8 @@ final class LoopHost: RouterHost {
             let cluster = clustered.cluster
             shared.shards.pool.recordOwner(
                 cluster: cluster.clusterID.load(ordering: .acquiring), bootID: cluster.bootID)
+        case .restartStageEnded(let stage):
+            clustered.cluster.post(.restart(.loopEnded(stage, loops: loops)))
         case .copiesRecalled: clustered.cluster.post(.copiesRecalled)
         case .flushedCopies: clustered.cluster.hasFlushedCopies.store(true, ordering: .releasing)
         }

@@ -29,6 +29,7 @@ extension ControlThread {
         case .pinsChanged(let pins): cluster.pins.withLock { $0 = pins }
         case .answered(let ticket, let answer): complete(ticket, answer)
         case .happened(let event, let time): note(event, time)
+        case .restart(let step): if cluster.restart.carryOut(step, on: node) { isEnding = true }
         case .left: isEnding = true
         case .stop(let reason): stop(reason)
         }

@@ -216,7 +216,9 @@ extension Member {
     package func change(from former: Member?, isDrained: Bool) -> String {
         guard let former else { return "\(name) joins, weight \(weight)" }
         var changes: [String] = []
-        if former.bootID != bootID { changes.append("has restarted") }
+        if former.bootID != bootID {
+            changes.append(restartedInPlace ? "has restarted in place" : "has restarted")
+        }
         if former.weight != weight {
             changes.append(
                 isDrained && weight == 0

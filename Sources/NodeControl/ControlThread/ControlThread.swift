@@ -234,6 +234,7 @@ final class ControlThread {
                 step(.heatCounted(operations: operations, arcs: arcs))
             case .decided(let decisions, let owner, let isActedOn):
                 for decision in decisions { note(decision, by: owner, isActedOn: isActedOn) }
+            case .restart(let input): step(.restart(input))
             case .leave:
                 // A node without peers has no one to notify.
                 step(.leave)

@@ -65,6 +65,8 @@ package enum ControlMail: Sendable {
     case abandoned(ControlRequest)
     /// A node's decisions about its hot keys; `isActedOn` is false if it only observes.
     case decided([CoherenceMessage.Decision], by: NodeID, isActedOn: Bool)
+    /// A step of a restart in place.
+    case restart(OwnRestart.Input)
     /// Leave the cluster.
     case leave
 }
@@ -105,6 +107,8 @@ package final class ClusterShared: Sendable {
     package let handOffs = Mutex(HandOffProgress())
     /// The owed deletes, and the counts of soft answers.
     package let outages = SharedOutages()
+    /// The progress of a restart in place.
+    package let restart = SharedRestart()
     /// The event loops' item counts for this node's key ranges.
     package let ranges: RangeStatistics
     /// The keys that the event loops have sampled from their clients.

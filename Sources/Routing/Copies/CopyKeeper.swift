@@ -33,6 +33,8 @@ struct CopyKeeper: ~Copyable {
     private var choice: ReadChoice
     /// The time at which the next lease has to be renewed.
     private var nextRenewal = Instant(nanoseconds: 0)
+    /// True once the node has begun to restart in place, so that it lets its read leases expire.
+    var isRetiring = false
 
     init(_ host: any RouterHost, _ balance: ReadBalance) {
         self.host = host
@@ -172,7 +174,7 @@ struct CopyKeeper: ~Copyable {
     /// Event loop 0 renews the leases for the whole node.
     var renewalDue: Instant? {
         let needsLeases = !roles.wanted.isEmpty || near?.cells.isEmpty == false
-        return needsLeases && host.loop == 0 ? nextRenewal : nil
+        return needsLeases && host.loop == 0 && !isRetiring ? nextRenewal : nil
     }
 
     /// Applies an owner's grant of a read lease.

@@ -93,6 +93,7 @@ extension Forwarder {
     ///   - isReceiving: True if part of a reply has arrived and more is still arriving.
     public mutating func tick(_ link: Int, isReceiving: Bool) {
         guard let looked = links[link] else { return }
+        if looked.pointee.hold != nil { LinkHold.tick(link, &self) }
         if let open = looked.pointee.state.open {
             // After one timeout the link is considered stalled, and new requests fail immediately.
             // Requests in flight may still be executed, each until its own deadline.

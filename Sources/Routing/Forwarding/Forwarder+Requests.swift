@@ -121,7 +121,7 @@ extension Forwarder {
                 send(request, text, over: link, open)
                 return true
             }
-            if !link.pointee.isSuspect && link.pointee.state.keep(request, text) { return true }
+            if link.pointee.keep(request, text) { return true }
         }
         return holdOrFail(request, text, failedOn: number)
     }

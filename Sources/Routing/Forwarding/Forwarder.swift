@@ -57,7 +57,7 @@ public struct Forwarder: ~Copyable {
     mutating func begin(at now: Instant) {
         assert(now >= self.now, "time ran backwards: \(self.now) -> \(now)")
         self.now = now
-        outages.isWatching = false
+        (outages.isWatching, outages.isHolding) = (false, false)
     }
 
     /// Returns and resets the number of first attempts and retries sent.

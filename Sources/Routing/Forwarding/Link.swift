@@ -78,16 +78,19 @@ struct Link: ~Copyable {
     var outage: Outage?
     /// The command lines of the writes in flight, kept only in a cluster with soft answers.
     var lines = SentLines()
+    /// The state of the peer's restart in place, during which it gets no requests.
+    var hold: LinkHold?
 
     /// True if the link is open, healthy and has capacity for another request.
     var takesRequests: Bool {
-        guard let open = state.open, !isSuspect else { return false }
+        guard let open = state.open, !isSuspect, hold == nil else { return false }
         return open.pointee.isAnswering && open.pointee.inFlight < 2 * OpenLink.inFlightLimit
             && output.unsent < OpenLink.outputLimit
     }
 
     /// True if the link's backlog is so large that new client requests must wait.
     var isBusy: Bool {
+        if hold != nil { return true }
         guard let open = state.open, !isSuspect, open.pointee.isAnswering else { return false }
         return open.pointee.inFlight >= OpenLink.inFlightLimit
             || output.unsent >= OpenLink.busyOutput || open.pointee.isLagging
@@ -97,17 +100,30 @@ struct Link: ~Copyable {
     ///
     /// They can once the backlog is down to half its limit, or the link is unusable.
     var isCalm: Bool {
+        if hold != nil { return false }
         guard let open = state.open, !isSuspect, open.pointee.isAnswering else { return true }
         return open.pointee.inFlight <= OpenLink.inFlightLimit / 2
             && output.unsent <= OpenLink.busyOutput / 2 && !open.pointee.isLagging
     }
 
-    /// True if requests are in flight.
-    var isAwaited: Bool { state.open.map { $0.pointee.inFlight > 0 } ?? false }
+    /// True if requests are in flight or held back.
+    var isAwaited: Bool { hold != nil || state.open.map { $0.pointee.inFlight > 0 } ?? false }
+
+    /// The requests that wait for the link to open, or for the successor of its peer.
+    var unsent: [(request: PendingRequest, text: [UInt8])] {
+        state.waiting + (hold?.waiting.items ?? [])
+    }
+
+    /// Queues a request that cannot be sent yet, or returns false if it must not wait.
+    mutating func keep(_ request: PendingRequest, _ text: UnsafeRawBufferPointer) -> Bool {
+        if let isKept = hold?.keep(request, text) { return isKept }
+        return !isSuspect && state.keep(request, text)
+    }
 
     /// Returns true if the link has another request from the same client that may use the same key.
     func hasBeside(_ request: PendingRequest) -> Bool {
-        switch state {
+        if hold?.waiting.hasBeside(request) == true { return true }
+        return switch state {
         case .opening(let waiting): waiting.hasBeside(request)
         case .closed: false
         case .open(let link): link.address.pointee.hasBeside(request)

@@ -120,6 +120,11 @@ public struct LinkTable: ~Copyable {
         number(at: place).flatMap { self[$0] }?.pointee.isBusy ?? false
     }
 
+    /// Returns true if a member is restarting in place, so that it has lent no copies.
+    func isHeld(at place: Int) -> Bool {
+        number(at: place).flatMap { self[$0] }?.pointee.hold != nil
+    }
+
     /// Returns the number of requests in flight to a member, or `Int.max` if it cannot take
     /// requests.
     func inFlight(at place: Int) -> Int {

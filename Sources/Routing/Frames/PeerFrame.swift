@@ -30,6 +30,8 @@ public struct PeerFrame: Equatable, Sendable {
         ///
         /// It is used only if the reading client has no pending write to the same keys.
         case unorderedRead
+        /// A step of a restart in place; the payload is one byte.
+        case restart = 40
     }
 
     /// The size of a header in bytes.

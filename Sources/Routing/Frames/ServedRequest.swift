@@ -122,7 +122,7 @@ extension PeerFrame {
         case request
         /// A command whose value is too large for this node, so the value is discarded unparsed.
         case largeRequest
-        /// A coherence or hand-off message.
+        /// A coherence, hand-off or restart message.
         case message
     }
 
@@ -141,6 +141,7 @@ extension PeerFrame {
         case .request, .unorderedRead:
             return textCount > requestLimit ? .largeRequest : .request
         case .coherence where payloadCount <= requestLimit: return .message
+        case .restart where payloadCount == 1: return .message
         case .handOff where payloadCount <= handOffLimit: return .message
         default: throw .unexpected(payloadCount: payloadCount)
         }

@@ -25,7 +25,7 @@ struct LoopOutages {
     }
 
     private let host: any RouterHost
-    private var deletes: OwedDeletes
+    var deletes: OwedDeletes
     private let seen = OwedKeys()
     /// True if the node owed any delete, or was reopening, when the event loop last read its clock.
     private var isOwing = false
@@ -94,7 +94,7 @@ struct LoopOutages {
         _ answer: SoftAnswer, of request: PendingRequest, _ forwarder: inout Forwarder
     ) -> Bool {
         let began = start(of: request, forwarder)
-        return deletes.owe(answer, began: began, &forwarder)
+        return deletes.owe(answer.key, isAdd: answer.isAdd, began: began, &forwarder)
     }
 
     private mutating func intercept(_ retry: Retry, _ forwarder: inout Forwarder) -> Bool {

@@ -41,6 +41,8 @@ struct OutageState {
     private(set) var ownSightings = EpochSightings()
     /// True if a link has to be checked for silence soon.
     var isWatching = false
+    /// True if a link is held for a peer that restarts in place.
+    var isHolding = false
     /// True if the serve lease has run out since the links were last checked.
     private(set) var hasLostLease = false
     private var firstWrite: Instant?

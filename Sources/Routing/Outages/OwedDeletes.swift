@@ -49,12 +49,20 @@ struct OwedDeletes {
     init(_ host: any RouterHost) { self.host = host }
 
     var isEmpty: Bool { debts.isEmpty }
+
+    /// The deletes that are still owed, sorted by key.
+    var all: [InheritedDelete] {
+        debts.map { InheritedDelete(key: $0.key, isAdd: $0.value.since == nil) }
+            .sorted { $0.key.lexicographicallyPrecedes($1.key) }
+    }
     /// The longest time until ``send(_:)`` must be called again.
     var waitMilliseconds: Int64 { pass.isEmpty ? Self.passMilliseconds : 1 }
 
     /// Records a delete for a write that arrived at `began`, or returns false if there is no room.
-    mutating func owe(_ answer: SoftAnswer, began: Instant, _ forwarder: inout Forwarder) -> Bool {
-        let (key, hash, now) = (answer.key, KeyHash(of: answer.key.span.bytes), forwarder.now)
+    mutating func owe(
+        _ key: [UInt8], isAdd: Bool, began: Instant, _ forwarder: inout Forwarder
+    ) -> Bool {
+        let (hash, now) = (KeyHash(of: key.span.bytes), forwarder.now)
         if debts[key] == nil {
             guard host.useOutageLedger({ $0.add(hash, keyBytes: key.count) }) else { return false }
             nextPass.append(key)
@@ -64,7 +72,7 @@ struct OwedDeletes {
         }
         var debt = debts[key] ?? Debt()
         debt.isRenewed = true
-        if !answer.isAdd { debt.since = max(debt.since ?? began, began) }
+        if !isAdd { debt.since = max(debt.since ?? began, began) }
         debts[key] = debt
         forwarder.outages.sightingWanted = max(forwarder.outages.sightingWanted, began)
         return true

@@ -293,11 +293,13 @@ import Testing
         .leaseRequest(
             LeaseRequest(
                 clock: -5, bootID: 2, installedEpoch: 3, settledEpoch: 4, mayVote: true,
-                knownFlush: 10, sweptFlush: 9, willVote: true, renewedEpoch: 6)),
+                knownFlush: 10, sweptFlush: 9, willVote: true, renewedEpoch: 6,
+                restart: .succeedingInPlace, predecessor: 1)),
         .leaseResponse(
             LeaseResponse(
                 clock: .max, bootID: 2, milliseconds: 1_800, settledEpoch: 3, spreadEpoch: 4,
-                isNoVoter: true, commitIndex: 5, spreadFlush: 9, sweptFlush: 8, latestFlush: 0)),
+                isNoVoter: true, commitIndex: 5, spreadFlush: 9, sweptFlush: 8, latestFlush: 0,
+                isRestartNoted: true)),
         .rangeReport(
             RangeReport(
                 bootID: 3, epoch: 7,

@@ -35,6 +35,9 @@ struct TestNode {
     /// The number of tables that the loops have installed.
     var installations = 0
     var waitingWrites = 0
+    /// The steps of a restart in place, and the stage that the loops never end.
+    var restarts: [OwnRestart.Effect] = []
+    var hangsIn: RestartStage?
 }
 
 /// Nodes, a clock and the messages between them.
@@ -69,20 +72,22 @@ struct TestNodes: CustomTestStringConvertible {
 
     mutating func start(
         _ name: String, _ start: Start, weight: Int = 1, bootID: UInt64 = 1, hasDisk: Bool = true,
-        cluster: UInt64 = 0, heirOf: UInt64 = 0, isNear: Bool = false
+        cluster: UInt64 = 0, heirOf: UInt64 = 0, isNear: Bool = false,
+        predecessor: Succession? = nil
     ) throws {
         seed += 1
         let disk = hasDisk ? disks[name] ?? RaftInstance.PersistedState() : nil
         disks[name] = disk
         var identity = Identity(name: name, cluster: cluster, bootID: bootID)
         if hasDisk { identity.isVoteVoid = identities[name]?.isVoteVoid ?? false }
+        _ = predecessor?.resume(&identity, hasDisk: hasDisk)
         var effects: [ControlPlaneInstance.Effect] = []
         var member = member(name, weight: weight, bootID: bootID, zone: zone(name))
         member.heirOf = heirOf
         member.isNear = isNear
         let instance = try ControlPlaneInstance(
-            identity: identity, member: member, start: start, disk: disk, settings: settings,
-            seed: seed, at: now, effects: &effects)
+            identity: identity, member: member, start: start, disk: disk, predecessor: predecessor,
+            settings: settings, seed: seed, at: now, effects: &effects)
         nodes[name] = TestNode(instance: instance)
         nodes[name]?.persists = !writesLater
         carryOut(effects, on: name)
@@ -189,6 +194,12 @@ struct TestNodes: CustomTestStringConvertible {
             case .happened(let event, let time):
                 nodes[name]?.events.append(event)
                 nodes[name]?.times.append(time)
+            case .restart(let effect):
+                nodes[name]?.restarts.append(effect)
+                guard case .enter(let stage) = effect, stage != nodes[name]?.hangsIn else {
+                    continue
+                }
+                step(.restart(.loopEnded(stage, loops: 1)), on: name)
             case .left: nodes[name]?.hasLeft = true
             case .stop(let reason): nodes[name]?.stop = reason
             }

@@ -113,6 +113,7 @@ enum ClusterAction {
     case relieve(Int)
     /// A fault hits a process at a specific point in a hand-off.
     case interrupt(machine: Int, bootID: UInt64, HandOffMoment)
+    case restart(RestartEvent)
     case start(machine: Int)
     case operate
 }
@@ -148,6 +149,7 @@ extension ClusterAction {
         case .disturb(let kind, _): 14 &<< 32 | UInt64(kind.rawValue.utf8.count)
         case .relieve(let number): 15 &<< 32 | UInt64(number)
         case .interrupt(let machine, _, _): 25 &<< 32 | UInt64(machine)
+        case .restart(let event): 140 &<< 32 | UInt64(event.machine)
         case .start(let machine): 16 &<< 32 | UInt64(machine)
         case .operate: 17 &<< 32
         case .lockClient(let client, let sequence):

@@ -130,10 +130,11 @@ final class ClusterPeer {
     var isPaused = false
     var waiting: [ClusterFrame] = []
 
-    init(_ frame: ClusterFrame, _ router: inout ClusterRouter) {
-        link = frame.link
-        connection = frame.connection
-        sender = frame.sender
+    init(
+        _ link: ClusterLink, _ connection: UInt64, from sender: LoopAddress,
+        _ router: inout ClusterRouter
+    ) {
+        (self.link, self.connection, self.sender) = (link, connection, sender)
         var routing = RoutedConnection(1, isPeer: true)
         number = router.queue(of: &routing)
         self.routing = routing
@@ -144,10 +145,12 @@ final class ClusterPeer {
 final class ClusterConnection {
     let client: Int
     let machine: Int
-    let bootID: UInt64
+    var bootID: UInt64
     let loop: Int
-    let number: ConnectionNumber
+    var number: ConnectionNumber
     var routing: RoutedConnection
+    /// True between two processes of a node that restarts in place.
+    var isPassedOn = false
     /// True while the connection is paused; `waiting` holds the commands received meanwhile.
     var isPaused = false
     var waiting: [ClusterOperation] = []

@@ -116,13 +116,19 @@ final class ClusterLoop {
 
     /// Returns the connection that a frame arrived on.
     func peer(of frame: ClusterFrame) -> ClusterPeer {
-        let known = peers.first { $0.link === frame.link && $0.connection == frame.connection }
+        peer(over: frame.link, frame.connection, from: frame.sender)
+    }
+
+    /// Returns the accepting end of one connection of a link.
+    func peer(over link: ClusterLink, _ connection: UInt64, from sender: LoopAddress) -> ClusterPeer
+    {
+        let known = peers.first { $0.link === link && $0.connection == connection }
         if let known { return known }
         // Drop the link's old connections, which will deliver nothing more.
-        for old in peers where old.link === frame.link && old.connection + 2 < frame.connection {
+        for old in peers where old.link === link && old.connection + 2 < connection {
             forget(old.number)
         }
-        let peer = ClusterPeer(frame, &router)
+        let peer = ClusterPeer(link, connection, from: sender, &router)
         peers.append(peer)
         ends[peer.number] = .peer(peer)
         return peer

@@ -37,6 +37,8 @@ final class ClusterNode {
     var lastVoters: [NodeID] = []
     /// The files in which items survive a restart.
     var keeper = ItemKeeper()
+    /// The state that waits for the next process, during a restart in place.
+    var handover: Handover?
     /// The newest peer protocol version of the installed release; it changes only at a start.
     var protocolVersion = PeerVersions.latest
 
@@ -93,6 +95,7 @@ final class ClusterProcess {
     var sweptFlush: UInt64 = 0
     /// The incoming hand-off, if any.
     var arrival: ClusterArrival?
+    var restart = ProcessRestart()
     /// The number of hand-offs that this process has proposed as leader in one table epoch.
     var proposedHandOffs: (epoch: UInt64, count: Int) = (0, 0)
     /// Writes that are not on disk yet.

@@ -43,6 +43,7 @@ enum ClusterSimulation {
             try cluster.cutOff()
             try cluster.breakNetwork()
             try cluster.run(until: cluster.world.now + afterwards)
+            try cluster.restartUnderLoad()
             try cluster.drill()
             try cluster.dropWrites()
             try cluster.rejoin()

@@ -39,7 +39,7 @@ extension WholeCluster {
     ///
     /// A cluster counts as healthy before the last suspicion is refuted and before a returning
     /// member votes. While it grows from one voter to three, losing either of two voters stops it.
-    private mutating func awaitCalm() throws(Finding) {
+    mutating func awaitCalm() throws(Finding) {
         let end = world.now + ClusterSimulation.recovery
         var last = (voters: [NodeID](), since: world.now)
         while true {

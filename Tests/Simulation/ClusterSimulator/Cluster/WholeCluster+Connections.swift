@@ -10,6 +10,11 @@ extension WholeCluster {
     mutating func isRead(
         _ operation: ClusterOperation, of connection: ClusterConnection, _ loop: ClusterLoop
     ) -> Bool {
+        if process(loop.address)?.restart.holdsClients == true, !connection.isInLine {
+            connection.waiting.append(operation)
+            connection.readAhead = 0
+            return false
+        }
         if connection.readAhead > 0 {
             if connection.isPaused { world.coverage.add(.commandsRunPaused) }
             connection.readAhead -= 1

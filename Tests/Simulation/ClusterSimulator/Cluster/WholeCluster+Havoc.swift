@@ -233,6 +233,7 @@ extension WholeCluster {
     mutating func operate() throws(Finding) {
         world.schedule(.operate, after: ClusterSteward.interval)
         guard !isAtPeace else { return }
+        try restartSomeNodeInPlace()
         guard let index = choices.pick(nodes.indices.filter { nodes[$0].process != nil }) else {
             return
         }

@@ -15,6 +15,7 @@ extension WholeCluster {
         try judgeCrossing(in: news.topology, on: node)
         try judgeBounds(of: news.topology, on: node)
         try judgeHeirs(in: news.topology)
+        try judgeSuccessors(in: news.topology)
         try judge(news.topology, of: node)
         noteHomes(in: news.topology)
         guard !stopIfTooOld(node, for: news.topology) else { return }

@@ -129,6 +129,7 @@ extension WholeCluster {
         }
         for node in nodes {
             guard let process = node.process else { return "\(node.name) is down" }
+            if process.restart.isUnderWay { return "\(node.name) is restarting in place" }
             guard let position = wanted.memberIndex(of: node.id) else {
                 return "\(node.name) is no member of \(wanted.members.map(\.name));"
                     + sight(of: node, from: leader)

@@ -32,6 +32,7 @@ extension WholeCluster {
         let connection = batch.connection
         let address = LoopAddress(
             machine: connection.machine, bootID: connection.bootID, loop: connection.loop)
+        guard !connection.isPassedOn else { return connection.waiting += batch.operations }
         guard process(address) != nil, connection.isOpen else { return closed(connection) }
         for operation in batch.operations {
             applyDebts(to: operation, over: connection)
@@ -59,6 +60,7 @@ extension WholeCluster {
         }
         enter(loop, process)
         advise(loop)
+        try enterStages(loop, process)
         try takeOrders(loop, process)
         guard nodes[address.machine].process === process else { return }
         // Links and the mailbox are read before the clock.
@@ -112,6 +114,7 @@ extension WholeCluster {
         }
         compose(for: nil, loop)
         try closeUnwanted(loop)
+        try settleClients(loop, process)
         // Advance the clock, so that a hand-off's time slice may end before it sends anything and
         // changes in between arrive late.
         loop.host.clock.pace = delays.within(10_000...120_000)

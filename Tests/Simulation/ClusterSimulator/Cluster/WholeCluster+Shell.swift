@@ -48,6 +48,7 @@ extension WholeCluster {
             stored.flatMap { Identity(framed: $0) }
             .flatMap { $0.name == node.name ? $0 : nil } ?? Identity(name: node.name, bootID: 0)
         identity.bootID = node.machine.bootID
+        let predecessor = try predecessor(of: node, &identity)
         let disk = try openDisk(of: node)
         upgrade(node)
         let items = openItems(of: node, cluster: identity.cluster)
@@ -58,7 +59,8 @@ extension WholeCluster {
         do throws(ControlPlaneError) {
             control = try ControlPlaneInstance(
                 identity: identity, member: member, start: wayIn(for: node), disk: disk,
-                knownFlush: items.knownFlush, settings: settings(of: node), seed: seeds.next(),
+                knownFlush: items.knownFlush, predecessor: predecessor,
+                settings: settings(of: node), seed: seeds.next(),
                 at: clock(of: index), effects: &effects)
         } catch {
             throw Finding("a node starts from what it wrote", "\(node.name): \(error)")
@@ -76,6 +78,7 @@ extension WholeCluster {
             .tick(machine: index, bootID: process.bootID),
             after: havoc.within(0...Self.tickInterval))
         try carryOut(effects, on: node, process)
+        takeOver(on: node, process)
         try step(.resolved(clientIP: "192.0.2.\(index + 1)"), on: index)
     }
 
@@ -158,6 +161,7 @@ extension WholeCluster {
                     isHeard: heardAt > world.now - ClusterLink.probeTime)
             }
             try judgeSuspicion(of: member, by: node, isSuspect)
+        case .restart(let step): try carryOut(step, on: node, process)
         case .pinsChanged: break
         case .answered(let ticket, let answer): answered(ticket, answer, node)
         case .happened(let event, _):

@@ -69,6 +69,7 @@ struct WholeCluster {
     var locking: SeededGenerator
     /// The random stream for kept items and releases.
     var keeping: SeededGenerator
+    var restarts: RestartObserver
 
     var plan: FaultPlan
     var founding: FoundingPlan
@@ -121,6 +122,7 @@ struct WholeCluster {
         delays = SeededGenerator(seed: options.seed, purpose: 28)
         locking = SeededGenerator(seed: options.seed, purpose: 29)
         keeping = SeededGenerator(seed: options.seed, purpose: 50)
+        restarts = RestartObserver(seed: options.seed)
         ledger = PromiseLedger(keys: count)
         fences = FenceLedger(keys: count)
         lastArrivals = Array(repeating: 0, count: options.nodes * options.nodes)
@@ -246,6 +248,7 @@ struct WholeCluster {
         case .disturb(let kind, let lasting): try disturb(kind, lasting: lasting)
         case .relieve(let number): relieve(number)
         case .interrupt(let index, let bootID, let moment): try interrupt(index, bootID, at: moment)
+        case .restart(let event): try handle(event, action)
         case .start(let index): try start(index)
         case .operate: try operate()
         }

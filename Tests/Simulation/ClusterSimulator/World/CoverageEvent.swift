@@ -56,6 +56,9 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     // Whole nodes: following the clients.
     case homesChanged, crossingsBegun, crossingsEnded, crossingsBack, membersLostInCrossings
     case itemsRenewed, renewedKeepingCAS, itemsCrossed
+    // Whole nodes: restarts in place.
+    case successorsStarted, successorsLate, restartsUnsupported, restartsUnnoticed, killsInRestarts
+    case commandsPassedOn, deletesInherited
     // Whole nodes: older releases.
     case olderLinks, olderHandOffMessages, upgrades, flushesRefusedForOlder
     // Whole nodes: fill leases.
@@ -142,6 +145,8 @@ extension CoverageEvent {
         .savedItemsRepacked, .itemFilesRefused, .changesWhileLoading, .wrongHeirs, .flushesMissed,
         .flushFloods, .keptInMemoryServed, .keptOnDiskServed, .keptWhileAwayServed,
         .keptItemsDemanded, .olderLinks, .olderHandOffMessages, .upgrades, .flushesRefusedForOlder,
+        .successorsStarted, .successorsLate, .restartsUnsupported, .restartsUnnoticed,
+        .killsInRestarts, .commandsPassedOn, .deletesInherited,
         .lateTables, .weightsChanged, .linksStalled, .stragglers, .killsInHandOffs,
         .lockGrants, .lockWaits, .lockRenewals, .locksForsaken, .lockRetries, .locksRefused,
         .fencedWrites, .lateWritesRefused, .tokensLostWithOwners, .leasesOutlived,

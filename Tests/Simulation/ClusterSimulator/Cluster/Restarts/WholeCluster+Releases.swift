@@ -36,6 +36,7 @@ extension WholeCluster {
         settings.heritageVersion = PeerVersions.heritage
         settings.outageAnswersVersion = PeerVersions.outageAnswers
         settings.clientHashingVersion = PeerVersions.clientHashing
+        settings.restartVersion = PeerVersions.restartsInPlace
         return settings
     }
 

@@ -1,0 +1,169 @@
+// One event loop's part in a restart in place of its own node. `LinkHold` is the other nodes' part.
+//
+// Each stage ends with a `RouterEvent.restartStageEnded`, and only then begins the next:
+//
+// 1. Retiring ends when no copy of this node's keys can be served and this node's own read leases
+//    have expired. The successor knows neither, so it could not invalidate or acknowledge them.
+// 2. Quiescing ends when every live link from another node is held and has no request in flight.
+// 3. Stopping ends after an iteration without a serve lease.
+// 4. Arriving ends when the links to the other members are open.
+internal import Coherence
+public import Placement
+public import Primitives
+
+/// The state of an event loop while its node restarts in place.
+public struct LoopRestart {
+    /// The longest wait for another node's answer, after which that node has given up its requests.
+    private static let answerTimeout = Duration.nanoseconds(PendingRequest.timeoutNanoseconds)
+    /// The time after the last renewal by which the owners consider a read lease expired.
+    private static let readLeaseTimeout = Duration.nanoseconds(
+        ReadSessions.longestLease * 106 / 100)
+    /// The longest time that a successor waits for a link to open, once it has a routing table.
+    private static let linkTimeout = Duration.milliseconds(100)
+    /// The interval at which a stage or a held link is checked, so that it reconnects promptly.
+    private static let checkMilliseconds: Int64 = 3
+
+    private var stage = RestartStage.serving
+    /// True until the end of the current stage has been reported.
+    private(set) var isBusy = false
+    /// The time at which the stage's first iteration ended.
+    private var began: Instant?
+    /// True if this event loop was renewing read leases when it began to retire.
+    private var hasReadLeases = false
+    /// The links that have been sent this stage's signal, and those that have answered it.
+    private var (told, answered): (Set<ConnectionNumber>, Set<ConnectionNumber>) = ([], [])
+    /// The links that never answered the notice, for which the restart does not wait.
+    private var silent: Set<ConnectionNumber> = []
+    /// The links that wait for ``RestartSignal/serving``, each listed once.
+    private var holding: [ConnectionNumber] = []
+
+    /// Begins a stage; call this between two iterations.
+    public static func enter(_ stage: RestartStage, _ router: inout ClusterRouter) {
+        var restart = LoopRestart()
+        (restart.stage, restart.isBusy) = (stage, stage != .serving)
+        (restart.silent, restart.holding) = (router.restart.silent, router.restart.holding)
+        if stage == .retiring {
+            restart.hasReadLeases = router.copies.renewalDue != nil
+            router.copies.isRetiring = true
+            if router.host.loop == 0 { recallCopies(router.host, &router.forwarder) }
+        }
+        if stage == .serving { restart.resumePeers(&router.forwarder) }
+        router.restart = restart
+    }
+
+    private static func recallCopies(_ host: any RouterHost, _ forwarder: inout Forwarder) {
+        let now = host.now
+        let recalled = host.useSessions(at: now) { sessions in
+            sessions.stopLending()
+            return sessions.recallAll(at: now)
+        }
+        for (holder, session) in recalled {
+            forwarder.sendMessage(.recall(session: session), to: holder)
+        }
+    }
+
+    /// Returns the longest time that the event loop may sleep, or nil if no node is restarting.
+    func waitMilliseconds(_ forwarder: borrowing Forwarder) -> Int64? {
+        isBusy || forwarder.outages.isHolding ? Self.checkMilliseconds : nil
+    }
+
+    /// Handles a signal on a link that another node has opened.
+    mutating func receive(
+        _ payload: UnsafeRawBufferPointer, _ connection: ConnectionNumber,
+        _ forwarder: inout Forwarder
+    ) throws(PeerFrameError) {
+        switch try RestartSignal(payload) {
+        case .noticed:
+            silent.remove(connection)
+            if stage == .retiring { answered.insert(connection) }
+        case .holding:
+            if stage == .quiescing { answered.insert(connection) }
+            holding.removeAll { $0 == connection || forwarder.replies.client(of: $0) == nil }
+            holding.append(connection)
+            if stage == .serving || stage == .retiring { resumePeers(&forwarder) }
+        case .notice, .hold, .serving: throw .unasked
+        }
+    }
+
+    private mutating func resumePeers(_ forwarder: inout Forwarder) {
+        for connection in holding { RestartSignal.serving.send(to: connection, &forwarder) }
+        holding = []
+    }
+
+    /// Advances the current stage at the end of an iteration, and reports its end.
+    mutating func step(_ host: any RouterHost, _ forwarder: inout Forwarder) {
+        guard stage != .arriving || forwarder.table != nil else { return }
+        let (now, began) = (forwarder.now, began ?? forwarder.now)
+        self.began = began
+        guard hasEnded(after: began.duration(to: now), host, &forwarder) else { return }
+        isBusy = false
+        host.notify(.restartStageEnded(stage))
+    }
+
+    private mutating func hasEnded(
+        after time: Duration, _ host: any RouterHost, _ forwarder: inout Forwarder
+    ) -> Bool {
+        switch stage {
+        case .retiring:
+            silent = Set(tell(.notice, &forwarder))
+            let now = forwarder.now
+            let hasCopies = host.useSessions(at: now) { $0.hasOpen(at: now) }
+            return (silent.isEmpty || time >= Self.answerTimeout) && !hasCopies
+                && (!hasReadLeases || time >= Self.readLeaseTimeout)
+        case .quiescing:
+            return tell(.hold, &forwarder).allSatisfy(silent.contains) || time >= Self.answerTimeout
+        case .arriving:
+            let areOpen = forwarder.links.places.allSatisfy { link in
+                link.map { $0.pointee.state.open != nil } ?? true
+            }
+            return areOpen || time >= Self.linkTimeout
+        case .stopped, .serving: return true
+        }
+    }
+
+    /// Sends a signal once on each link from another node, and returns those yet to answer.
+    private mutating func tell(
+        _ signal: RestartSignal, _ forwarder: inout Forwarder
+    ) -> [ConnectionNumber] {
+        let peers = forwarder.replies.connections.queues.filter { $0.pointee.isPeer }
+            .map { $0.pointee.number }
+        for peer in peers where told.insert(peer).inserted { signal.send(to: peer, &forwarder) }
+        return peers.filter { !answered.contains($0) }
+    }
+
+    // MARK: Owed deletes
+
+    /// Returns the deletes that an event loop still owes, for its node's next process.
+    public static func owedDeletes(of router: borrowing ClusterRouter) -> [InheritedDelete] {
+        router.outages.deletes.all
+    }
+
+    /// Takes over the deletes that the previous process owed; call this before any client is read.
+    public static func inherit(
+        _ deletes: [InheritedDelete], at now: Instant, _ router: inout ClusterRouter
+    ) {
+        for delete in deletes {
+            // They fitted into the previous process's ledger, which had the same limit.
+            _ = router.outages.deletes.owe(
+                delete.key, isAdd: delete.isAdd, began: now, &router.forwarder)
+        }
+    }
+}
+
+/// An owed delete that one process passes on to the next.
+public struct InheritedDelete: Equatable, Sendable {
+    /// The key.
+    public var key: [UInt8]
+    /// True if only `add` commands caused it, so that it spares any item.
+    var isAdd: Bool
+}
+
+extension InheritedDelete: ProtobufMessage {
+    package static var blank: Self { Self(key: [], isAdd: false) }
+
+    package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
+        try fields.bytes(1, &key, limit: 255)
+        try fields.bool(2, &isAdd)
+        try fields.require(1)
+    }
+}
