@@ -93,6 +93,7 @@ package final class ClusterStart {
             cluster = try ClusterShared(told, member: member, bootID: identity.bootID, loops: loops)
             disk = nil
         }
+        if predecessor != nil { cluster.restart.succeed(owing: handover?.deletes ?? []) }
         self.sockets = sockets
         let start = Self.start(told)
         try Self.check(member, start, identity)

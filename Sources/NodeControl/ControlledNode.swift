@@ -78,6 +78,8 @@ package enum LoopOrder: Sendable {
     case suspect(NodeID, Bool)
     /// Begin a stage of a restart in place.
     case restart(RestartStage)
+    /// Deliver the deletes that the previous process still owed.
+    case inheritDeletes
 }
 
 /// A peer connection that the control thread passes to an event loop.

@@ -55,14 +55,14 @@ public struct OwnRestart: Sendable {
     private var noted: (leader: NodeID?, index: UInt64)?
     private var (hasSnapshot, isPrepared, wasServing) = (false, false, false)
     /// The previous process, and the report that this one makes about it.
-    private var predecessor: (bootID: UInt64, report: RestartReport) = (0, .none)
+    private var predecessor: (bootID: UInt64, report: RestartNotice) = (0, .none)
     /// The first epoch in which this node saw a routing table with its own process.
     private var admission: UInt64?
 
     /// Creates the state of a process that succeeds `previous`, if that is not nil.
     init(after previous: Succession?, at now: Instant, _ effects: inout Effects) {
         guard let previous, previous.wasServing else { return }
-        let report: RestartReport = previous.hasClosedWriters ? .succeeding : .succeedingInPlace
+        let report: RestartNotice = previous.hasClosedWriters ? .succeeding : .succeedingInPlace
         predecessor = (previous.identity.bootID, report)
         previousLeader = previous.leader
         // A late successor is past this deadline from the start, and so never reports.

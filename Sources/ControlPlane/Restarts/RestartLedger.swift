@@ -6,7 +6,7 @@ import Placement
 import Primitives
 
 /// A node's report on a restart in place.
-public enum RestartReport: UInt8, Sendable {
+public enum RestartNotice: UInt8, Sendable {
     /// No restart is in progress, or the successor has come too late.
     case none
     /// The process is about to stop, and should take part in no hand-off.
@@ -27,7 +27,7 @@ struct RestartLedger: Sendable {
         let bootID: UInt64
         /// The process that sent the latest report.
         var reporter: UInt64
-        var report: RestartReport
+        var report: RestartNotice
         /// The time after which the latest report no longer counts.
         var end: Instant
         /// True once the listed process is known to have given its lease back.
@@ -77,7 +77,7 @@ struct RestartLedger: Sendable {
     }
 
     /// Returns the report of a process that is on time to succeed a member, or else nil.
-    func succession(of id: NodeID, by bootID: UInt64, at now: Instant) -> RestartReport? {
+    func succession(of id: NodeID, by bootID: UInt64, at now: Instant) -> RestartNotice? {
         records.first {
             $0.id == id && $0.reporter == bootID && $0.bootID != bootID && now < $0.end
         }?

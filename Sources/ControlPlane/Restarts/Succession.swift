@@ -1,6 +1,6 @@
 // The record that a control plane leaves to its node's next process in a restart in place.
 import Placement
-public import Primitives
+package import Primitives
 import Raft
 
 /// Proof that a process has stopped serving, and the state that lets its successor serve at once.

@@ -1,24 +1,21 @@
 // Connects the thread that restarts a node in place with the control plane, which leads the steps.
-package import ControlPlane
+internal import ControlPlane
 internal import Glibc
 internal import NodeTransport
 internal import Placement
 package import Primitives
 package import Routing
+internal import Storage
 internal import Synchronization
 
 /// The cluster state that a process passes on in a restart in place.
-///
-/// Concatenating two encoded records merges them, so each event loop can encode its own deletes.
 package struct ClusterHandover: Sendable {
-    /// The control plane's record; nil if the process left the cluster instead.
+    /// The control plane's record.
     var succession: Succession?
     /// The machine's uptime, in nanoseconds, at which clients were no longer read.
     var pausedAt: UInt64 = 0
     /// The deletes that the process still owed.
-    package var deletes: [InheritedDelete] = []
-
-    package init(deletes: [InheritedDelete] = []) { self.deletes = deletes }
+    var deletes: [InheritedDelete] = []
 
     /// Returns the predecessor's record and resumes its identity, or nil if it does not apply.
     func resume(_ identity: inout Identity, hasDisk: Bool) -> Succession? {
@@ -39,17 +36,18 @@ extension ClusterHandover: ProtobufMessage {
     }
 }
 
-/// The progress of a restart in place, as the control thread publishes it.
+/// The state of a restart in place that the threads of a cluster node share.
 package final class SharedRestart: Sendable {
-    /// The interval at which the restarting thread looks for the control plane's answer.
+    /// The interval at which the restarting thread looks for the other threads' progress.
     private static let pollMicroseconds: UInt32 = 200
 
     private let answer = Mutex<OwnRestart.Effect?>(nil)
     private let pausedAt = Atomic<Int64>(0)
-    private let hasArrived = Atomic<Bool>(false)
-
-    /// True once a successor has been admitted, or has waited for that as long as it may.
-    package var isAdmitted: Bool { hasArrived.load(ordering: .acquiring) }
+    /// The owed deletes on their way from the event loops to the record, or back.
+    private let deletes = Mutex<[InheritedDelete]>([])
+    /// True if this process took its predecessor's place, rather than joining like a new node.
+    private let isSuccessor = Atomic<Bool>(false)
+    private let isArriving = Atomic<Bool>(false)
 
     /// Carries out an effect of the control plane, and returns true if that has stopped for good.
     func carryOut(_ effect: OwnRestart.Effect, on node: any ControlledNode) -> Bool {
@@ -57,10 +55,12 @@ package final class SharedRestart: Sendable {
             answer.withLock { $0 = effect }
             return effect != .prepared && effect != .unsupported
         }
-        if stage == .serving { hasArrived.store(true, ordering: .releasing) }
         for loop in 0..<node.loopCount { node.send(.restart(stage), loop: loop) }
+        isArriving.store(stage == .arriving, ordering: .releasing)
         return false
     }
+
+    // MARK: The old process
 
     /// Posts a step and waits for its answer; nil if the control thread has ended without one.
     private func ask(_ input: OwnRestart.Input, _ cluster: ClusterShared) -> OwnRestart.Effect? {
@@ -83,15 +83,48 @@ package final class SharedRestart: Sendable {
     /// Stops serving other nodes and gives the lease back; the control thread then ends.
     ///
     /// The event loops must still run, and no longer read clients.
-    package func stopServing(_ cluster: ClusterShared) { _ = ask(.stop, cluster) }
+    ///
+    /// - Returns: The record for the next process; empty if the node has left the cluster.
+    package func stopServing(_ cluster: ClusterShared, hasClosedWriters: Bool) -> [UInt8] {
+        guard case .stopped(var succession)? = ask(.stop, cluster) else { return [] }
+        succession.hasClosedWriters = hasClosedWriters
+        return ClusterHandover(
+            succession: succession, pausedAt: UInt64(clamping: pausedAt.load(ordering: .relaxed)),
+            deletes: deletes.withLock { $0 }
+        ).protobuf
+    }
 
-    /// Returns the control plane's part of the state for the next process.
-    package func handover(hasClosedWriters: Bool) -> ClusterHandover {
-        var handover = ClusterHandover()
-        guard case .stopped(let succession)? = answer.withLock({ $0 }) else { return handover }
-        handover.succession = succession
-        handover.succession?.hasClosedWriters = hasClosedWriters
-        handover.pausedAt = UInt64(clamping: pausedAt.load(ordering: .relaxed))
-        return handover
+    /// Adds the deletes that an event loop owes to the record for the next process.
+    package func bequeath(_ owed: [InheritedDelete]) { deletes.withLock { $0 += owed } }
+
+    // MARK: The successor
+
+    /// Records that this process succeeds one that still owed these deletes.
+    func succeed(owing owed: [InheritedDelete]) {
+        isSuccessor.store(true, ordering: .releasing)
+        bequeath(owed)
+    }
+
+    /// Calls `body` with the inherited deletes, which no other event loop then gets.
+    package func inherit(_ body: ([InheritedDelete]) -> Void) {
+        deletes.withLock { deletes in
+            body(deletes)
+            deletes = []
+        }
+    }
+
+    /// Waits until the process may read its predecessor's clients, for two seconds at most.
+    ///
+    /// The event loops and the control thread must be running.
+    package func awaitServing(_ cluster: ClusterShared, on node: any ControlledNode) {
+        let end = node.clock.now.advanced(by: RestartStage.longestPause)
+        node.send(.inheritDeletes, loop: 0)
+        while node.clock.now < end || deletes.withLock({ !$0.isEmpty }) {
+            let isServing =
+                isSuccessor.load(ordering: .acquiring)
+                ? !isArriving.load(ordering: .acquiring) : node.clock.now < cluster.lease.end
+            if isServing && deletes.withLock({ $0.isEmpty }) { return }
+            usleep(Self.pollMicroseconds)
+        }
     }
 }

@@ -2,9 +2,11 @@
 // plane and the routers lead the steps; this shell holds the clients and passes them on.
 import Coherence
 import ControlPlane
+import DataPlane
 import Placement
 import Primitives
 import Routing
+import Storage
 
 extension WholeCluster {
     /// The time after which a client that still awaits a reply is disconnected.
