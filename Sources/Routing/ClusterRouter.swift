@@ -13,7 +13,7 @@
 //     DeferredCommands  writes that wait until copies of this node's keys are invalidated
 //     LoopFills         fill leases, and the reads that wait for them
 //     LoopHandOffs      incoming and outgoing arcs; `SlowedClients` throttles their writers
-//     LoopRestart       this node's restart in place; `LinkHold` holds requests during another's
+//     RouterRestart     this node's restart in place; `LinkHold` holds requests during another's
 public import Coherence
 internal import DataPlane
 public import MemcacheProtocol
@@ -36,7 +36,7 @@ public struct ClusterRouter: ~Copyable {
     var handOffs: LoopHandOffs
     var slowed = SlowedClients()
     var outages: LoopOutages
-    var restart = LoopRestart()
+    var restart = RouterRestart()
     @usableFromInline var barrier = FlushBarrier()
 
     let host: any RouterHost

@@ -71,13 +71,13 @@ extension DataLoop {
             traffic.install(table, &clients, &router)
         case .adoptEpoch(let epoch): traffic.adopt(epoch: epoch, &router)
         case .restart(let stage):
-            LoopRestart.enter(stage, &router)
+            RouterRestart.enter(stage, &router)
             if stage == .stopped {
-                shared.cluster?.restart.bequeath(LoopRestart.owedDeletes(of: router))
+                shared.cluster?.restart.bequeath(RouterRestart.owedDeletes(of: router))
             }
         case .inheritDeletes:
             let time = shared.clock.now
-            shared.cluster?.restart.inherit { LoopRestart.inherit($0, at: time, &router) }
+            shared.cluster?.restart.inherit { RouterRestart.inherit($0, at: time, &router) }
         case .suspect(let id, let isSuspect):
             traffic.mark(id, isSuspect: isSuspect, at: now.instant, &router)
         }

@@ -118,7 +118,7 @@ extension PeerTraffic {
         router.linkClosed(link.slot)
         carryOut(&clients, &router)
         if wasOpen { shared.cluster?.post(.linkClosed(link.id)) }
-        guard shouldLog, number == 0, !LoopRestart.isHeld(link: link.slot, router) else { return }
+        guard shouldLog, number == 0, !RouterRestart.isHeld(link: link.slot, router) else { return }
         shared.logger.warning("peer \(link.name) at \(link.place.text) is unavailable: \(reason)")
     }
 

@@ -74,7 +74,7 @@ struct LinkHold {
     }
 }
 
-extension LoopRestart {
+extension RouterRestart {
     /// Returns true if the node at the other end of a link is restarting in place.
     public static func isHeld(link: Int, _ router: borrowing ClusterRouter) -> Bool {
         router.forwarder.links[link]?.pointee.hold != nil

@@ -114,13 +114,13 @@ import Testing
 
     @Test func quiescingWaitsForTheLinksThatAnsweredTheNotice() throws {
         let (live, dead) = (bench.connect(isPeer: true), bench.connect(isPeer: true))
-        LoopRestart.enter(.retiring, &bench.router)
+        RouterRestart.enter(.retiring, &bench.router)
         pass(10)
         try hear(.noticed, over: live)
         pass(980)
         #expect(endedStages.isEmpty)
         pass(30)
-        LoopRestart.enter(.quiescing, &bench.router)
+        RouterRestart.enter(.quiescing, &bench.router)
         pass(100)
         #expect(endedStages == [.retiring])
         try hear(.holding, over: live)
@@ -134,7 +134,7 @@ import Testing
         let peer = bench.connect(isPeer: true)
         let renewal = CoherenceMessage.Body.renewal(.init(bootID: 1, session: 0, clock: bench.now))
         try #require(try bench.hear(renewal, from: 1, over: peer) != nil)
-        LoopRestart.enter(.retiring, &bench.router)
+        RouterRestart.enter(.retiring, &bench.router)
         try hear(.noticed, over: peer)
         #expect(try bench.hear(renewal, from: 1, over: peer) == nil)
         pass(490)
@@ -145,11 +145,11 @@ import Testing
 
     @Test func aSuccessorReleasesHeldLinksOnlyOnceItServes() throws {
         let peer = bench.connect(isPeer: true)
-        LoopRestart.enter(.arriving, &bench.router)
+        RouterRestart.enter(.arriving, &bench.router)
         try hear(.holding, over: peer)
         pass(10)
         #expect(signals(over: peer).isEmpty && endedStages == [.arriving])
-        LoopRestart.enter(.serving, &bench.router)
+        RouterRestart.enter(.serving, &bench.router)
         #expect(signals(over: peer) == [.serving])
     }
 
@@ -157,11 +157,11 @@ import Testing
         bench.close(1)
         bench.forward("set \(key) 0 0 1\r\nx\r\n", of: client, to: 1)
         pass(420)
-        let deletes = try LoopRestart.owedDeletes(of: bench.router).map {
+        let deletes = try RouterRestart.owedDeletes(of: bench.router).map {
             try InheritedDelete(protobuf: $0.protobuf)
         }
         let successor = try Bench(isSoft: true)
-        LoopRestart.inherit(deletes, at: successor.now, &successor.router)
+        RouterRestart.inherit(deletes, at: successor.now, &successor.router)
         #expect(successor.host.outages.contains(bench.hash(key)))
         successor.pass(milliseconds: 10)
         #expect(successor.requests(1).map(\.text).contains("md \(key)\r\n"))

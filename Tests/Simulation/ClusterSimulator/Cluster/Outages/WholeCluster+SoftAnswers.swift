@@ -25,6 +25,8 @@ struct SoftAnswerLedger {
     var deletedAt: [Int: Int64] = [:]
     /// The number of soft answers that clients have received, by machine and boot ID.
     var received: [[UInt64]: UInt64] = [:]
+    /// The number of soft answers that were given before a restart in place and received after it.
+    var inherited: [[UInt64]: UInt64] = [:]
 }
 
 extension WholeCluster {
@@ -116,9 +118,17 @@ extension WholeCluster {
         guard let given = outageLedger(connection.machine, connection.bootID) else { return }
         let process = [UInt64(connection.machine), connection.bootID]
         softAnswers.received[process, default: 0] += 1
-        guard softAnswers.received[process, default: 0] > given.earlyAnswers + given.lateAnswers
-        else { return }
+        let total =
+            given.earlyAnswers + given.lateAnswers + softAnswers.inherited[process, default: 0]
+        guard softAnswers.received[process, default: 0] > total else { return }
         throw Finding("what is acknowledged is executed", "\(operation.brief) never was")
+    }
+
+    /// Returns the number of a process's soft answers that no client has received yet.
+    func unreceivedSoftAnswers(of process: ClusterProcess, on machine: Int) -> UInt64 {
+        let (given, key) = (process.memory.outages, [UInt64(machine), process.bootID])
+        return given.earlyAnswers + given.lateAnswers + softAnswers.inherited[key, default: 0]
+            - softAnswers.received[key, default: 0]
     }
 
     private func outageLedger(_ machine: Int, _ bootID: UInt64) -> OutageLedger? {

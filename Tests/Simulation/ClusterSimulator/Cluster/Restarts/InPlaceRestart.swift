@@ -35,6 +35,8 @@ struct Handover {
     let deletes: [InheritedDelete]
     /// For the observer: the writes whose old values the successor must delete.
     let debts: [SoftAnswerLedger.Debt]
+    /// The soft answers to quiet writes, which clients learn of only from the successor's replies.
+    let softAnswers: UInt64
 }
 
 /// The random stream for restarts in place, and the observer's records of them.

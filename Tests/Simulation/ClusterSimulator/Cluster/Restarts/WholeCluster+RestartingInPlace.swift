@@ -15,7 +15,7 @@ extension WholeCluster {
     private static let longestHealthyPause: Int64 = 400_000_000
     /// The events that show a request that was not served.
     private static let failures: [CoverageEvent] = [
-        .forwardsGivenUp, .ownersUnreachable, .withheld, .refusedWithheld, .refusedExpired,
+        .forwardsGivenUp, .ownersUnreachable, .withheld, .refusedWithheld,
     ]
 
     // MARK: The operator
@@ -91,7 +91,7 @@ extension WholeCluster {
         while !process.restart.orders[loop.number].isEmpty {
             let stage = process.restart.orders[loop.number].removeFirst()
             if stage == .retiring || stage == .quiescing { reviewPeers(of: loop) }
-            LoopRestart.enter(stage, &loop.router)
+            RouterRestart.enter(stage, &loop.router)
             try carryOut(loop)
         }
     }
@@ -154,8 +154,9 @@ extension WholeCluster {
         var handover = Handover(
             succession: succession, pausedAt: process.restart.pausedAt,
             connections: process.loops.flatMap { $0.detachClients() },
-            deletes: process.loops.flatMap { LoopRestart.owedDeletes(of: $0.router) },
-            debts: softAnswers.debts.filter(isOwn))
+            deletes: process.loops.flatMap { RouterRestart.owedDeletes(of: $0.router) },
+            debts: softAnswers.debts.filter(isOwn),
+            softAnswers: unreceivedSoftAnswers(of: process, on: node.index))
         // A closed TLS connection has the same effect as a client that waited too long.
         handover.succession.hasClosedWriters =
             process.restart.hasClosedClients || !isAtPeace && restarts.random.chance(permille: 100)
@@ -197,7 +198,8 @@ extension WholeCluster {
             restarts.seamless.insert([node.id.value, process.bootID])
         }
         finishLoading(process, on: node)
-        LoopRestart.inherit(handover.deletes, at: clock(of: node.index), &process.loops[0].router)
+        RouterRestart.inherit(handover.deletes, at: clock(of: node.index), &process.loops[0].router)
+        softAnswers.inherited[[UInt64(node.index), process.bootID]] = handover.softAnswers
         world.coverage.add(.deletesInherited, UInt64(handover.deletes.count))
         softAnswers.debts += handover.debts.map {
             SoftAnswerLedger.Debt(

@@ -12,7 +12,7 @@ public import Placement
 public import Primitives
 
 /// The state of an event loop while its node restarts in place.
-public struct LoopRestart {
+public struct RouterRestart {
     /// The longest wait for another node's answer, after which that node has given up its requests.
     private static let answerTimeout = Duration.nanoseconds(PendingRequest.timeoutNanoseconds)
     /// The time after the last renewal by which the owners consider a read lease expired.
@@ -39,7 +39,7 @@ public struct LoopRestart {
 
     /// Begins a stage; call this between two iterations.
     public static func enter(_ stage: RestartStage, _ router: inout ClusterRouter) {
-        var restart = LoopRestart()
+        var restart = RouterRestart()
         (restart.stage, restart.isBusy) = (stage, stage != .serving)
         (restart.silent, restart.holding) = (router.restart.silent, router.restart.holding)
         if stage == .retiring {
