@@ -56,7 +56,8 @@ public enum CacheNodeMain {
             start = try ClusterStart(
                 told, client: client, sockets: sockets,
                 pages: { pages?.address(advertised: $0) }, clock, loops: configuration.threads,
-                isNear: configuration.isNear, former: memory, logger)
+                isNear: configuration.isNear, former: memory,
+                handover: inheritance?.record.cluster ?? [], logger)
         }
         let shards = try ShardTable(configuration, in: memory, inheriting: inheritance?.record)
         if let inheritance { shards.inherit(inheritance.record.shards, at: clock.now) }
@@ -85,8 +86,7 @@ public enum CacheNodeMain {
         var restart = NodeRestart(
             shared: shared, program: NodeProgram(path: inheritance?.record.executable),
             sockets: Array(clients: listeners, peers: sockets, pages: pages), loops: threads,
-            cluster: control.map { ClusterRestart(shared: shared, control: $0) }, manager: manager,
-            reader: reader)
+            cluster: ClusterRestart(shared, control: control), manager: manager, reader: reader)
         let endPages = try serve(pages, by: http, shared)
         defer { endPages?() }
         // Prefault memory now, so that early requests don't wait for it and an idle node's memory

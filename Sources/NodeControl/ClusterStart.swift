@@ -67,7 +67,7 @@ package final class ClusterStart {
     package init(
         _ told: ClusterConfiguration, client: Listener, sockets: PeerSockets,
         pages: (_ host: String) -> NodeAddress?, _ clock: NodeClock, loops: Int, isNear: Bool,
-        former: (any InheritedItems)?, handover: ClusterHandover? = nil, _ logger: Logger
+        former: (any InheritedItems)?, handover: [UInt8] = [], _ logger: Logger
     ) throws(NodeError) {
         var member = try Self.member(told, client, sockets)
         member.isNear = isNear
@@ -77,6 +77,7 @@ package final class ClusterStart {
         let date = UInt64(clamping: clock.wallMicroseconds / 1_000)
         var identity = Identity(name: member.name, bootID: date)
         var persisted: RaftInstance.PersistedState?
+        let handover = try? ClusterHandover(protobuf: handover)
         let predecessor: Succession?
         if let path = told.dataDirectory {
             let directory = try DataDirectory.open(path: path)

@@ -1,23 +1,50 @@
 // A cluster member's part in a restart in place.
 internal import Glibc
+internal import Logging
+internal import NodeControl
+internal import Synchronization
 
 /// The steps of a restart that involve other nodes; the main thread runs them.
-///
-/// Other nodes see the restart as a crash that is followed by a warm start.
 struct ClusterRestart {
     let shared: NodeShared
+    let cluster: ClusterShared
     /// The control thread.
     let control: pthread_t
 
-    /// Prepares the cluster while the node still serves; returns a reason to refuse the restart.
-    func prepare() -> String? { nil }
+    /// Returns nil for a standalone node.
+    init?(_ shared: NodeShared, control: pthread_t?) {
+        guard let cluster = shared.cluster, let control else { return nil }
+        (self.shared, self.cluster, self.control) = (shared, cluster, control)
+    }
+
+    /// Prepares the cluster while the node still serves; `tend` is called during a long wait.
+    ///
+    /// If other nodes cannot wait for the heir, the node leaves the cluster as it does at a stop.
+    func prepare(tend: () -> Void) {
+        guard !cluster.restart.prepare(cluster) else { return }
+        shared.logger.notice(
+            """
+            leaving the cluster and joining again: a restart in place needs a leader, and members \
+            that all support it
+            """)
+        cluster.post(.leave)
+        while !cluster.hasEnded.load(ordering: .acquiring) {
+            tend()
+            usleep(2_000)
+        }
+    }
 
     /// Ends the node's part in the cluster, and returns its state for the heir.
     ///
     /// No client has a request in flight, and the event loops still run. `closedWriters` is true if
     /// the restart has closed a connection that had written.
-    func stopServing(closedWriters: Bool) -> [UInt8] { [] }
+    func stopServing(closedWriters: Bool) -> [UInt8] {
+        defer { pthread_join(control, nil) }
+        return cluster.restart.stopServing(cluster, hasClosedWriters: closedWriters)
+    }
 
     /// Waits in the heir until it can serve; its clients are resumed afterwards.
-    static func awaitServing(_ shared: NodeShared) {}
+    static func awaitServing(_ shared: NodeShared) {
+        if let cluster = shared.cluster { cluster.restart.awaitServing(cluster, on: shared) }
+    }
 }

@@ -54,7 +54,7 @@ struct Inheritance {
     mutating func resumeClients(_ shared: NodeShared) {
         RestartMoment.heirHasItems.reach()
         let end = shared.clock.now.advanced(by: Self.loadingTimeout)
-        if shared.cluster != nil { ClusterRestart.awaitServing(shared) }
+        ClusterRestart.awaitServing(shared)
         while shared.shards.wereIndexesLost, shared.isLoading, shared.clock.now < end {
             usleep(5_000)
         }

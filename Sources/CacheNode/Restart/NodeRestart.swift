@@ -56,7 +56,7 @@ struct NodeRestart {
             throw RestartFailure("\(program.path) was replaced after its check: try again")
         }
         guard !Self.isStopPending else { throw RestartFailure("the node is stopping") }
-        if let reason = cluster?.prepare() { throw RestartFailure(reason) }
+        cluster?.prepare(tend: tend)
         return keepsMemory
     }
 

@@ -3,13 +3,13 @@ internal import ControlPlane
 internal import Glibc
 internal import NodeTransport
 internal import Placement
-package import Primitives
+internal import Primitives
 package import Routing
 internal import Storage
 internal import Synchronization
 
 /// The cluster state that a process passes on in a restart in place.
-package struct ClusterHandover: Sendable {
+struct ClusterHandover: Sendable {
     /// The control plane's record.
     var succession: Succession?
     /// The machine's uptime, in nanoseconds, at which clients were no longer read.
@@ -27,9 +27,9 @@ package struct ClusterHandover: Sendable {
 }
 
 extension ClusterHandover: ProtobufMessage {
-    package static var blank: Self { Self() }
+    static var blank: Self { Self() }
 
-    package mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
+    mutating func visit(_ fields: inout ProtobufFields) throws(ProtobufError) {
         try fields.part(1, &succession)
         try fields.varint(2, &pausedAt)
         try fields.parts(3, &deletes, limit: OutageLedger.bytesLimit)
