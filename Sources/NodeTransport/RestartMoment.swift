@@ -6,12 +6,16 @@ package enum RestartMoment: String {
     case checked = "restart-checked"
     /// Some of the memory has moved into a file.
     case moving = "restart-moving"
+    /// The cluster knows of the restart, and the node still serves.
+    case prepared = "restart-prepared"
     case clientsHeld = "restart-clients-held"
+    case leaseReturned = "restart-lease-returned"
     case loopsEnded = "restart-loops-ended"
     case recordWritten = "restart-record-written"
     case heirBegins = "restart-heir-begins"
     /// The heir has taken over the items, but serves no client yet.
     case heirHasItems = "restart-heir-has-items"
+    case heirAdmitted = "restart-heir-admitted"
 
     /// Kills the process with SIGKILL if a test has created the file for this step.
     ///

@@ -18,13 +18,20 @@ struct RestartCommand: ParsableCommand {
     @Flag(help: .private)
     var checkSupport = false
 
+    @Flag(help: "Restart all nodes of the cluster, one at a time; stop at the first failure.")
+    var all = false
+
     @OptionGroup var options: QueryOptions
 
     func run() throws {
         try reporting { () throws(ConsoleError) in
             guard !checkSupport else { return try Terminal.write(HeirCheck.supportLine + "\n") }
             let server = try options.server.address(options.client)
-            try options.output.show(RestartReport.restart(at: server))
+            guard all else { return try options.output.show(RestartReport.restart(at: server)) }
+            let report = try RollingRestart(at: server) { line throws(ConsoleError) in
+                if options.output == .table { try Terminal.write(line) }
+            }
+            try options.output.show(report)
         }
     }
 }

@@ -2,6 +2,7 @@
 internal import Glibc
 internal import Logging
 internal import NodeControl
+internal import NodeTransport
 internal import Synchronization
 
 /// The steps of a restart that involve other nodes; the main thread runs them.
@@ -21,7 +22,7 @@ struct ClusterRestart {
     ///
     /// If other nodes cannot wait for the heir, the node leaves the cluster as it does at a stop.
     func prepare(tend: () -> Void) {
-        guard !cluster.restart.prepare(cluster) else { return }
+        guard !cluster.restart.prepare(cluster) else { return RestartMoment.prepared.reach() }
         shared.logger.notice(
             """
             leaving the cluster and joining again: a restart in place needs a leader, and members \
@@ -39,12 +40,16 @@ struct ClusterRestart {
     /// No client has a request in flight, and the event loops still run. `closedWriters` is true if
     /// the restart has closed a connection that had written.
     func stopServing(closedWriters: Bool) -> [UInt8] {
-        defer { pthread_join(control, nil) }
-        return cluster.restart.stopServing(cluster, hasClosedWriters: closedWriters)
+        let handover = cluster.restart.stopServing(cluster, hasClosedWriters: closedWriters)
+        pthread_join(control, nil)
+        RestartMoment.leaseReturned.reach()
+        return handover
     }
 
     /// Waits in the heir until it can serve; its clients are resumed afterwards.
     static func awaitServing(_ shared: NodeShared) {
-        if let cluster = shared.cluster { cluster.restart.awaitServing(cluster, on: shared) }
+        guard let cluster = shared.cluster else { return }
+        cluster.restart.awaitServing(cluster, on: shared)
+        RestartMoment.heirAdmitted.reach()
     }
 }

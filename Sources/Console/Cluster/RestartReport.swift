@@ -89,10 +89,19 @@ public struct RestartReport: Report {
     }
 
     /// The seconds of a monotonic clock.
-    private static var seconds: Int {
+    static var seconds: Int {
         var time = timespec()
         clock_gettime(CLOCK_MONOTONIC, &time)
         return time.tv_sec
+    }
+
+    /// The version, the pause and what was passed on, in one line.
+    var summary: String {
+        """
+        kiln \(printable(status.version)), paused \(status.pauseMs ?? 0) ms, \
+        \(status.connections ?? 0) connections kept, \(status.closedConnections ?? 0) closed, \
+        items \(printable(status.items ?? "-"))
+        """
     }
 
     /// Returns the version, the pause and what was passed on, ignoring `styled`.

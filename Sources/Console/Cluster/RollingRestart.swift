@@ -1,0 +1,103 @@
+// Restarts all nodes of a cluster in place, one at a time.
+import Glibc
+
+/// The result of `kiln restart --all`.
+public struct RollingRestart: Report {
+    /// The parts of the answer to `kiln members` that decide when a node may restart.
+    private struct View: Decodable {
+        let cluster: String
+        let leader: String?
+        let members: [MembersAnswer.Member]
+        let hasMajority: Bool
+
+        init(at server: ServerAddress) throws(ConsoleError) {
+            var client = try MemcachedClient(to: server)
+            self = try View(json: client.ask(["members"]), from: server)
+        }
+
+        /// Returns the reason why no node should restart now; `restarted` must be back in the ring.
+        func obstacle(after restarted: String?) -> String? {
+            guard leader != nil, hasMajority else { return "the cluster has no leader" }
+            if let voter = members.first(where: { $0.voter && $0.state != "alive" }) {
+                return "the voter \(voter.name) is \(voter.state)"
+            }
+            guard let restarted else { return nil }
+            let isBack = members.contains { $0.name == restarted && $0.inRing }
+            return isBack ? nil : "\(restarted) is not back in the ring"
+        }
+    }
+
+    /// The longest wait for the cluster to be ready for the next restart.
+    private static let settlingSeconds = 30
+    /// The pause between two queries of the cluster's state.
+    private static let pollMicroseconds: useconds_t = 50_000
+
+    private var restarted: [(name: String, report: RestartReport)] = []
+    private var skipped: [(name: String, reason: String)] = []
+
+    /// Restarts the members of the cluster of `server`, the leader last.
+    ///
+    /// `progress` gets a line of text for each member.
+    ///
+    /// - Throws: ``ConsoleError`` at the first failure; the remaining nodes are not restarted.
+    public init(
+        at server: ServerAddress, progress: (String) throws(ConsoleError) -> Void
+    ) throws(ConsoleError) {
+        let view = try View(at: server)
+        let isAlone = view.cluster.isEmpty
+        if !isAlone, let obstacle = view.obstacle(after: nil) {
+            throw .restartFailed(server: "the cluster", reason: "\(obstacle); see `kiln members`")
+        }
+        let leads = { (member: MembersAnswer.Member) in member.name == view.leader }
+        let members = view.members.filter { !leads($0) } + view.members.filter(leads)
+        let width = (members.map { printable($0.name).count }.max() ?? 0) + 2
+        func show(_ member: MembersAnswer.Member, _ outcome: String) throws(ConsoleError) {
+            try progress(aligned([(printable(member.name), outcome)], to: width))
+        }
+        for member in members {
+            let address =
+                isAlone ? server : try? ServerAddress(member.client).under(server.security)
+            if let address, member.state != "dead", member.state != "left" {
+                let report = try RestartReport.restart(at: address)
+                restarted.append((member.name, report))
+                try show(member, report.summary)
+                if !isAlone { try Self.awaitReturn(of: member.name, at: address) }
+            } else {
+                let reason =
+                    address == nil ? "it has no TCP port; restart it locally" : "it is not running"
+                skipped.append((member.name, reason))
+                try show(member, "skipped: \(reason)")
+            }
+        }
+    }
+
+    /// Waits until a node that has restarted finds the cluster ready for the next restart.
+    private static func awaitReturn(
+        of name: String, at server: ServerAddress
+    ) throws(ConsoleError) {
+        let end = RestartReport.seconds + settlingSeconds
+        while let obstacle = try View(at: server).obstacle(after: name) {
+            guard RestartReport.seconds < end else {
+                throw .restartFailed(
+                    server: "the remaining nodes", reason: "\(obstacle); see `kiln members`")
+            }
+            usleep(pollMicroseconds)
+        }
+    }
+
+    /// Returns the totals, ignoring `styled`.
+    public func table(styled: Bool) -> String {
+        "restarted \(restarted.count) of \(restarted.count + skipped.count) nodes\n"
+    }
+
+    /// Each restarted node's report, and the members that were skipped.
+    public var json: JSONText {
+        let nodes: [JSONText] = restarted.map {
+            .object([("name", .string($0.name)), ("restart", $0.report.json)])
+        }
+        let others: [JSONText] = skipped.map {
+            .object([("name", .string($0.name)), ("reason", .string($0.reason))])
+        }
+        return .report([("nodes", .array(nodes)), ("skipped", .array(others))])
+    }
+}
