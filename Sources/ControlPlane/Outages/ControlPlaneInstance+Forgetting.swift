@@ -12,7 +12,11 @@ extension ControlPlaneInstance {
     func forgetting(at now: Instant) -> Command? {
         // An outdated state would forget again what an earlier leader has dealt with.
         guard appliedIndex >= leaderState?.inheritedIndex ?? 0 else { return nil }
-        return AddressWatch(self)?.next { _ in false }
+        return AddressWatch(self)?.next { process in
+            process.id == id
+                ? restart.isArrivingInPlace(at: now)
+                : leaderState?.restarts.mayBeInPlace(process, at: now) == true
+        }
     }
 
     /// Lets this process answer clients once its loops have a table with nothing left to forget.

@@ -76,6 +76,11 @@ public struct OwnRestart: Sendable {
         (stage, deadline, endedLoops, haveLoopsEnded) = (next, end, 0, false)
     }
 
+    /// Returns true while this process is on time and has kept its predecessor's clients.
+    func isArrivingInPlace(at now: Instant) -> Bool {
+        stage == .arriving && now < deadline && predecessor.report == .succeedingInPlace
+    }
+
     // MARK: Lease requests
 
     /// Adds this node's report to a lease request.

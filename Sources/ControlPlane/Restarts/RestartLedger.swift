@@ -4,6 +4,7 @@
 // leader therefore needs nothing from the log.
 import Placement
 import Primitives
+import SWIM
 
 /// A node's report on a restart in place.
 public enum RestartNotice: UInt8, Sendable {
@@ -82,6 +83,15 @@ struct RestartLedger: Sendable {
             $0.id == id && $0.reporter == bootID && $0.bootID != bootID && now < $0.end
         }?
         .report
+    }
+
+    /// Returns true if a process has kept its predecessor's clients, or may yet report that.
+    func mayBeInPlace(_ process: SWIMInstance.Member, at now: Instant) -> Bool {
+        records.contains { record in
+            guard record.id == process.id, now < record.end else { return false }
+            return record.reporter == record.bootID
+                || record.reporter == process.bootID && record.report == .succeedingInPlace
+        }
     }
 
     /// Returns true if a new process may take a member's place in the routing table.
