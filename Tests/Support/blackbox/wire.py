@@ -22,13 +22,14 @@ class Connection:
 
     def __init__(
         self,
-        address: tuple[str, int],
+        address: tuple[str, int] | str,
         timeout: float = 20.0,
         receive_buffer: int = 0,
         context: ssl.SSLContext | None = None,
         source: str = "",
     ):
-        self.socket = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
+        is_unix = isinstance(address, str)
+        self.socket = socket.socket(socket.AF_UNIX if is_unix else socket.AF_INET, socket.SOCK_STREAM)
         if receive_buffer:
             self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer)
         self.socket.settimeout(timeout)
@@ -39,7 +40,8 @@ class Connection:
         except BaseException:
             self.socket.close()
             raise
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if not is_unix:
+            self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if context is not None:
             try:
                 self.socket = context.wrap_socket(self.socket, server_hostname=address[0])

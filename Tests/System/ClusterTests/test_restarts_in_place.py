@@ -1,0 +1,226 @@
+"""Members of a cluster that restart in place while clients use them and the other members."""
+
+import json
+import re
+import signal
+import threading
+
+import pytest
+
+from bench import end_of, start, wait_for_reads
+from blackbox.cluster import Cluster, Node, run_kiln
+from blackbox.near import NearNode
+from blackbox.pausing import pause, resume
+from blackbox.restarting import restart
+from blackbox.waiting import wait_until
+from blackbox.wire import Connection
+from test_memory_files import LastingCluster
+from test_soft_answers import figure, refuse_sets, stored_on
+from test_upgrade import use_previous_release
+
+KEYS = [b"kept-%d" % number for number in range(300)]
+COUNTERS = [b"counter-%d" % number for number in range(24)]
+
+
+def fill(connection):
+    for key in KEYS + COUNTERS:
+        assert connection.set(key, b"0") == b"STORED"
+
+
+def missing(connection):
+    return [key for key in KEYS if connection.get(key) != b"0"]
+
+
+class Counting:
+    """Increments and reads the counters over one connection per node, and notes every reply that is no number."""
+
+    def __init__(self, connections):
+        self.connections = connections
+        self.rounds = [0] * len(connections)
+        self.surprises = []
+        self._done = threading.Event()
+        self._threads = [threading.Thread(target=self._count, args=(n,)) for n in range(len(connections))]
+
+    def _count(self, number):
+        connection = self.connections[number]
+        try:
+            while not self._done.wait(0.002):
+                connection.send(b"".join(b"incr %b 1\r\nmg %b s\r\n" % (key, key) for key in COUNTERS))
+                replies = [connection.read_line() for _ in range(2 * len(COUNTERS))]
+                self.surprises += [reply for reply in replies if not re.fullmatch(rb"(HD s)?\d+", reply)]
+                self.rounds[number] += 1
+        except Exception as error:
+            self.surprises.append(error)
+
+    def await_progress(self):
+        before = list(self.rounds)
+        wait_until(lambda: self.surprises or all(map(int.__gt__, self.rounds, before)), "every client is served")
+
+    def __enter__(self):
+        for thread in self._threads:
+            thread.start()
+        self.await_progress()
+        return self
+
+    def __exit__(self, *_):
+        self.await_progress()
+        self._done.set()
+        for thread in self._threads:
+            thread.join()
+
+    def assert_exact(self):
+        assert self.surprises == []
+        assert {int(self.connections[0].get(key)) for key in COUNTERS} == {sum(self.rounds)}
+        assert missing(self.connections[0]) == []
+        for connection in self.connections:
+            connection.close()
+
+
+def restart_all(node):
+    done = run_kiln("restart", "--all", "--server", node.name, "-o", "json", timeout=120)
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout)
+
+
+def await_voters(cluster, count):
+    wait_until(lambda: len(cluster.nodes[0].verb("raft")["voters"]) == count, f"{count} nodes vote")
+
+
+@pytest.mark.parametrize(("size", "disks"), [(1, True), (1, False), (2, True), (2, False), (3, True), (3, False)])
+def test_all_nodes_restart_without_a_lost_or_repeated_increment(size, disks):
+    with Cluster([1] * size, disks=disks, threads=2) as cluster:
+        await_voters(cluster, 3 if size == 3 and disks else 1)
+        leader = cluster.leader()
+        connections = [node.connect() for node in cluster.nodes]
+        fill(connections[0])
+        with Counting(connections) as counting:
+            report = restart_all(cluster.nodes[0])
+        assert (len(report["nodes"]), report["nodes"][-1]["name"], report["skipped"]) == (size, f"n{leader}", [])
+        counting.assert_exact()
+        assert [figure(node, "soft_answers") for node in cluster.nodes] == ["0"] * size
+
+
+def test_copies_of_hot_keys_stay_consistent():
+    with Cluster([1, 1, 1]) as cluster:
+        check = start("verify", "--server", cluster.nodes[0].name, "--time", "120", "--quiet", "-o", "json")
+        try:
+            wait_for_reads(cluster.nodes[0], 2_000)
+            restart_all(cluster.nodes[0])
+            wait_for_reads(cluster.nodes[0], 2_000)
+        finally:
+            check.send_signal(signal.SIGINT)
+        done = end_of(check)
+        assert done.status == 0, done.output[-2000:] + done.complaint[-2000:]
+
+
+def test_locks_and_their_waiters_carry_on():
+    with Cluster([1, 1, 1]) as cluster, cluster.nodes[1].connect() as holder, cluster.nodes[2].connect() as waiter:
+        await_voters(cluster, 3)
+        token = int(holder.ask_line(b"ml job T60\r\n").removeprefix(b"HD c"))
+        waiter.send(b"ml job T60 W60000\r\n")
+        restart_all(cluster.nodes[0])
+        assert holder.ask_line(b"ml job T60 C%d\r\n" % token) == b"HD c%d" % token
+        assert holder.ask_line(b"mu job C%d\r\n" % token) == b"HD"
+        assert int(waiter.read_line().removeprefix(b"HD c")) > token
+
+
+def test_the_successor_delivers_the_owed_deletes():
+    # The only owner is never replaced, so the deletes stay owed until it wakes.
+    with Cluster([1, 0], "--voters", "1") as cluster:
+        owner, home = cluster.nodes
+        keys = stored_on(cluster, 0)
+        pause(owner.process)
+        try:
+            assert refuse_sets(home, keys[:20]) == keys[:20]
+            restart(home)
+            assert figure(home, "owed_deletes") == "20"
+        finally:
+            resume(owner.process)
+        wait_until(lambda: figure(home, "owed_deletes") == "0", "the owed deletes are delivered")
+        with owner.connect() as connection:
+            assert [key for key in keys[:20] if connection.get(key)] == []
+
+
+def test_both_ends_of_a_hand_off_restart():
+    with Cluster([1, 1]) as cluster:
+        connections = [node.connect() for node in cluster.nodes]
+        fill(connections[0])
+        with Counting(connections) as counting:
+            cluster.nodes[0].verb("weight n1 8")
+            restart_all(cluster.nodes[0])
+            cluster.await_ring(2)
+        # A read may miss at the moment when its key changes owners.
+        counting.surprises = [reply for reply in counting.surprises if reply != b"EN"]
+        counting.assert_exact()
+
+
+def test_a_near_node_restarts_and_waits_for_members_that_do(tmp_path):
+    path = tmp_path / "near.sock"
+    with Cluster([1, 1]) as cluster, NearNode(cluster.nodes[0].peer, path):
+        connections = [Connection(str(path)), cluster.nodes[1].connect()]
+        fill(connections[0])
+        assert missing(connections[0]) == []
+        with Counting(connections) as counting:
+            restart(str(path))
+            report = restart_all(cluster.nodes[0])
+        assert (len(report["nodes"]), len(report["skipped"])) == (2, 1)
+        counting.assert_exact()
+
+
+def test_beside_an_older_member_a_node_leaves_and_joins_again(monkeypatch):
+    with Cluster([1]) as cluster, cluster.nodes[0].connect() as connection:
+        with monkeypatch.context() as patch:
+            use_previous_release(patch)
+            cluster.weights.append(1)
+            cluster.nodes.append(cluster._start(1))
+        cluster.await_ring(2)
+        fill(connection)
+        restart(cluster.nodes[0])
+        cluster.await_ring(2)
+        assert "leaving the cluster and joining again" in cluster.nodes[0].log()
+        assert missing(connection) == []
+
+
+class SettingsCluster(Cluster):
+    """Nodes with a settings file each."""
+
+    def launch(self, number, flags):
+        settings = self.directory / f"n{number}.conf"
+        settings.touch()
+        return Node("--config", str(settings), *flags)
+
+
+def test_a_rolling_restart_stops_at_the_first_failure_and_spares_a_weakened_cluster():
+    with SettingsCluster([1, 1, 1]) as cluster:
+        await_voters(cluster, 3)
+        leader = cluster.leader()
+        first, second = (number for number in range(3) if number != leader)
+        (cluster.directory / f"n{second}.conf").write_text("no-such-setting = 1\n")
+        done = run_kiln("restart", "--all", "--server", cluster.nodes[0].name)
+        assert done.returncode == 1 and "no-such-setting" in done.stderr and cluster.nodes[second].name in done.stderr
+        assert re.fullmatch(rf"n{first}  kiln \S+, paused \d+ ms, .* 0 closed, items kept\n", done.stdout)
+        assert cluster.nodes[leader].verb("restart status")["state"] == "none"
+
+        cluster.nodes[second].kill()
+        wait_until(lambda: cluster.nodes[first].verb("members")["members"][second]["state"] != "alive", "it is missed")
+        done = run_kiln("restart", "--all", "--server", cluster.nodes[first].name)
+        assert done.returncode == 1 and f"the voter n{second} is" in done.stderr
+
+
+@pytest.mark.parametrize("step", ["prepared", "clients-held", "lease-returned", "heir-has-items", "heir-admitted"])
+def test_a_node_that_is_killed_at_any_step_returns_without_an_old_value(step, tmp_path, monkeypatch):
+    monkeypatch.setenv("KILN_FAULT_POINTS", str(tmp_path))
+    with LastingCluster("--memory-file", "/dev/shm") as cluster, cluster.nodes[0].connect() as connection:
+        await_voters(cluster, 3)
+        node, keys = cluster.nodes[1], stored_on(cluster, 1)
+        (tmp_path / f"restart-{step}").touch()
+        node.verb("restart")
+        wait_until(lambda: not node.is_running() or "restarted in place" in node.log(), "the restart ends")
+        if (tmp_path / f"restart-{step}").exists():
+            pytest.skip("a release build has no fault points")
+        answered = [key for key in keys[::2] if connection.set(key, b"new") in (b"STORED", b"NOT_STORED")]
+        cluster.restart(1)
+        wait_until(lambda: figure(cluster.nodes[0], "owed_deletes") == "0", "the owed deletes are delivered")
+        with cluster.nodes[1].connect() as returned:
+            wait_until(lambda: any(map(returned.get, keys[1::2])), "the node serves its other items", 60)
+            assert answered and {returned.get(key) for key in answered} <= {b"new", None}
