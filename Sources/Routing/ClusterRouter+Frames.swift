@@ -90,11 +90,7 @@ extension ClusterRouter {
             effects: &effects)
         tell(effects)
         guard let answer else { throw .unreadable }
-        PeerFrame(
-            .handOff, payloadCount: answer.count, identifier: answer.id, epoch: forwarder.epoch
-        )
-        .encode(into: &output)
-        answer.encode(into: &output)
+        answer.encodeFrame(epoch: forwarder.epoch, into: &output)
     }
 
     private mutating func answer(
