@@ -221,6 +221,45 @@ static inline long kiln_send_descriptor(int socket, const void *bytes, unsigned 
     return sendmsg(socket, &message, MSG_NOSIGNAL);
 }
 
+/// The most descriptors that one message can carry (`SCM_MAX_FD`).
+#define KILN_DESCRIPTOR_BATCH 253
+
+/// Sends up to `KILN_DESCRIPTOR_BATCH` descriptors, with their numbers as the bytes, like `send`.
+static inline long kiln_send_numbered(int socket, const int *descriptors, int count) {
+    union {
+        char bytes[CMSG_SPACE(KILN_DESCRIPTOR_BATCH * sizeof(int))];
+        struct cmsghdr header;
+    } control = {{0}};
+    struct iovec part = {(void *)descriptors, count * sizeof(int)};
+    struct msghdr message = {.msg_iov = &part, .msg_iovlen = 1, .msg_control = control.bytes,
+                             .msg_controllen = CMSG_SPACE(part.iov_len)};
+    struct cmsghdr *header = CMSG_FIRSTHDR(&message);
+    header->cmsg_level = SOL_SOCKET;
+    header->cmsg_type = SCM_RIGHTS;
+    header->cmsg_len = CMSG_LEN(part.iov_len);
+    __builtin_memcpy(CMSG_DATA(header), descriptors, part.iov_len);
+    return sendmsg(socket, &message, MSG_NOSIGNAL);
+}
+
+/// Receives a message of `kiln_send_numbered` without waiting, and returns the number of descriptors.
+///
+/// Both arrays must have room for `KILN_DESCRIPTOR_BATCH` elements.
+static inline int kiln_receive_numbered(int socket, int *numbers, int *descriptors) {
+    union {
+        char bytes[CMSG_SPACE(KILN_DESCRIPTOR_BATCH * sizeof(int))];
+        struct cmsghdr header;
+    } control = {{0}};
+    struct iovec part = {numbers, KILN_DESCRIPTOR_BATCH * sizeof(int)};
+    struct msghdr message = {.msg_iov = &part, .msg_iovlen = 1, .msg_control = control.bytes,
+                             .msg_controllen = sizeof control.bytes};
+    if (recvmsg(socket, &message, MSG_DONTWAIT | MSG_CMSG_CLOEXEC) <= 0) return 0;
+    struct cmsghdr *header = CMSG_FIRSTHDR(&message);
+    if (!header || header->cmsg_level != SOL_SOCKET || header->cmsg_type != SCM_RIGHTS) return 0;
+    unsigned long bytes = header->cmsg_len - CMSG_LEN(0);
+    __builtin_memcpy(descriptors, CMSG_DATA(header), bytes);
+    return (int)(bytes / sizeof(int));
+}
+
 /// Sends bytes with two descriptors over a unix socket, like `send`.
 static inline long kiln_send_descriptors(int socket, const void *bytes, unsigned long count, int first, int second) {
     int descriptors[2] = {first, second};

@@ -35,7 +35,8 @@ public enum CacheNodeMain {
         limitMallocArenas()
         var process = ProcessMemory()
         let limit = try raiseDescriptorLimit(for: configuration)
-        var inheritance = Inheritance.take(logger)
+        let manager = ServiceManager()
+        var inheritance = Inheritance.take(manager, logger)
         let (listeners, sockets, pages) = try openSockets(
             configuration, hasPages: http != nil, inheritance?.sockets, logger)
         let files = ownFiles(configuration, logger)
@@ -43,7 +44,6 @@ public enum CacheNodeMain {
         if let user = configuration.user { try become(user, with: files) }
         let leavesDumps = kiln_keep_secrets(configuration.leavesCoreDumps ? 1 : 0) != 0
         try checkBeforeRestoring(configuration, listeners, sockets)
-        let manager = ServiceManager()
         let memory = try MemoryFile.open(
             configuration.memory, manager, logger, canRestart: true,
             inheriting: inheritance?.memory)
@@ -258,6 +258,11 @@ public enum CacheNodeMain {
                 _ = shared.reloadSecrets(configuration)
                 manager?.notify("READY=1")
                 continue
+            }
+            if number == SIGUSR1, manager?.restartsInPlace == true {
+                // The manager is waiting for this process to end, so a failure leads to a stop.
+                shared.restart.ask(by: .store)
+                restart.run(by: .store)
             }
             shared.logger.notice("stopping on signal \(number)")
             return

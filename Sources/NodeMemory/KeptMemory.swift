@@ -16,7 +16,7 @@ extension ServiceManager {
     ///
     /// On failure, it returns -1 and sets `errno`.
     func keptMemory() -> Int32 {
-        let kept = Self.takeDescriptors()
+        let kept = Self.takeDescriptors(named: Self.memoryName)
         // The node stores only one descriptor; any others came from another program.
         for descriptor in kept.dropFirst() { close(descriptor) }
         if let first = kept.first { return first }
@@ -29,7 +29,7 @@ extension ServiceManager {
 
     /// Frees the previous process's memory and removes it from systemd's file descriptor store.
     func forgetMemory(_ logger: Logger) {
-        let kept = Self.takeDescriptors()
+        let kept = Self.takeDescriptors(named: Self.memoryName)
         guard !kept.isEmpty else { return }
         logger.notice(
             "discarding the items kept by systemd: --memory-file is no longer set to 'systemd'")
@@ -42,17 +42,22 @@ extension ServiceManager {
         removeMemory()
     }
 
+    /// Closes this process's second descriptor of a memory file that came with a handover.
+    func closeKeptMemory() {
+        for descriptor in Self.takeDescriptors(named: Self.memoryName) { close(descriptor) }
+    }
+
     /// Removes the memory file from systemd's file descriptor store.
     package func removeMemory() { notify("FDSTOREREMOVE=1\nFDNAME=\(Self.memoryName)") }
 
-    /// Returns the inherited descriptors that are named `memoryName`.
-    private static func takeDescriptors() -> [Int32] {
+    /// Returns the inherited descriptors that have a name.
+    static func takeDescriptors(named wanted: String) -> [Int32] {
         guard let receiver = number("LISTEN_PID"), receiver == getpid(),
             let count = number("LISTEN_FDS"), count > 0, let names = getenv("LISTEN_FDNAMES")
         else { return [] }
         let known = String(cString: names).split(separator: ":", omittingEmptySubsequences: false)
         var found: [Int32] = []
-        for (index, name) in known.prefix(Int(count)).enumerated() where name == memoryName {
+        for (index, name) in known.prefix(Int(count)).enumerated() where name == wanted {
             let descriptor = firstDescriptor + Int32(index)
             guard fcntl(descriptor, F_SETFD, FD_CLOEXEC) == 0 else { continue }
             found.append(descriptor)

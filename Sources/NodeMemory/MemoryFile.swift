@@ -105,7 +105,9 @@ package final class MemoryFile: Sendable {
         if case .kept(let descriptor) = inherited {
             let path = settings.memoryFile ?? processMemoryName
             do throws(Problem) {
-                return try MemoryFile(path, descriptor, settings, lock, inherited, logger)
+                let file = try MemoryFile(path, descriptor, settings, lock, inherited, logger)
+                manager?.closeKeptMemory()
+                return file
             } catch {
                 logger.warning("the items are lost: cannot use \(path) because \(error.reason)")
                 close(descriptor)

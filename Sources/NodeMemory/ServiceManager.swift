@@ -31,6 +31,9 @@ package struct ServiceManager {
         watchdogNanoseconds = isMeant ? min(max(wanted, 0), Int64.max / 1000) * 1000 : 0
     }
 
+    /// True if the unit sends SIGUSR1 for a restart, and has room in its store for a handover.
+    package var restartsInPlace: Bool { getenv("_KILN_SIGUSR1_RESTARTS") != nil }
+
     /// Sends a notification, ignoring errors because the node can run without its manager.
     package func notify(_ state: String) {
         var address = address
@@ -42,11 +45,12 @@ package struct ServiceManager {
         }
     }
 
-    /// Sends a notification together with a file descriptor.
-    package func notify(_ state: String, with file: Int32) {
+    /// Sends a notification together with a file descriptor; on failure, `errno` is set.
+    @discardableResult
+    package func notify(_ state: String, with file: Int32) -> Bool {
         let bytes = Array(state.utf8)
-        _ = withUnsafePointer(to: address) {
-            kiln_send_descriptor(descriptor, bytes, UInt(bytes.count), file, $0, addressBytes)
+        return withUnsafePointer(to: address) {
+            kiln_send_descriptor(descriptor, bytes, UInt(bytes.count), file, $0, addressBytes) >= 0
         }
     }
 

@@ -23,12 +23,24 @@ struct Inheritance {
     let sockets: InheritedSockets
 
     /// Returns the inheritance of this process, or nil after an ordinary start.
-    static func take(_ logger: Logger) -> Inheritance? {
+    static func take(_ manager: ServiceManager?, _ logger: Logger) -> Inheritance? {
         guard let file = getenv(variable).flatMap({ Int32(String(cString: $0)) }) else {
-            return nil
+            return manager.flatMap { take(from: $0, logger) }
         }
         unsetenv(variable)
         return Inheritance(file: file, logger) { $0 }
+    }
+
+    /// Returns the inheritance that the previous process has left with the service manager.
+    private static func take(from manager: ServiceManager, _ logger: Logger) -> Inheritance? {
+        let parcel = DescriptorParcel.take(from: manager)
+        guard let file = parcel.first?.own else { return nil }
+        var unused = Dictionary(parcel.dropFirst().map { ($0.previous, $0.own) }) { $1 }
+        defer { for descriptor in unused.values { close(descriptor) } }
+        var inheritance = Inheritance(file: file, logger) { unused.removeValue(forKey: $0) }
+        // The unit may name another executable by now.
+        inheritance?.record.executable = NodeProgram(path: nil).path
+        return inheritance
     }
 
     /// Claims the record in `file`; `renumber` returns a descriptor's number in this process.

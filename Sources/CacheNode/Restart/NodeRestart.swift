@@ -13,6 +13,9 @@ internal import Synchronization
 ///
 /// The main thread takes no signal in the meantime, so a pending one reaches the heir.
 struct NodeRestart {
+    /// The time that the service manager is asked to allow, mostly for moving a large cache.
+    private static let longestSeconds = 900
+
     let shared: NodeShared
     let program: NodeProgram
     let sockets: [HandedSocket]
@@ -24,6 +27,7 @@ struct NodeRestart {
 
     /// Restarts the node, and returns only if that was given up and this process keeps serving.
     mutating func run(by route: RestartState.Route) {
+        if route == .store { manager?.extendTimeout(seconds: Self.longestSeconds) }
         shared.logger.notice("restarting in place: checking \(program.path) and the settings")
         // Loops wait for this thread, and the heir's threads inherit its time slice.
         kiln_stop_giving_way()
@@ -133,11 +137,23 @@ struct NodeRestart {
         RestartMoment.recordWritten.reach()
         if code == 0 {
             switch route {
-            case .exec, .store: code = replaceProcess(record, file)
+            case .exec: code = replaceProcess(record, file)
+            case .store: code = exitToManager(record, file)
             }
         }
         shared.logger.critical("\(RestartFailure("cannot start the heir", code: code).reason)")
         _exit(75)
+    }
+
+    /// Leaves everything with the service manager and exits; returns an `errno` if that fails.
+    private func exitToManager(_ record: HandoverRecord, _ file: HandoverFile) -> Int32 {
+        guard let manager else { return ENOTCONN }
+        // Clients come last, because they are dropped first if there are too many.
+        let clients = Set(record.connections.map(\.descriptor))
+        let others = record.descriptors.filter { !clients.contains($0) }
+        let code = DescriptorParcel.store([file.descriptor] + others + clients, with: manager)
+        if code == 0 { _exit(0) }
+        return code
     }
 
     /// Runs the heir in this process, and returns an `errno` only if that is impossible.

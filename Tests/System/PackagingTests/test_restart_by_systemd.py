@@ -1,0 +1,85 @@
+"""`systemctl restart` as a restart in place; the test plays the part of systemd."""
+
+import os
+import signal
+import socket
+from contextlib import ExitStack
+
+import pytest
+
+from blackbox.keeping import found, store
+from blackbox.servers import REPOSITORY, Server
+
+VARIABLE = "_KILN_SIGUSR1_RESTARTS"
+
+
+class Service(Server):
+    """A node that gets the descriptors of a store, as in sd_listen_fds(3)."""
+
+    def __init__(self, kept, *flags):
+        self.kept = kept
+        super().__init__("kiln", *flags, descriptors=tuple(kept.values()))
+
+    def _command(self):
+        variables = f"LISTEN_PID=$$ LISTEN_FDS={len(self.kept)} LISTEN_FDNAMES={':'.join(self.kept)}"
+        moves = " ".join(f"{3 + place}<&{number} {number}<&-" for place, number in enumerate(self.kept.values()))
+        return ["bash", "-c", f'export {variables}; exec "$@" {moves}', "bash", *super()._command()]
+
+
+@pytest.fixture
+def manager(tmp_path, monkeypatch):
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(str(tmp_path / "notify"))
+        manager.settimeout(30)
+        monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "notify"))
+        monkeypatch.setenv(VARIABLE, "yes")
+        yield manager
+
+
+def stop_for_restart(node, manager, kept):
+    """Sends the unit's RestartKillSignal, and adds what the node stores to ``kept``."""
+    node.process.send_signal(signal.SIGUSR1)
+    kept.pop("kiln-handover", None)
+    while "kiln-handover" not in kept:
+        words, descriptors, _, _ = socket.recv_fds(manager, 200, 1)
+        if descriptors:
+            kept[words.decode().rpartition("FDNAME=")[2]] = descriptors[0]
+    assert node.process.wait(30) == 0
+
+
+@pytest.mark.parametrize("flags", [(), ("-e", "systemd"), ("--peer-listen", "127.0.0.1:0")])
+def test_connections_and_items_pass_through_the_store(manager, flags):
+    with ExitStack() as stack:
+        node, kept = stack.enter_context(Server("kiln", "-t", "1", *flags)), {}
+        # More connections than one message can carry.
+        clients = [stack.enter_context(node.connect()) for _ in range(300)]
+        assert all(client.ask_line(b"mn\r\n") == b"MN" for client in clients)
+        store(clients[0], "key:", "value", range(100))
+        for _ in range(2):
+            clients[-1].send(b"m")
+            stop_for_restart(node, manager, kept)
+            clients[-1].send(b"n\r\n")
+            node = stack.enter_context(Service(kept, "-t", "1", *flags))
+            stack.callback(os.close, kept["kiln-handover"])
+            assert clients[-1].read_line() == b"MN"
+            assert all(client.ask_line(b"mn\r\n") == b"MN" for client in clients)
+            assert len(found(clients[0], "key:", range(100))) == 100
+        # The store holds no copy of a connection that the node has closed.
+        clients[0].send(b"quit\r\n")
+        assert clients[0].read_to_end() == b""
+
+
+def test_a_failed_check_leads_to_an_orderly_stop(manager, tmp_path):
+    settings = tmp_path / "kiln.conf"
+    settings.touch()
+    with Server("kiln", "-t", "1", "--config", str(settings)) as node:
+        settings.write_text("no-such-setting = 1\n")
+        node.process.send_signal(signal.SIGUSR1)
+        assert node.process.wait(30) == 0
+        assert "not restarted" in node.log() and "node stopped" in node.log()
+
+
+@pytest.mark.parametrize("unit", ["kiln.service", "kiln-near.service"])
+def test_the_units_ask_for_it(unit):
+    lines = (REPOSITORY / "packaging" / unit).read_text().splitlines()
+    assert {"RestartKillSignal=SIGUSR1", f"Environment={VARIABLE}=yes", "FileDescriptorStoreMax=4"} <= set(lines)

@@ -1,0 +1,81 @@
+"""The package's units under a real systemd, in an emulated machine."""
+
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+from debian import Debian
+
+CHECK = r"""#!/bin/bash
+set -eEx
+trap 'journalctl --no-pager -u kiln -u kiln-near | tail -n 60' ERR
+pid() { systemctl show --value -p MainPID "$1"; }
+confinement() {
+    grep -E '^(Uid|Gid|CapBnd|NoNewPrivs|Seccomp):|open files' "/proc/$(pid "$1")/"{status,limits} --no-filename
+}
+restarts() { journalctl --sync && journalctl -u "$1" | grep -c 'restarted in place.*pause_ms'; }
+ask() { printf '%b\r\n' "$1" >&3 && read -r -t 120 reply <&3 && [[ $reply == $2$'\r' ]]; }
+# An emulated node can lose its lease for a moment.
+await() { for _ in {1..100}; do ask "$@" && return; sleep 0.2; done; false; }
+
+dpkg -i /root/former.deb
+echo 'data-dir = /var/lib/kiln/node' >>/etc/kiln/kiln.conf
+echo 'join = 127.0.0.1:21211' >>/etc/kiln/near.conf
+systemctl start kiln
+exec 3<>/dev/tcp/127.0.0.1/11211
+await 'set item 0 0 4\r\nkept' STORED
+before=$(confinement kiln) first=$(pid kiln)
+
+systemctl restart kiln
+await 'mg item s' 'HD s4'
+[[ $(pid kiln) != "$first" && $(confinement kiln) == "$before" ]]
+
+kiln restart
+await 'mg item s' 'HD s4'
+[[ $(confinement kiln) == "$before" ]]
+
+systemctl start kiln-near
+dpkg -i --force-confold /root/new.deb
+await 'mg item s' 'HD s4'
+[[ $(restarts kiln) == 3 && $(restarts kiln-near) == 1 && $(confinement kiln) == "$before" ]]
+[[ $(stat -c %G /run/kiln/near.sock) == kiln-near ]]
+
+systemctl stop kiln-near kiln
+if ask version '*'; then false; fi
+echo "check has passed"
+"""
+
+
+def kernel(folder: Path) -> Path:
+    """Unpacks Debian's kernel for virtual machines, which needs no modules for an NVMe disk."""
+    depends = subprocess.check_output(["apt-cache", "depends", "linux-image-cloud-amd64"], text=True)
+    subprocess.run(["apt-get", "download", re.findall(r"Depends: (\S+)", depends)[0]], cwd=folder, check=True)
+    unpack = "dpkg-deb --fsys-tarfile linux-image-*.deb | tar -x --wildcards --occurrence './boot/vmlinuz-*'"
+    subprocess.run(unpack, shell=True, cwd=folder, check=True)
+    (image,) = folder.glob("boot/vmlinuz-*")
+    return image
+
+
+def boot(root: Path, folder: Path) -> str:
+    """Boots a tree without a network, runs `CHECK` in it, and returns what the console showed."""
+    (root / "root/check").write_text(CHECK)
+    (root / "root/check").chmod(0o755)
+    disk = folder / "disk"
+    subprocess.run(["mkfs.ext4", "-q", "-d", root, disk, "2G"], check=True)
+    options = "root=/dev/nvme0n1 rootwait rw console=ttyS0 quiet panic=-1 init=/lib/systemd/systemd"
+    options += " systemd.run=/root/check systemd.run_success_action=poweroff-force"
+    options += " systemd.run_failure_action=poweroff-force"
+    machine = ["qemu-system-x86_64", "-m", "1024", "-nographic", "-no-reboot", "-nic", "none", "-cpu", "max"]
+    machine += ["-drive", f"file={disk},format=raw,if=none,id=disk", "-device", "nvme,serial=kiln,drive=disk"]
+    machine += ["-kernel", str(kernel(folder)), "-append", options]
+    return subprocess.check_output(machine, stdin=subprocess.DEVNULL, text=True, errors="replace", timeout=1200)
+
+
+def test_restarts_and_upgrades_keep_connections_items_and_the_sandbox(
+    debian: Debian, package: Path, former_package: Path, tmp_path: Path
+) -> None:
+    for name, file in {"new.deb": package, "former.deb": former_package}.items():
+        shutil.copy(file, debian.root / "root" / name)
+    console = boot(debian.root, tmp_path)
+    assert "check has passed" in console, console[-8000:]
