@@ -263,7 +263,7 @@ extension ControlPlaneInstance {
             message.sender, bootID: message.bootID, learners: raft.configuration.learners, at: now)
         if hearing == .restarted { stepRaft(.restarted(message.sender), at: now, &effects) }
         switch message.body {
-        case .swim, .clients: break
+        case .swim, .clients, .restartOrder: break
         case .raft(let inner):
             if identity.isVoteVoid, case .timeoutNow = inner.body { return }
             if hearing == .outdated, case .appendResponse = inner.body { return }

@@ -22,6 +22,7 @@ extension Message {
         case .handOffReport(let report): writer.part(report, field: 9)
         case .heatReport(let report): writer.part(report, field: 11)
         case .clients(let message): writer.presentBytes(message, field: 25)
+        case .restartOrder(let bootID): writer.fixed64(bootID, field: 40)
         case .lockRenewal(let renewal): writer.part(renewal, field: 60)
         case .lockVerdict(let verdict): writer.part(verdict, field: 61)
         }
@@ -55,6 +56,7 @@ extension Message {
                 let value = try reader.fixed64(field)
                 receiver = value == 0 ? nil : NodeID(value)
             case 25: body = .clients(try reader.bytes(field, limit: bytes.count))
+            case 40: body = .restartOrder(bootID: try reader.fixed64(field))
             case 60: body = .lockRenewal(try reader.part(field))
             case 61: body = .lockVerdict(try reader.part(field))
             default: try reader.skip(field)

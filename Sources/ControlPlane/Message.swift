@@ -43,6 +43,8 @@ public struct Message: Equatable, Sendable {
         case lockVerdict(LockVerdict)
         /// A message about the clients' hashing, which the caller handles itself.
         case clients([UInt8])
+        /// An operator's order to restart the process with this boot ID; the caller carries it out.
+        case restartOrder(bootID: UInt64)
     }
 
     /// True if a lease or lock timer starts when the message is received.

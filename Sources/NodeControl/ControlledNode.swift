@@ -42,6 +42,8 @@ package protocol ControlledNode: Sendable {
     func cancelFlush()
     /// Stops the node as SIGTERM does.
     func askToStop()
+    /// Begins a restart in place, unless the node cannot do that now.
+    func askToRestart()
     /// Opens the node to all clients and logs that; called when it gets its first serve lease.
     func beginServing()
 }

@@ -25,7 +25,8 @@ extension ServerAnswer {
         case "region" where words.count == 1: answerRegion()
         case "flush": answerFlush()
         case "usage": answerUsage()
-        case "restart": text.append(text: restartAnswer.text)
+        case "restart" where words.dropFirst().first != "member":
+            text.append(text: restartAnswer.text)
         case _ where NodeVerb(of: words)?.isOfCluster == true: askCluster()
         default: refuse("unknown verb; \(NodeVerb.known)")
         }

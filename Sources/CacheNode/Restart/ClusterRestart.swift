@@ -53,3 +53,9 @@ struct ClusterRestart {
         RestartMoment.heirAdmitted.reach()
     }
 }
+
+extension NodeShared {
+    func askToRestart() {
+        if restart.isSupported && !isLeaving.load(ordering: .relaxed) { restart.ask() }
+    }
+}

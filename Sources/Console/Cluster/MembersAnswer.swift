@@ -7,7 +7,7 @@ struct MembersAnswer: ClusterAnswer {
         /// The member's current weight in the routing table; nil if it is not in that table.
         let weightInForce: Int?
         let setWeight, trialS: Int?
-        let draining: Bool?
+        let draining, near: Bool?
 
         /// The text for the NOTE column, which explains a member's unusual state or weight.
         var note: String {

@@ -13,6 +13,8 @@ public struct RestartReport: Report {
 
     /// The longest wait for a restart, most of which is for moving a large cache into a file.
     private static let timeoutSeconds = 900
+    /// The longest wait for a relayed order to arrive.
+    private static let orderSeconds = 10
     /// The pause between two queries of the status.
     private static let pollMicroseconds: useconds_t = 20_000
 
@@ -30,7 +32,33 @@ public struct RestartReport: Report {
     /// - Throws: ``ConsoleError/restartFailed(server:reason:)`` if the node refuses or gives up.
     public static func restart(at server: ServerAddress) throws(ConsoleError) -> RestartReport {
         var client = try MemcachedClient(to: server)
-        var report = try begin(&client, server)
+        return try follow(ask(["restart"], &client, server), &client, server)
+    }
+
+    /// Restarts the member `name` at `server` through `relay`, which decides who may do that.
+    static func restart(
+        _ name: String, at server: ServerAddress, through relay: ServerAddress
+    ) throws(ConsoleError) -> RestartReport {
+        var client = try MemcachedClient(to: server)
+        var report = try ask(["restart", "status"], &client, server)
+        guard ["none", "done", "failed"].contains(report.status.state) else {
+            throw failure(server, "it is restarting already")
+        }
+        var relaying = try MemcachedClient(to: relay)
+        _ = try relaying.ask(["restart", "member", name])
+        let (previous, end) = (report.status.attempt, seconds + orderSeconds)
+        while report.status.attempt == previous {
+            guard seconds < end else { throw failure(server, "it has not begun; see its log") }
+            report = try poll(&client, server) ?? report
+        }
+        return try follow(report, &client, server)
+    }
+
+    /// Waits for the end of the restart that `first` reports.
+    private static func follow(
+        _ first: RestartReport, _ client: inout MemcachedClient, _ server: ServerAddress
+    ) throws(ConsoleError) -> RestartReport {
+        var report = first
         let (attempt, end) = (report.status.attempt, seconds + timeoutSeconds)
         while report.status.state != "done" {
             if report.status.state == "failed" {
@@ -40,14 +68,7 @@ public struct RestartReport: Report {
             guard seconds < end else {
                 throw .timedOut(server: server.description, seconds: timeoutSeconds)
             }
-            usleep(pollMicroseconds)
-            do throws(ConsoleError) {
-                report = try RestartReport(client.ask(["restart", "status"]), from: server)
-            } catch {
-                // A restart closes TLS connections, and its pause may outlast the timeout.
-                guard error.exitCode == 75 else { throw error }
-                if let other = try reconnect(to: server) { client = other }
-            }
+            report = try poll(&client, server) ?? report
             guard report.status.attempt >= attempt else {
                 throw failure(server, "its process ended and was started again; see its log")
             }
@@ -55,11 +76,26 @@ public struct RestartReport: Report {
         return report
     }
 
-    private static func begin(
+    /// Returns the status a moment later, or nil if the connection had to be replaced.
+    private static func poll(
         _ client: inout MemcachedClient, _ server: ServerAddress
+    ) throws(ConsoleError) -> RestartReport? {
+        usleep(pollMicroseconds)
+        do throws(ConsoleError) {
+            return try RestartReport(client.ask(["restart", "status"]), from: server)
+        } catch {
+            // A restart closes TLS connections, and its pause may outlast the timeout.
+            guard error.exitCode == 75 else { throw error }
+            if let other = try reconnect(to: server) { client = other }
+            return nil
+        }
+    }
+
+    private static func ask(
+        _ words: [String], _ client: inout MemcachedClient, _ server: ServerAddress
     ) throws(ConsoleError) -> RestartReport {
         do throws(ConsoleError) {
-            return try RestartReport(client.ask(["restart"]), from: server)
+            return try RestartReport(client.ask(words), from: server)
         } catch {
             guard case .refused(_, let reply) = error,
                 reply.hasPrefix("CLIENT_ERROR kiln: unknown verb")

@@ -55,20 +55,25 @@ public struct RollingRestart: Report {
             try progress(aligned([(printable(member.name), outcome)], to: width))
         }
         for member in members {
-            let address =
-                isAlone ? server : try? ServerAddress(member.client).under(server.security)
-            if let address, member.state != "dead", member.state != "left" {
-                let report = try RestartReport.restart(at: address)
-                restarted.append((member.name, report))
-                try show(member, report.summary)
-                if !isAlone { try Self.awaitReturn(of: member.name, at: address) }
-            } else {
-                let reason =
-                    address == nil ? "it has no TCP port; restart it locally" : "it is not running"
+            if let reason = Self.reasonToSkip(member) {
                 skipped.append((member.name, reason))
                 try show(member, "skipped: \(reason)")
+                continue
             }
+            let address = isAlone ? server : try ServerAddress(member.client).under(server.security)
+            let report =
+                isAlone
+                ? try RestartReport.restart(at: server)
+                : try RestartReport.restart(member.name, at: address, through: server)
+            restarted.append((member.name, report))
+            try show(member, report.summary)
+            if !isAlone { try Self.awaitReturn(of: member.name, at: address) }
         }
+    }
+
+    private static func reasonToSkip(_ member: MembersAnswer.Member) -> String? {
+        if member.state == "dead" || member.state == "left" { return "it is not running" }
+        return member.near == true ? "restart a near node on its own machine" : nil
     }
 
     /// Waits until a node that has restarted finds the cluster ready for the next restart.

@@ -41,6 +41,7 @@ package struct NodeVerb: Equatable {
         NodeVerb("usage", "[PREFIX]", isOfCluster: false),
         NodeVerb("restart", "", .administrators, isOfCluster: false),
         NodeVerb("restart status", isOfCluster: false),
+        NodeVerb("restart member", "NAME", .administrators),
         NodeVerb("members"), NodeVerb("ring"), NodeVerb("ring table"),
         NodeVerb("ring locate", "KEY.."), NodeVerb("ring split", "KEY", .administrators),
         NodeVerb("clients"), NodeVerb("follow"), NodeVerb("follow on", "", .administrators),

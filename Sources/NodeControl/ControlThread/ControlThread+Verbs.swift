@@ -60,6 +60,7 @@ extension ControlThread {
         case ("ring", 3) where words[1] == "split": split(words[2], request)
         case ("hotkeys", 3...): pin(Array(words.dropFirst()), request)
         case ("forget", 2): ask(.forget(name: words[1]), request)
+        case ("restart", 3): RemoteRestart.order(words[2], request, self)
         case ("rebalance", _): rebalance(Array(words.dropFirst()), request)
         case ("drain", 2...3): drain(Array(words.dropFirst()), request)
         case ("weight", 3): weigh(words[1], words[2], request)
@@ -207,6 +208,7 @@ extension ControlThread {
         json.add("draining", operatorOverrides.isDraining(known.id, bootID: known.bootID))
         let trial = known.trialUntil.map { now.duration(to: $0).components.seconds } ?? 0
         json.add("trial_s", Int(max(0, trial)))
+        if facts.isNear { json.add("near", true) }
         return json
     }
 

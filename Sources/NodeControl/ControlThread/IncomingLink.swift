@@ -378,6 +378,7 @@ extension ControlThread {
                 }
             }
             if case .clients(let bytes) = message.body { following.receive(message, bytes, self) }
+            RemoteRestart.receive(message, self)
             // Refresh the clock, which is stale if this thread stalled before the message arrived.
             if message.isTimed { now = node.clock.now }
             step(.received(message, from: SWIMInstance.Address(link.address)))

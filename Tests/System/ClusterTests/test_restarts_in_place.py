@@ -102,11 +102,11 @@ def test_all_nodes_restart_without_a_lost_or_repeated_increment(size, disks):
 
 def test_copies_of_hot_keys_stay_consistent():
     with Cluster([1, 1, 1]) as cluster:
-        check = start("verify", "--server", cluster.nodes[0].name, "--time", "120", "--quiet", "-o", "json")
+        check = start("verify", "--server", cluster.nodes[0].name, "--clients", "4", "--time", "120", "--quiet")
         try:
-            wait_for_reads(cluster.nodes[0], 2_000)
+            wait_for_reads(cluster.nodes[0])
             restart_all(cluster.nodes[0])
-            wait_for_reads(cluster.nodes[0], 2_000)
+            wait_for_reads(cluster.nodes[0])
         finally:
             check.send_signal(signal.SIGINT)
         done = end_of(check)

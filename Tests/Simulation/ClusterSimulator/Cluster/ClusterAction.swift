@@ -179,6 +179,7 @@ extension Message {
         case .handOffReport(let report): report.id &<< 4
         case .heatReport(let report): report.operations ^ UInt64(report.arcs.count) &<< 40
         case .clients(let bytes): UInt64(bytes.count)
+        case .restartOrder(let bootID): bootID
         case .lockRenewal(let renewal): renewal.request &<< 32 ^ renewal.token
         case .lockVerdict(let verdict):
             verdict.request &<< 32 ^ UInt64(verdict.finding.rawValue)
