@@ -213,7 +213,7 @@ extension WholeCluster {
             world.schedule(
                 .itemsRenewed(loop.address, epoch: epoch), after: delays.within(5_000...500_000))
         case .flushedCopies: if !has(.copiesOutliveFlushes) { process.hasFlushedCopies = true }
-        case .restartStageEnded(let stage): noteEnd(of: stage, loop, process)
+        case .restartStageEnded(let stage): try noteEnd(of: stage, loop, process)
         case .admitted:
             process.items.recordOwner(process.control.identity.cluster, bootID: process.bootID)
         case .handOff, .sentHandOffBytes, .copyStored, .copyEnded, .copiesRecalled: break

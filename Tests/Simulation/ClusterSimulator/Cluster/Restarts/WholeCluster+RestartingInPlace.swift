@@ -113,8 +113,14 @@ extension WholeCluster {
         }
     }
 
-    mutating func noteEnd(of stage: RestartStage, _ loop: ClusterLoop, _ process: ClusterProcess) {
-        tell(.loopEnded(stage, loops: Self.loopsPerNode), to: process, on: loop.address.machine)
+    mutating func noteEnd(
+        of stage: RestartStage, _ loop: ClusterLoop, _ process: ClusterProcess
+    ) throws(Finding) {
+        let machine = loop.address.machine
+        if stage == .retiring, process.memory.sessions.hasOpen(at: clock(of: machine)) {
+            throw Finding("a node retires only when its copies have ended", nodes[machine].name)
+        }
+        tell(.loopEnded(stage, loops: Self.loopsPerNode), to: process, on: machine)
     }
 
     /// Tells the control plane to stop once no client of any loop awaits a reply.
@@ -159,7 +165,7 @@ extension WholeCluster {
             softAnswers: unreceivedSoftAnswers(of: process, on: node.index))
         // A closed TLS connection has the same effect as a client that waited too long.
         handover.succession.hasClosedWriters =
-            process.restart.hasClosedClients || !isAtPeace && restarts.random.chance(permille: 100)
+            process.restart.hasClosedClients || !isAtPeace && restarts.random.chance(permille: 250)
         softAnswers.debts.removeAll(where: isOwn)
         finishLoading(process, on: node)
         node.handover = handover
@@ -239,6 +245,11 @@ extension WholeCluster {
     /// Checks that a process that gives its lease back serves nothing, not even through copies.
     private func judgeStop(of node: ClusterNode, _ process: ClusterProcess) throws(Finding) {
         let now = clock(of: node.index)
+        if process.memory.outages.count > 0,
+            process.loops.allSatisfy({ RouterRestart.owedDeletes(of: $0.router).isEmpty })
+        {
+            throw Finding("a successor inherits the owed deletes", node.name)
+        }
         let reason =
             if now < process.lease.end {
                 "its loops have a lease"
