@@ -15,7 +15,7 @@ from common.report import cluster_arguments, finish
 from .plays import APPLICATIONS, PLAYS, SERVERS, Job, run
 from .records import Round
 from .tables import loss_table, result_page, rule_table, summarise, table
-from .verdicts import IN_FLIGHT_SECONDS, RULES
+from .verdicts import RULES
 
 #: More rounds than this are split between sets of servers, which can run side by side.
 #: In four rounds a node dies at most three times. A fourth death would put it on probation for 80 seconds.
@@ -125,7 +125,7 @@ def main() -> None:
     violations = {
         rule.title: {servers: rule.violations(rounds, servers, options.ignore_timeouts) for servers in options.servers}
         for rule in RULES
-        if rule.application in options.apps and options.plays.keys() & IN_FLIGHT_SECONDS.keys()
+        if rule.application in (None, *options.apps) and options.plays.keys() & rule.plays
     }
     tables = f"{table(rows)}\n\n{rule_table(violations)}" if violations else table(rows)
     if "django" in options.apps:

@@ -1,6 +1,7 @@
 """Three Kiln nodes or three memcached, each in its own network namespace, behind one interface."""
 
 import os
+import subprocess
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Sequence
@@ -9,7 +10,7 @@ from typing import Any
 
 from blackbox.cluster import Node
 from blackbox.faults import await_balance
-from blackbox.network import Network, NetworkCluster
+from blackbox.network import LOOPBACK, Network, NetworkCluster, NetworkNode
 from blackbox.servers import Server
 
 SIZE = 3
@@ -86,7 +87,7 @@ class KilnFleet(Fleet):
         key = directory / "cluster.key"
         key.touch(0o600)
         key.write_text(os.urandom(32).hex())
-        self._cluster = NetworkCluster(SIZE, key, *flags)
+        self._cluster = NetworkCluster(SIZE, key, *LOOPBACK, *flags)
         self.network = self._cluster.network
 
     @property
@@ -95,6 +96,16 @@ class KilnFleet(Fleet):
 
     def restart(self, number: int) -> None:
         self._cluster.restart(number)
+
+    def restart_in_place(self) -> None:
+        """Runs `kiln restart --all` on the first node's machine."""
+        for number in range(SIZE):
+            self.save_counts(number)
+        node = self._cluster.nodes[0]
+        assert isinstance(node, NetworkNode)
+        subprocess.run(node.cli("restart", "--all"), stdout=subprocess.DEVNULL, check=True, timeout=300)
+        # The counters start from 0, so the requests since `save_counts` are missing from the totals.
+        self._last_seen.clear()
 
     def await_health(self) -> None:
         await_balance(self._cluster)

@@ -95,6 +95,14 @@ def restart_all(fleet: Fleet, job: Job, number: int) -> list[Outage]:
     return outages
 
 
+def restart_in_place(fleet: Fleet, job: Job, number: int) -> list[Outage]:
+    """Restarts all servers as gently as they allow; memcached has only its ordinary restart."""
+    if not isinstance(fleet, KilnFleet):
+        return restart_all(fleet, job, number)
+    fleet.restart_in_place()
+    return []
+
+
 def do_nothing(fleet: Fleet, job: Job, number: int) -> list[Outage]:
     time.sleep(job.outage_seconds)
     return []
@@ -103,6 +111,7 @@ def do_nothing(fleet: Fleet, job: Job, number: int) -> list[Outage]:
 PLAYS: dict[str, Callable[[Fleet, Job, int], list[Outage]]] = {
     "steady": do_nothing,
     "restart": restart_all,
+    "in-place": restart_in_place,
     "kill": fail_one,
     "pause": fail_one,
     "cut": fail_one,

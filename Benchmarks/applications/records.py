@@ -39,6 +39,8 @@ class Page:
     stale_values: int = 0
     is_logout: bool = False
     origin_reads: int = 0
+    #: The origin reads of objects that the application had not deleted from the cache.
+    extra_origin_reads: int = 0
     errors: list[ClientError] = field(default_factory=list)
 
     @property

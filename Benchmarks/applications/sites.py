@@ -23,19 +23,29 @@ class ObjectSite(Application):
     #: The share of pages that write an object.
     write_share: float
     catalogue: Catalogue
+    #: The objects that were deleted from the cache in this round.
+    deleted: set[int]
+
+    def begin_round(self, number: int) -> None:
+        self.deleted = set()
+        super().begin_round(number)
 
     def read(self, browser: Browser, page: Page, chance: random.Random) -> str | None:
         """Requests a page of objects, and returns the user's name on it."""
         with self.catalogue.reading(self.objects_per_page, chance) as expected:
             report = browser.load(page, "/read", objects=",".join(map(str, expected)))
         page.stale_values = count_stale(expected, report["versions"])
+        page.extra_origin_reads = max(0, page.origin_reads - len(self.deleted.intersection(expected)))
         return report.get("user")
 
     def write(self, browser: Browser, page: Page, chance: random.Random) -> None:
         with self.catalogue.writing(chance) as (number, version):
             # The site updates its origin before its cache, so the new version counts even if the page fails.
             self.catalogue.versions[number] = version
-            browser.load(page, "/write", object=number, version=version, command=chance.choice(["set", "delete"]))
+            command = chance.choice(["set", "delete"])
+            if command == "delete":
+                self.deleted.add(number)
+            browser.load(page, "/write", object=number, version=version, command=command)
 
 
 class Django(ObjectSite):

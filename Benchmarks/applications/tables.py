@@ -63,7 +63,7 @@ def table(rows: list[Row]) -> str:
 def rule_table(violations: dict[str, dict[str, list[str]]]) -> str:
     """Formats the number of violations by rule and kind of server."""
     servers = list(next(iter(violations.values())))
-    lines = [["in kills and cuts; must be 0 on Kiln", *(SERVERS[name] for name in servers)]]
+    lines = [["must be 0 on Kiln", *(SERVERS[name] for name in servers)]]
     lines += [[title, *(str(len(found[name])) for name in servers)] for title, found in violations.items()]
     return aligned(lines, 1)
 

@@ -1,6 +1,6 @@
-"""The rules that decide whether a kill or a cut harmed an application more than it may."""
+"""The rules that decide whether a play harmed an application more than it may."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 
 from .records import ClientError, Round
@@ -58,19 +58,32 @@ def pages_failed_by_living_servers(played: Round, ignore_timeouts: bool) -> list
     ]
 
 
+def restart_is_noticed(played: Round, ignore_timeouts: bool) -> list[str]:
+    found = []
+    for page in played.pages:
+        if ignore_timeouts and any(error.is_timeout for error in page.errors):
+            continue
+        harms = [page.failure, "logout" * page.is_logout, "stale value" * bool(page.stale_values)]
+        harms += ["extra origin read" * bool(page.extra_origin_reads), *(error.reason for error in page.errors)]
+        found += [f"{page.application}: {harm}" for harm in harms if harm]
+    return found
+
+
 @dataclass(frozen=True)
 class Rule:
     """Something that must never happen to an application on Kiln."""
 
-    application: str
+    #: None for all applications.
+    application: str | None
     title: str
     find: Callable[[Round, bool], list[str]]
+    plays: Collection[str] = tuple(IN_FLIGHT_SECONDS)
 
     def violations(self, rounds: list[Round], servers: str, ignore_timeouts: bool) -> list[str]:
         return [
             f"{played.play} {played.number}: {text}"
             for played in rounds
-            if played.servers == servers and played.play in IN_FLIGHT_SECONDS
+            if played.servers == servers and played.play in self.plays
             for text in self.find(played, ignore_timeouts)
         ]
 
@@ -86,5 +99,11 @@ RULES = [
         "django",
         "a Django page fails on a living server's reply, except `outcome unknown`",
         pages_failed_by_living_servers,
+    ),
+    Rule(
+        None,
+        "the play in-place causes an error, a logout, a stale value or an extra origin read",
+        restart_is_noticed,
+        plays=["in-place"],
     ),
 ]

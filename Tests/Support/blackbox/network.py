@@ -193,6 +193,10 @@ class Network:
         self._made = []
 
 
+#: The flags that make a node in a namespace listen on its own loopback address too.
+LOOPBACK = ("-l", "127.0.0.1")
+
+
 class NetworkNode(Node):
     """A node in a namespace of its own, on the usual ports."""
 
@@ -217,6 +221,10 @@ class NetworkNode(Node):
     def connect(self, timeout: float = 20.0) -> Connection:
         with self.network.inside():
             return Connection(self.address, timeout)
+
+    def cli(self, *words: str) -> list[str]:
+        """Returns the command line of an administrator on this node's machine; the node needs `LOOPBACK`."""
+        return ["ip", "netns", "exec", self.network.names[self.number], str(kiln_binary()), *words]
 
     def _command(self) -> list[str]:
         # `ip` becomes the node: the process is ours to stop.

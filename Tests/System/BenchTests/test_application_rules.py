@@ -90,3 +90,12 @@ def test_no_object_is_read_while_it_is_written():
             assert written not in before
             with catalogue.reading(3, chance) as during:
                 assert written not in during
+
+
+@pytest.mark.parametrize(
+    "harm", [{"failure": "HTTP 500"}, {"is_logout": True}, {"stale_values": 1}, {"extra_origin_reads": 1}]
+)
+def test_a_restart_in_place_must_go_unnoticed(harm):
+    assert violations(round_of("in-place", Page("django", 1.0, origin_reads=1))) == []
+    assert len(violations(round_of("in-place", Page("django", 1.0, **harm)))) == 1
+    assert violations(round_of("restart", Page("django", 1.0, **harm))) == []

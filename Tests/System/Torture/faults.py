@@ -3,10 +3,13 @@
 import os
 import random
 import signal
+import subprocess
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
+from blackbox.network import NetworkNode
+from blackbox.servers import kiln_binary
 from blackbox.threads import loops
 from blackbox.threads import stopped as one_thread_stopped
 from world import World
@@ -39,6 +42,23 @@ def leave(world: World, draw: random.Random) -> Iterator[str]:
     world.nodes[number].stop()
     yield f"n{number} stopped in order"
     world.restart(number)
+
+
+def restart_in_place(world: World, draw: random.Random) -> Iterator[str]:
+    """`kiln restart`; every third time, the node is killed at some moment of it."""
+    number = draw.randrange(len(world.nodes))
+    node, is_killed = world.nodes[number], draw.randrange(3) == 0
+    local = [str(kiln_binary()), "restart", "--server", node.name]
+    command = node.cli("restart") if isinstance(node, NetworkNode) else local
+    with world.paused(number), subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as asking:
+        if is_killed:
+            time.sleep(draw.uniform(0, 1.5))
+            node.kill()
+        output, _ = asking.communicate(timeout=120)
+    assert is_killed or asking.returncode == 0, output
+    yield f"n{number} {'killed while it restarts' if is_killed else 'restarted'} in place"
+    if is_killed:
+        world.restart(number)
 
 
 def jump(world: World, draw: random.Random) -> Iterator[str]:
@@ -170,6 +190,7 @@ FAULTS: dict[str, tuple[Fault, float, float]] = {
     "lose": (lose, 1, 5),
     "delay": (delay, 1, 6),
     "leave": (leave, 0.1, 2),
+    "restart-in-place": (restart_in_place, 0, 1),
     "jump": (jump, 0.2, 3),
     "starve": (starve, 2, 5),
     "fill-disk": (fill_disk, 1, 4),

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from blackbox.cluster import Cluster, Node
-from blackbox.network import Network, NetworkNode, reason_to_skip
+from blackbox.network import LOOPBACK, Network, NetworkNode, reason_to_skip
 from blackbox.wire import ServerClosed
 
 _LIBC = ctypes.CDLL(None, use_errno=True)
@@ -25,7 +25,7 @@ class TortureNode(NetworkNode):
 
     def __init__(self, network: Network, number: int, clock_seconds: int, *flags: str):
         self._clock_seconds = clock_seconds
-        super().__init__(network, number, *flags)
+        super().__init__(network, number, *LOOPBACK, *flags)
 
     def _prepare_child(self) -> None:
         super()._prepare_child()
