@@ -137,7 +137,7 @@ import Testing
                 "dance",
                 "unknown verb; hotkeys [n=N], hotkeys pin KEY copies=N, hotkeys unpin KEY, why KEY,"
                     + " top [n=N], flush PREFIX*, usage [PREFIX], restart, restart status,"
-                    + " members, ring, ring table,"
+                    + " restart member NAME, members, ring, ring table,"
                     + " ring locate KEY.., ring split KEY,"
                     + " clients, follow, follow on, follow observe, follow off,"
                     + " raft, events, locks, locks break NAME, rebalance,"
