@@ -66,7 +66,9 @@ def boot(root: Path, folder: Path) -> str:
     options = "root=/dev/nvme0n1 rootwait rw console=ttyS0 quiet panic=-1 init=/lib/systemd/systemd"
     options += " systemd.run=/root/check systemd.run_success_action=poweroff-force"
     options += " systemd.run_failure_action=poweroff-force"
-    machine = ["qemu-system-x86_64", "-m", "1024", "-nographic", "-no-reboot", "-nic", "none", "-cpu", "max"]
+    machine = ["qemu-system-x86_64", "-m", "1024", "-nographic", "-no-reboot", "-nic", "none"]
+    # RDRAND spares the wait for entropy. Time advances by instructions, so a busy host causes no timeouts.
+    machine += ["-cpu", "qemu64,+rdrand", "-icount", "shift=0,sleep=off"]
     machine += ["-drive", f"file={disk},format=raw,if=none,id=disk", "-device", "nvme,serial=kiln,drive=disk"]
     machine += ["-kernel", str(kernel(folder)), "-append", options]
     return subprocess.check_output(machine, stdin=subprocess.DEVNULL, text=True, errors="replace", timeout=1200)
