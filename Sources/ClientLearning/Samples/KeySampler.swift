@@ -18,7 +18,7 @@ public struct KeySampler: Sendable {
     private var quota = 0
     /// The number of requests inspected in this period, had the interval always been the same.
     private var picks = 0
-    private var keys: [[UInt8]] = []
+    private var keys = PackedKeys()
     private var random: SeededGenerator
 
     /// Creates a sampler that is off until ``endPeriod(nextQuota:)`` gives it a quota.
@@ -45,16 +45,17 @@ public struct KeySampler: Sendable {
     /// that the client chose.
     public mutating func record(_ key: UnsafeRawBufferPointer, isFromPeer: Bool) {
         picks += 1
-        if !isFromPeer, !key.isEmpty { keys.append(Array(key)) }
+        let isKey = (1...ClientSample.keyBytesLimit).contains(key.count)
+        if isKey, !isFromPeer { keys.append(key) }
         guard keys.count > quota || picks > quota * Self.picksPerKey else { return }
         // Thin out what has been collected, so that the whole period is sampled evenly.
-        keys = stride(from: 1, to: keys.count, by: 2).map { keys[$0] }
+        keys.halve()
         (picks, interval) = (picks / 2, interval * 2)
     }
 
     /// Returns the period's keys, and starts a period that yields at most `nextQuota`.
-    public mutating func endPeriod(nextQuota: Int) -> [[UInt8]] {
-        defer { (keys, picks, quota) = ([], 0, nextQuota) }
+    public mutating func endPeriod(nextQuota: Int) -> PackedKeys {
+        defer { (keys, picks, quota) = (PackedKeys(), 0, nextQuota) }
         guard nextQuota > 0 else {
             countdown = Self.never
             return keys

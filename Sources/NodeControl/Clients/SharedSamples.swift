@@ -1,12 +1,12 @@
 // Carries the event loops' samples of client keys to the control thread, and the quota back.
-internal import ClientLearning
+package import ClientLearning
 internal import NodeTransport
 internal import Synchronization
 
 /// The keys that a node's event loops have sampled since the control thread last took them.
 package final class SharedSamples: Sendable {
     private struct State {
-        var keys: [[UInt8]] = []
+        var keys: [PackedKeys] = []
         /// The latest rates of each loop.
         var rates: [(keys: Int, forwarded: Int)]
         /// The keys per second that the node should sample.
@@ -27,20 +27,22 @@ package final class SharedSamples: Sendable {
 
     /// Adds a loop's keys, with the number of keys per second that its clients ask for and that it
     /// forwards.
-    package func put(_ keys: [[UInt8]], rate: Int, forwardedRate: Int, loop: Int) {
+    package func put(_ keys: PackedKeys, rate: Int, forwardedRate: Int, loop: Int) {
         state.withLock { state in
-            state.keys += keys.prefix(ClientSample.keyLimit - state.keys.count)
+            let waiting = state.keys.reduce(0) { $0 + $1.count }
+            if keys.count > 0, waiting < ClientSample.keyLimit { state.keys.append(keys) }
             state.rates[loop] = (rate, forwardedRate)
         }
     }
 
     /// Returns the node's sample, and sets the quota for the next.
     func take(nextQuota: Int) -> ClientSample {
-        state.withLock { state in
+        let taken = state.withLock { state in
             defer { (state.keys, state.quota) = ([], nextQuota) }
-            return ClientSample(
-                keys: state.keys, keyRate: state.rates.reduce(0) { $0 + $1.keys },
-                forwardedRate: state.rates.reduce(0) { $0 + $1.forwarded })
+            return state
         }
+        return ClientSample(
+            keys: taken.keys.flatMap(\.unpacked), keyRate: taken.rates.reduce(0) { $0 + $1.keys },
+            forwardedRate: taken.rates.reduce(0) { $0 + $1.forwarded })
     }
 }

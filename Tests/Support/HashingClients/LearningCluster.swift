@@ -103,7 +103,8 @@ public struct LearningCluster {
         }
         return running.map { node in
             let sample = ClientSample(
-                keys: samplers[node].endPeriod(nextQuota: report.quota), keyRate: counts[node].keys,
+                keys: samplers[node].endPeriod(nextQuota: report.quota).unpacked,
+                keyRate: counts[node].keys,
                 forwardedRate: counts[node].forwarded,
                 names: ["10.0.0.\(node):11211", "localhost:11211", GeneratedClient.name(of: node)])
             return (Self.id(node), sample)

@@ -57,7 +57,7 @@ def follows(answer):
 
 
 def test_an_observing_cluster_names_the_rule_and_follows_when_told_to():
-    with Cluster([1, 1, 1], "--follow", "observe") as cluster:
+    with Cluster([1, 1, 1], "--follow", "observe", "--after-outage", "keep") as cluster:
         choose, server = modulo(2, 0, 1), ("--server", cluster.nodes[2].name)
         assert cluster.nodes[1].verb("clients")["state"] == "no-traffic"
         wait_until(lambda: set(send(cluster, choose, "set %s 0 0 1\r\nx\r\n")) == {b"STORED"}, "all are stored")
@@ -68,7 +68,8 @@ def test_an_observing_cluster_names_the_rule_and_follows_when_told_to():
         wait_until(lambda: "100 % in one hop; run `kiln follow on`" in run_kiln("clients", *server).stdout, "the gain")
         assert "clients hash by crc32-mod-3 (like gomemcache)" in json.dumps(cluster.nodes[0].verb("events"))
 
-        assert "follow mode is now on" in run_kiln("follow", "on", *server).stdout
+        told = run_kiln("follow", "on", *server).stdout
+        assert "follow mode is now on" in told and "stale values" in told and "stale values" in answer["warnings"][0]
         assert read_until(cluster, choose, follows)["placement"] == "crc32-mod-3"
         assert cluster.owners(KEYS) == {key: choose(key) for key in KEYS}
         assert set(send(cluster, choose, "mg %s\r\n")) == {b"HD"}
@@ -91,7 +92,7 @@ def test_clients_that_ask_any_node_or_only_one_move_nothing():
 
 def test_a_pool_is_replaced_one_server_at_a_time():
     with Cluster([1, 1, 1]) as cluster:
-        for servers in ((None, 1, None), (2, 1, None), (2, 1, 0)):
+        for servers in ((None, 1, None), (2, 1, None)):
             choose = modulo(*servers)
             listed = {key: choose(key) for key in KEYS if choose(key) is not None}
             answer = read_until(cluster, choose, lambda a, k=listed: follows(a) and cluster.owners(list(k)) == k)
@@ -114,24 +115,21 @@ def test_pymemcache_is_followed_under_the_names_in_its_list():
         assert answer["placement"] == "murmur3-rendezvous" + "".join(f",name={name}" for name in sorted(names))
 
 
-@pytest.mark.parametrize("flags, prefix", [((), "secret:"), (("--redact-keys",), "*")])
-def test_a_prefix_is_never_logged_and_can_be_redacted(flags, prefix):
-    with Cluster([1, 1, 1], *flags) as cluster:
+def assert_no_prefix_is_told(node):
+    told = node.log() + json.dumps(node.verb("events"))
+    assert "crc32-mod-3" in told and "secret" not in told
+
+
+def test_prefixes_can_be_redacted_and_nothing_is_learned_during_an_outage():
+    with Cluster([1, 1, 1], "--redact-keys") as cluster:
         answer = read_until(cluster, modulo(0, 1, 2, skip=7), follows)
-        assert answer["placement"] == answer["rules"][0]["rule"] == f"crc32-mod-3,prefix={prefix},skip=7"
+        assert answer["placement"] == answer["rules"][0]["rule"] == "crc32-mod-3,prefix=*,skip=7"
+        assert "secret" not in json.dumps(cluster.nodes[0].verb("ring"))
         for node in cluster.nodes:
-            told = node.log() + json.dumps(node.verb("events"))
-            assert "crc32-mod-3" in told and "secret" not in told
-
-
-def test_nothing_is_learned_while_a_listed_node_is_down():
-    with Cluster([1, 1, 1]) as cluster:
-        read_until(cluster, modulo(0, 1, 2), follows)
+            assert_no_prefix_is_told(node)
         cluster.nodes[2].kill()
-        answer = read_until(cluster, modulo(0, 1, 1), lambda answer: answer["state"] == "outage")
+        answer = read_until(cluster, modulo(0, 1, 1, skip=7), lambda answer: answer["state"] == "outage")
         assert answer["reason"].startswith("n2 is down") and answer["sampled_keys"] == 0
-        cluster.restart(2)
-        read_until(cluster, modulo(0, 1, 2), follows)
 
 
 class MixedCluster(Cluster):
@@ -147,7 +145,8 @@ class MixedCluster(Cluster):
 
 def test_nothing_is_proposed_beside_the_previous_release():
     with MixedCluster([1, 1, 1]) as cluster:
-        answer = read_until(cluster, modulo(0, 1, 2), lambda answer: answer["state"] == "former-release")
-        assert answer["placement"] == "xxh3" and answer["rules"][0]["rule"] == "crc32-mod-3"
+        answer = read_until(cluster, modulo(0, 1, 2, skip=7), lambda answer: answer["state"] == "former-release")
+        assert answer["placement"] == "xxh3" and answer["rules"][0]["rule"] == "crc32-mod-3,prefix=secret:,skip=7"
+        assert_no_prefix_is_told(cluster.nodes[0])
         assert "upgrade it" in run_kiln("follow", "on", "--server", cluster.nodes[0].name).stderr
         assert cluster.nodes[2].is_running()

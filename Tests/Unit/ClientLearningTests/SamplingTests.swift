@@ -20,10 +20,10 @@ import Testing
     @Test func aPeriodYieldsAboutItsQuotaFromAllOfItsClients() {
         var sampler = KeySampler(seed: 1)
         offer(1_000, to: &sampler)
-        #expect(sampler.endPeriod(nextQuota: 100).isEmpty)
+        #expect(sampler.endPeriod(nextQuota: 100).count == 0)
         for _ in 0..<3 {
             offer(20_000, to: &sampler)
-            let numbers = sampler.endPeriod(nextQuota: 100).compactMap {
+            let numbers = sampler.endPeriod(nextQuota: 100).unpacked.compactMap {
                 Int(String(decoding: $0, as: UTF8.self))
             }
             #expect((45...100).contains(numbers.count) && numbers.allSatisfy { $0 % 2 == 1 })
