@@ -40,8 +40,14 @@ public struct FollowProposal: Equatable, Sendable {
         ofRule rule: Int, _ fit: FunctionFit, _ cluster: ClusterView
     ) -> [ClientHomes.Sample] {
         let part = fit.parts[rule]
-        let own = zip(part.buckets, part.group.labels).map {
-            ClientHomes.Sample(bucket: $0, member: part.group.members[$1])
+        // Only a bucket's newest keys vote, so that it can change its home soon.
+        let votes = fit.function.rules[rule].isRingLike ? 3 : 255
+        var counts: [UInt64: Int] = [:]
+        let own = zip(part.buckets, part.group.labels).compactMap {
+            bucket, label -> ClientHomes.Sample? in
+            counts[bucket, default: 0] += 1
+            guard counts[bucket, default: 0] <= votes else { return nil }
+            return ClientHomes.Sample(bucket: bucket, member: part.group.members[label])
         }
         guard let old = cluster.function.rules.firstIndex(of: fit.function.rules[rule]) else {
             return own
@@ -51,10 +57,9 @@ public struct FollowProposal: Equatable, Sendable {
             return cluster.homes.home(at: position) ?? sample.member != sample.member
         }
         guard contradicted * 50 <= own.count else { return own }
-        let sampled = Set(part.buckets)
         return own
             + cluster.homes.samples(ofRule: old, under: cluster.function).filter {
-                !sampled.contains($0.bucket) && !cluster.forgotten.contains($0.member)
+                counts[$0.bucket] == nil && !cluster.forgotten.contains($0.member)
             }
     }
 

@@ -20,11 +20,11 @@ struct Selectivity {
     /// The deviations that identify a rule without other evidence.
     static let conclusive = 5.0
     /// The maximum number of real keys used, which bounds the time of a test.
-    private static let keyLimit = 2_048
+    private static let keyLimit = 1_024
     /// The maximum number of look-alikes.
     private static let lookAlikeLimit = 1_024
-    /// The number of leading bits that divide a ring into cells, each smaller than most arcs.
-    private static let ringCellBits: UInt64 = 11
+    /// The number of controls for a linear hash, and the highest deviation that chance gives them.
+    private static let (controlCount, highestByChance) = (128, 2.5)
 
     private let keys: [[UInt8]]
     private lazy var lookAlikes = Self.lookAlikes(of: keys)
@@ -42,69 +42,80 @@ struct Selectivity {
 
     /// Tests a rule that is not rendezvous.
     mutating func test(_ rule: ClientRule) -> Finding {
-        let shift = rule.reduction == .ring ? 32 - Self.ringCellBits : 0
-        let cells = rule.buckets(of: keys).map { $0 >> shift }
-        var filled = [Int](repeating: 0, count: Int(rule.bucketCount >> shift))
-        let isPossible =
-            rule.isRingLike
-            ? 1 << Self.rank(of: cells) == filled.count : Self.leavesGaps(cells, of: filled.count)
         // If keys are missing, there are many look-alikes that are not real keys.
-        guard isPossible, lookAlikes.count * 4 >= keys.count else { return Finding() }
-        for cell in cells { filled[Int(cell)] += 1 }
-        let alike = rule.buckets(of: lookAlikes).map { $0 >> shift }
-        guard rule.isRingLike else {
-            let least = Self.leastCount(filled)
-            return Self.compare(
-                cells.map { filled[Int($0)] > least ? 1 : 0 },
-                alike.map { filled[Int($0)] >= least ? 1 : 0 })
-        }
-        return Self.testArcs(cells, alike, filled)
+        guard !keys.isEmpty, lookAlikes.count * 4 >= keys.count else { return Finding() }
+        guard !rule.isRingLike else { return testArcs(rule) }
+        let buckets = rule.buckets(of: keys)
+        var filled = [Int](repeating: 0, count: Int(rule.bucketCount))
+        guard Self.leavesGaps(buckets, of: filled.count) else { return Finding() }
+        for bucket in buckets { filled[Int(bucket)] += 1 }
+        let least = Self.leastCount(filled)
+        return Self.compare(
+            buckets.map { filled[Int($0)] > least ? 1 : 0 },
+            rule.buckets(of: lookAlikes).map { filled[Int($0)] >= least ? 1 : 0 })
     }
 
     /// Tests whether real keys have more real neighbors on a ring than look-alikes have.
-    private static func testArcs(_ real: [UInt64], _ alike: [UInt64], _ filled: [Int]) -> Finding {
-        func compare(at offsets: [Int]) -> Finding {
-            func neighbors(_ cell: UInt64) -> Int {
-                offsets.reduce(0) { $0 + filled[(Int(cell) + $1) & (filled.count - 1)] }
-            }
-            let own = offsets.contains(0) ? 1 : 0
-            return Self.compare(real.map { neighbors($0) - own }, alike.map(neighbors))
+    private mutating func testArcs(_ rule: ClientRule) -> Finding {
+        let whole = ClientRule(rule.hash, .ring, prefix: rule.prefix, skip: rule.skip)
+        var real = whole.buckets(of: keys).map { UInt32($0) }
+        var alike = whole.buckets(of: lookAlikes).map { UInt32($0) }
+        let bits = rule.reduction == .ring ? (shift: 21, count: 11) : (shift: 0, count: 10)
+        var finding = Self.compareNeighbors(real, alike, bits)
+        guard rule.hash == .crc32, finding.deviations >= 3 else { return finding }
+        // CRC-32 is linear, so regular keys cluster in some of its bits by coincidence. Other
+        // linear functions of the hash show how far such coincidences go for these keys.
+        func scrambled(_ value: UInt32) -> UInt32 {
+            let first = value ^ value &<< 13
+            let second = first ^ first &>> 17
+            return second ^ second &<< 5
         }
-        var finding = compare(at: [-2, -1, 0, 1, 2])
-        // CRC-32 can pair regular keys at one distance by coincidence, but hardly at two.
-        let distances = [[0], [-1, 1], [-2, 2]].count { compare(at: $0).deviations >= 2.5 }
-        if distances < 2 { finding.deviations = min(finding.deviations, Self.conclusive - 1) }
+        var highest = Self.highestByChance
+        for _ in 0..<Self.controlCount where highest < finding.deviations {
+            real = real.map { scrambled(scrambled($0)) }
+            alike = alike.map { scrambled(scrambled($0)) }
+            highest = max(highest, Self.compareNeighbors(real, alike, bits).deviations)
+        }
+        finding.deviations *= Self.highestByChance / highest
         return finding
+    }
+
+    /// Compares the numbers of real keys within two cells of each hash; some of its `bits` are the
+    /// cell, which is smaller than most arcs.
+    private static func compareNeighbors(
+        _ real: [UInt32], _ alike: [UInt32], _ bits: (shift: Int, count: Int)
+    ) -> Finding {
+        let mask = 1 << bits.count - 1
+        var near = [Int](repeating: 0, count: mask + 1)
+        for hash in real {
+            var offset = -2
+            while offset <= 2 {
+                near[(Int(hash) >> bits.shift + offset) & mask] += 1
+                offset += 1
+            }
+        }
+        return compare(
+            real.map { near[Int($0) >> bits.shift & mask] - 1 },
+            alike.map { near[Int($0) >> bits.shift & mask] })
     }
 
     /// Compares the means of a measure that is higher among the keys that arrive.
     private static func compare(_ real: [Int], _ alike: [Int]) -> Finding {
         func mean(_ values: [Int]) -> Double { Double(values.reduce(0, +)) / Double(values.count) }
-        guard mean(real) > 0, mean(alike) <= 0.9 * mean(real) else { return Finding() }
+        let (high, low) = (mean(real), mean(alike))
+        guard high > 0, low <= 0.9 * high else { return Finding() }
         let all = real + alike
-        let spread = mean(all.map { $0 * $0 }) - mean(all) * mean(all)
+        let spread = mean(all.map { $0 * $0 }) - mean(all).raised(to: 2)
         // Real keys count half, because they are each other's neighbors.
         let variance = spread * (2 / Double(real.count) + 1 / Double(alike.count))
-        let difference = mean(real) - mean(alike)
+        let difference = high - low
         return Finding(
-            contrast: difference / max(1, mean(real)),
+            contrast: difference / max(1, high),
             deviations: difference / variance.squareRoot())
     }
 
     /// Returns the number of keys from which a bucket counts as filled, which strays don't reach.
     private static func leastCount(_ filled: [Int]) -> Int { max(1, (filled.max() ?? 0) / 12) }
-
-    /// Returns the dimension of the affine space that `cells` span over GF(2).
-    ///
-    /// CRC-32 is linear, so regular keys can be confined to a subspace. The arcs of a ring are not.
-    private static func rank(of cells: [UInt64]) -> Int {
-        var basis: [UInt64] = []
-        for cell in cells where basis.count < ringCellBits {
-            let rest = basis.reduce(cell ^ cells[0]) { min($0, $0 ^ $1) }
-            if rest != 0 { basis.append(rest) }
-        }
-        return basis.count
-    }
 
     private static func lookAlikes(of keys: [[UInt8]]) -> [[UInt8]] {
         var byLength: [Int: [Int]] = [:]

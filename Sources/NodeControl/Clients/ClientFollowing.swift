@@ -28,8 +28,8 @@ final class ClientFollowing {
         UnsafeSwitches.active.contains(.followsQuickly) ? FollowTimes.quick : .init()
     private lazy var history = ClusterHistory(times)
     private var names: OwnNames?
-    /// The leader, the epoch and the follow mode at the last sample.
-    private var known: (leader: NodeID?, epoch: UInt64, mode: FollowMode?) = (nil, 0, nil)
+    /// The leader and the epoch at the last sample.
+    private var known: (leader: NodeID?, epoch: UInt64) = (nil, 0)
     private var nextSample = Instant(nanoseconds: .min)
     private var announced = (function: PositionFunction.xxh3, until: Instant(nanoseconds: .min))
 
@@ -77,6 +77,11 @@ final class ClientFollowing {
                 + " owners, or its table would be too large", isWarning: true)
     }
 
+    /// Ends the pause between crossings if the event is an operator's `kiln follow on`.
+    func note(_ event: Event) {
+        if case .tableChanged(_, .followMode(.on)) = event { history.allowCrossing() }
+    }
+
     /// Ends the learner's thread, if this node has one.
     func stop() {
         learner?.stop()
@@ -103,8 +108,7 @@ final class ClientFollowing {
             history.record(topology.members, topology.function, at: control.now)
             nextIdleStep = control.now
         }
-        if mode == .on, known.mode != .on { history.allowCrossing() }
-        known = (leader, topology.epoch, mode)
+        known = (leader, topology.epoch)
     }
 
     // MARK: Every node

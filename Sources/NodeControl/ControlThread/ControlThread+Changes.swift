@@ -82,7 +82,7 @@ struct ChangeText: Equatable {
             self.init(text, orElse: text)
         case ("follow", let mode):
             let text = "the follow mode is now \(mode); `kiln clients` shows the effect"
-            self.init(text, orElse: "the follow mode is already \(mode)")
+            self.init(text, orElse: text)
         case ("hotkeys", "pin"):
             let name = key(words.count > 2 ? words[2] : "")
             let copies = last.drop { $0 != "=" }.dropFirst()

@@ -32,6 +32,7 @@ extension ControlThread {
             return
         }
         counters.note(event)
+        following.note(event)
         events.add(text, atUnixSeconds: seconds, kind: event.kind)
         if case .tableChanged(let epoch, let command) = event {
             learnPace(epoch, command)
