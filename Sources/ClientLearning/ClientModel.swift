@@ -95,15 +95,19 @@ struct ClientModel: Sendable {
         let recent = Array(steady.prefix(ClientLearner.keyLimit))
         var functions = [cluster.function, proposal?.function ?? .xxh3]
         var best = Self.best(of: functions, recent, cluster)
-        if isSearchDue(best, at: now) {
+        if isSearchDue(best, cluster, at: now) {
             (lastSearch, changes.search, searchedKeys) = (now, 0, keys.count)
             seesOneMember = LabeledKeys(recent).listed.count == 1
             let found = ClientLearner.function(explaining: recent, names: names)
             // A proposal that the search cannot confirm in any form was a coincidence or is
             // outdated.
             if found.rules.isEmpty { functions = [cluster.function] }
+            // Of two proposals that differ only in their numbers of buckets, the newer wins a tie.
+            let previous =
+                functions.count > 1 && Self.isResized(found, functions[1])
+                ? functions.popLast() : nil
             functions.append(Self.keepingIdleRules(found, of: cluster.function, recent))
-            best = Self.best(of: functions, recent, cluster)
+            best = Self.best(of: functions + [previous ?? .xxh3], recent, cluster)
         }
         seesSteadyKeys = keys.arriveAtOneMemberEach
         guard let best else {
@@ -119,10 +123,14 @@ struct ClientModel: Sendable {
         alert(at: now)
     }
 
-    private func isSearchDue(_ best: FunctionFit?, at now: Instant) -> Bool {
+    private func isSearchDue(_ best: FunctionFit?, _ cluster: ClusterView, at now: Instant) -> Bool
+    {
         guard changes.search > 0 else { return false }
         if isFirstSearch, keys.count >= 2 * searchedKeys { return true }
-        guard best?.isExplained.trueShare ?? 0 < 1 - Self.margin || seesOneMember else {
+        // A function that awaits its crossing may have been found from few keys.
+        let isTentative = isEager(at: now) && best?.function != cluster.function
+        guard best?.isExplained.trueShare ?? 0 < 1 - Self.margin || seesOneMember || isTentative
+        else {
             return false
         }
         let pause = isEager(at: now) ? .seconds(3) : times.betweenSearches
@@ -145,6 +153,12 @@ struct ClientModel: Sendable {
             if merit > (best?.merit ?? -1) + margin { best = (fit, merit) }
         }
         return best?.fit
+    }
+
+    private static func isResized(_ one: PositionFunction, _ other: PositionFunction) -> Bool {
+        one.rules.elementsEqual(other.rules) {
+            $0.hash == $1.hash && $0.prefix == $1.prefix && $0.skip == $1.skip
+        }
     }
 
     /// Adds the table's rules for prefixes whose clients are quiet, so that a crossing keeps them.

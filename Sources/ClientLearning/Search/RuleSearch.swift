@@ -148,8 +148,10 @@ struct RuleSearch {
     ) -> RuleCandidate? {
         let tested = rules.map { (rule: $0, finding: selectivity.test($0)) }
             .filter { $0.finding.deviations >= Selectivity.conclusive }
-        let highest = tested.map(\.finding.contrast).max() ?? 0
-        return tested.first { $0.finding.contrast >= highest - 0.02 }.map {
+        // With few keys, a multiple of the true number of buckets can look better by chance.
+        let needed =
+            tested.map { $0.finding.contrast * (1 - 1.5 / $0.finding.deviations) }.max() ?? 0
+        return tested.first { $0.finding.contrast >= needed - 0.02 }.map {
             // A normal deviation of z has a likelihood ratio of e^(z^2 / 2).
             RuleCandidate($0.rule, bits: 0.72 * $0.finding.deviations * $0.finding.deviations)
         }

@@ -92,6 +92,12 @@ import Testing
         #expect(learned(keys([client], each: count)).rules == [client.rule])
     }
 
+    @Test(arguments: 1...12)
+    func fewKeysOfSomeMembersGiveNoMultipleOfTheList(step: Int) {
+        let client = GeneratedClient(.gomemcache, servers: [0, 1, -1, 2, -2], prefix: "k\(step):")
+        #expect(learned(keys([client], each: 100 * step)).rules == [client.rule])
+    }
+
     @Test func eachApplicationOfAFleetGetsItsRule() {
         let fleet = [GeneratedClient.Library.django, .dalli, .sessions].map {
             GeneratedClient($0, servers: [0, 1, 2])
