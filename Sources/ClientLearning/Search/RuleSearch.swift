@@ -46,7 +46,7 @@ struct RuleSearch {
         }
         guard group.listed.count > 1 || !weak.contains(rule.hash) else { return false }
         // Less is needed once the members have confirmed the hash.
-        var selectivity = Selectivity(group.listedKeys)
+        var selectivity = Selectivity(group)
         return selectivity.test(rule).deviations
             >= (group.listed.count > 1 ? 3 : Selectivity.conclusive)
     }
@@ -119,7 +119,7 @@ struct RuleSearch {
         let count = Int(best.bucketCount)
         let longer = stride(
             from: count, through: Self.serverLimit, by: best.hash == .xxh64 ? 1 : count)
-        var selectivity = Selectivity(group.listedKeys)
+        var selectivity = Selectivity(group)
         return mostSelective(withGaps(best.hash, Array(longer)), &selectivity)?.rule ?? best
     }
 
@@ -130,7 +130,7 @@ struct RuleSearch {
         let counted = Self.counted.filter { !Self.weak.contains($0) }
             .flatMap { withGaps($0, Array(2...Self.serverLimit)) }
         let rings = ringRules.filter { !Self.weak.contains($0.hash) }
-        var selectivity = Selectivity(group.listedKeys)
+        var selectivity = Selectivity(group)
         return mostSelective(counted + rings, &selectivity).map { [$0] } ?? []
     }
 

@@ -27,9 +27,14 @@ struct Selectivity {
     private static let (controlCount, highestByChance) = (128, 2.5)
 
     private let keys: [[UInt8]]
+    /// The number of members that the keys arrive at.
+    private let members: Int
     private lazy var lookAlikes = Self.lookAlikes(of: keys)
 
-    init(_ keys: [[UInt8]]) { self.keys = Array(keys.prefix(Self.keyLimit)) }
+    init(_ group: LabeledKeys) {
+        keys = Array(group.listedKeys.prefix(Self.keyLimit))
+        members = group.listed.count
+    }
 
     /// Returns false if `buckets` of a rule with `count` are about as many as chance would fill.
     static func leavesGaps(_ buckets: some Collection<UInt64>, of count: Int) -> Bool {
@@ -50,9 +55,29 @@ struct Selectivity {
         guard Self.leavesGaps(buckets, of: filled.count) else { return Finding() }
         for bucket in buckets { filled[Int(bucket)] += 1 }
         let least = Self.leastCount(filled)
+        // Regular keys often leave some buckets empty, but hardly all except one for each member.
+        guard filled.count(where: { $0 >= least }) <= members, !mayBeLinear(rule) else {
+            return Finding()
+        }
         return Self.compare(
             buckets.map { filled[Int($0)] > least ? 1 : 0 },
             rule.buckets(of: lookAlikes).map { filled[Int($0)] >= least ? 1 : 0 })
+    }
+
+    /// Returns true if a rule's bucket is a few bits of a CRC that may be constant by coincidence.
+    ///
+    /// Among keys whose CRCs span d dimensions, k bits are constant with a probability of 2^-kd.
+    private func mayBeLinear(_ rule: ClientRule) -> Bool {
+        guard rule.hash == .crc32 || rule.hash == .crc15, rule.bucketCount.nonzeroBitCount == 1
+        else { return false }
+        let hashes = ClientRule(.crc32, .ring, prefix: rule.prefix, skip: rule.skip).buckets(
+            of: keys)
+        var basis: [UInt64] = []
+        for hash in hashes {
+            let rest = basis.reduce(hash ^ hashes[0]) { min($0, $0 ^ $1) }
+            if rest != 0 { basis.append(rest) }
+        }
+        return basis.count * rule.bucketCount.trailingZeroBitCount < 16
     }
 
     /// Tests whether real keys have more real neighbors on a ring than look-alikes have.

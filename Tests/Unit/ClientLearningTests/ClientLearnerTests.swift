@@ -160,6 +160,20 @@ import Testing
         }
     }
 
+    /// Each of these sets leaves buckets of some modulus empty.
+    @Test func coincidencesAtOneNodeGiveNoRule() {
+        func padding(_ count: Int) -> String { String(repeating: "x", count: count) }
+        let sets: [[String]] = [
+            (1_000..<1_728).map { "u:\($0):p\(padding(17)):\($0)" },
+            (1_000..<1_134).map { "k:\($0)\(padding(4))" },
+            (777..<1_076).map { "s\($0 * 5)\(padding(11))" },
+            (777..<993).map { "a_\($0 % 10)_\(padding(19))\($0 / 10)" },
+        ]
+        for set in sets {
+            #expect(learned(set.map { SampledKey(Array($0.utf8), at: NodeID(0)) }) == .xxh3)
+        }
+    }
+
     @Test(arguments: [0, 1, 15, 100, 2_000])
     func clientsThatAskAnyNodeGiveNoRule(count: Int) {
         let client = GeneratedClient(.anyNode, servers: [0, 1, 2])
