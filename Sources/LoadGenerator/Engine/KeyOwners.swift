@@ -15,7 +15,7 @@ enum KeyOwners: Sendable {
     private static let tableLimit = 64 << 20
 
     /// Creates the mapping that the settings ask for, or returns nil if they do not route by key.
-    init?(_ settings: LoadSettings, first: ServerEndpoint) throws(LoadError) {
+    init?(_ settings: LoadSettings, servers: [ServerEndpoint]) throws(LoadError) {
         let count = settings.servers.count
         let rule: ClientRule
         switch settings.routing {
@@ -24,7 +24,7 @@ enum KeyOwners: Sendable {
             self = .ring(try settings.ketamaRing())
             return
         case .owner:
-            self = try KeyOwners(tableOf: first, settings.servers)
+            self = try KeyOwners(tableOf: servers[0], settings.servers)
             return
         case .pymemcache:
             rule = ClientRule(.murmur3, .rendezvous(settings.servers.map(Self.hostAndPort)))

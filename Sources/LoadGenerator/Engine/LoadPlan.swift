@@ -36,7 +36,7 @@ struct LoadPlan: Sendable {
         self.settings = settings
         servers = try ServerEndpoint.resolving(settings.servers)
         processes = Self.processes(settings, servers)
-        owners = try KeyOwners(settings, first: servers[0])
+        owners = try KeyOwners(settings, servers: servers)
         var all = phases
         if settings.warmupSeconds > 0, let first = phases.first {
             all.insert(
