@@ -132,7 +132,8 @@ def test_listeners_are_added_replaced_and_removed(tmp_path):
         pages = node.http_port
         node.settings.write_text(f"http-listen = 127.0.0.1:{port}\n")
         restart(node)
-        assert node.http_port == port
+        # The new process serves clients before it writes the ports file.
+        wait_until(lambda: node.http_port == port, "the new port in the ports file")
         with socket.socket() as probe:
             assert probe.connect_ex(("127.0.0.1", pages)) != 0
         # The old socket is in the way of one with another name for the same address.
