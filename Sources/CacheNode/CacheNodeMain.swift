@@ -47,9 +47,7 @@ public enum CacheNodeMain {
         let memory = try MemoryFile.open(
             configuration.memory, manager, logger, canRestart: true,
             inheriting: inheritance?.memory)
-        if configuration.beginsEmpty, inheritance?.record.closedWriters ?? true {
-            memory?.forgetItems()
-        }
+        if configuration.beginsEmpty, inheritance?.isOutage ?? true { memory?.forgetItems() }
         let clock = memory?.clock ?? NodeClock()
         var start: ClusterStart?
         if let told = configuration.cluster, let sockets, let client = listeners.first {

@@ -6,6 +6,7 @@ internal import Handover
 internal import Logging
 internal import NodeMemory
 internal import NodeTransport
+internal import Placement
 internal import Primitives
 internal import Storage
 internal import Synchronization
@@ -61,6 +62,12 @@ struct Inheritance {
         if record.items == .kept, let file = record.memory { return .kept(file) }
         return .saved(record.items == .reloaded ? record.memory : nil)
     }
+
+    /// The time for which clients have been waiting.
+    private var pause: Duration { .nanoseconds(NodeClock.machine.sinceBoot &- record.pauseStart) }
+
+    /// True if clients may have dropped writes, because they were disconnected or kept waiting.
+    var isOutage: Bool { record.closedWriters || pause >= RestartStage.longestPause }
 
     /// Starts serving clients, first those of the previous process; the loops must be running.
     mutating func resumeClients(_ shared: NodeShared) {
