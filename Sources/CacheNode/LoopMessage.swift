@@ -9,7 +9,7 @@ internal import Routing
 /// A request from another thread to an event loop.
 enum LoopMessage: Sendable {
     /// Serve this new connection, which already counts toward the connection limits.
-    case adopt(descriptor: Int32, listener: Int, peer: PeerAddress)
+    case adopt(descriptor: Int32, listener: Int, peer: PeerAddress, hasGivenUp: Bool = false)
     /// Close unauthenticated connections, because the node is at its connection limit.
     case makeRoom
     /// Accept clients, because the node has its first serve lease.

@@ -25,6 +25,8 @@ struct Acceptor {
     private var startDeadline: Instant?
     /// True while new clients wait in the backlog, because the node is restarting in place.
     private var isHeld: Bool
+    /// The listeners whose backlog still has clients that waited through a long restart.
+    private var overdue: [Int] = []
 
     init(_ shared: NodeShared, epoll: Int32) {
         self.shared = shared
@@ -84,6 +86,8 @@ struct Acceptor {
                     pause()
                 } else if errno == ECONNABORTED || errno == EINTR {
                     continue
+                } else {
+                    overdue.removeAll { $0 == listener }
                 }
                 return
             }
@@ -98,13 +102,16 @@ struct Acceptor {
                 refuse(descriptor, isPlain: !shared.listeners[listener].usesTLS)
                 continue
             }
+            let hasGivenUp = overdue.contains(listener) && SocketProbe.hasHungUp(descriptor)
             let loop = nextLoop
             nextLoop = (nextLoop + 1) % shared.configuration.threads
             if loop == 0 {
-                clients.adopt(descriptor, listener: listener, peer: peer)
+                clients.adopt(descriptor, listener: listener, peer: peer, hasGivenUp: hasGivenUp)
             } else {
                 shared.inboxes[loop].post(
-                    .adopt(descriptor: descriptor, listener: listener, peer: peer))
+                    .adopt(
+                        descriptor: descriptor, listener: listener, peer: peer,
+                        hasGivenUp: hasGivenUp))
             }
         }
     }
@@ -147,11 +154,16 @@ struct Acceptor {
         if !shared.isStopping.load(ordering: .relaxed) { setListening(EPOLLIN.rawValue) }
     }
 
-    /// Leaves new clients in the backlog until ``release()``.
+    /// Leaves new clients in the backlog until ``release(isLate:)``.
     mutating func hold() { isHeld = true }
 
-    mutating func release() {
+    /// Accepts clients again; `isLate` is true if those in the backlog may have given up.
+    mutating func release(isLate: Bool) {
         isHeld = false
+        for (position, listener) in shared.listeners.enumerated()
+        where isLate && SocketProbe.hasBacklog(listener.descriptor) {
+            overdue.append(position)
+        }
         setListening(EPOLLIN.rawValue)
     }
 

@@ -377,7 +377,7 @@ struct ClientAccess {
     fileprivate(set) var account: Account? {
         didSet {
             limits = account?.isLimited == true ? account : nil
-            needsPermissionCheck = limits != nil
+            needsPermissionCheck = limits != nil || hasGivenUp
             (region, regionGeneration) = (nil, -1)
         }
     }
@@ -385,6 +385,8 @@ struct ClientAccess {
     private(set) var limits: Account?
     /// True if the next valid command must pass `checkPermission` before it is executed.
     fileprivate(set) var needsPermissionCheck = false
+    /// True if the client hung up during a long restart, so that its values must not be stored.
+    fileprivate(set) var hasGivenUp = false
     /// The cached shared-memory region of the account, and the generation that it was looked up in.
     fileprivate(set) var region: SharedRegion?
     fileprivate(set) var regionGeneration = -1
@@ -429,6 +431,12 @@ extension ConnectionState {
     mutating func admit(_ account: Account) {
         access.account = account
         if isLoggingIn { phase = .commands }
+    }
+
+    /// Records that the client hung up while its commands waited for a restart in place.
+    mutating func giveUp() {
+        access.hasGivenUp = true
+        access.needsPermissionCheck = true
     }
 
     /// Counts a rejected login, and begins to close the connection after too many.
@@ -477,17 +485,21 @@ extension ConnectionState {
 
     /// Checks the client's permission for a valid command and resets the count of invalid lines.
     ///
-    /// - Returns: The error if the command is forbidden.
+    /// - Returns: The error if the command is forbidden. A value from a client that has given up is
+    ///   refused like an oversized one, which deletes the old item.
     @inline(never)
     mutating func checkPermission(
         _ command: Command, in bytes: UnsafeRawBufferPointer
     ) -> ProtocolError? {
         access.errorCount = 0
-        guard let limits = access.limits else {
-            access.needsPermissionCheck = false
-            return nil
+        access.needsPermissionCheck = access.limits != nil || access.hasGivenUp
+        let isContinuing = partial.retrieval != nil
+        if let refusal = access.limits?.refusal(of: command, in: bytes, isContinuing: isContinuing)
+        {
+            return refusal
         }
-        return limits.refusal(of: command, in: bytes, isContinuing: partial.retrieval != nil)
+        guard access.hasGivenUp, command.verb.hasDataBlock else { return nil }
+        return ProtocolError(.valueTooLarge, .skipValue)
     }
 }
 

@@ -128,7 +128,7 @@ struct LoopClients: ~Copyable {
     // MARK: Opening
 
     /// Starts serving a client connection.
-    mutating func adopt(_ descriptor: Int32, listener: Int, peer: PeerAddress) {
+    mutating func adopt(_ descriptor: Int32, listener: Int, peer: PeerAddress, hasGivenUp: Bool) {
         if !shared.listeners[listener].isUnix {
             var one: Int32 = 1
             setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &one, 4)
@@ -136,6 +136,7 @@ struct LoopClients: ~Copyable {
             setsockopt(descriptor, SOL_SOCKET, SO_KEEPALIVE, &one, 4)
         }
         add(descriptor, listener: listener, from: peer, node: nil)
+        if hasGivenUp, let latest, latest.pointee.descriptor == descriptor { latest.state.giveUp() }
     }
 
     /// Starts serving a connection from an authenticated node.

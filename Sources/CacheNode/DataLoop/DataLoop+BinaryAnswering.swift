@@ -14,8 +14,9 @@ extension DataLoop {
             counters.add(.protocolErrors, 1)
             if refusal == .tooLarge {
                 var command = batch.commands[slot]
-                // A rejected `set` deletes the old value; other rejected writes leave it.
-                command.verb = head.opcode == .set ? .set : .add
+                // A rejected `set` deletes the old value, and so does a write that was given up.
+                let isLate = connection.state.access.hasGivenUp && head.opcode != .add
+                command.verb = head.opcode == .set || isLate ? .set : .add
                 refuseLargeValue(command, window: window, slot: slot)
             }
             return head.appendError(refusal, to: &clients.reply.bytes)

@@ -66,7 +66,12 @@ extension DataLoop {
             return true
         }
         switch batch.heads[slot].opcode {
-        case .set, .add, .replace, .append, .prepend: return appendStorageRequest(window, slot)
+        case .set, .add, .replace, .append, .prepend:
+            guard windows[window].connection.state.access.hasGivenUp else {
+                return appendStorageRequest(window, slot)
+            }
+            batch.heads[slot].refusal = .tooLarge
+            refuse(window, slot)
         case .logIn, .continueLogin, .listMechanisms:
             guard shared.accounts != nil else {
                 batch.heads[slot].refusal = .unknownCommand

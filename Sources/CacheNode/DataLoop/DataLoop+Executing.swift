@@ -200,6 +200,9 @@ extension DataLoop {
     private mutating func fail(_ slot: Int, window: Int) {
         let error = batch.errors[slot]
         let command = batch.commands[slot]
+        if error.reason == .valueTooLarge, windows[window].connection.state.access.hasGivenUp {
+            return refuseLateValue(command, window: window, slot: slot)
+        }
         counters.add(.protocolErrors, 1)
         if error.reason == .valueTooLarge {
             refuseLargeValue(command, window: window, slot: slot)

@@ -14,8 +14,8 @@ extension DataLoop {
         if !clients.streams.isEmpty { clients.hasRunnableStream = true }
         for message in shared.inboxes[number].takeAll() {
             switch message {
-            case .adopt(let descriptor, let listener, let peer):
-                clients.adopt(descriptor, listener: listener, peer: peer)
+            case .adopt(let descriptor, let listener, let peer, let hasGivenUp):
+                clients.adopt(descriptor, listener: listener, peer: peer, hasGivenUp: hasGivenUp)
             case .makeRoom: clients.makeRoom(&router)
             case .beginServing: acceptor.beginServing()
             case .stop: beginStop()

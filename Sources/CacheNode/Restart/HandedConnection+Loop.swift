@@ -46,7 +46,8 @@ extension HandedConnection {
     }
 
     /// Starts serving the connection, or closes it and returns false if the settings forbid it.
-    func resume(in clients: inout LoopClients, _ router: inout ClusterRouter) -> Bool {
+    func resume(isLate: Bool, in clients: inout LoopClients, _ router: inout ClusterRouter) -> Bool
+    {
         let shared = clients.shared
         let account = login.flatMap { shared.accounts?.account(of: $0) }
         let peer = PeerAddress(farEndOf: descriptor)
@@ -58,7 +59,8 @@ extension HandedConnection {
             close(descriptor)
             return false
         }
-        clients.adopt(descriptor, listener: listener, peer: peer)
+        let hasGivenUp = isLate && SocketProbe.hasHungUp(descriptor)
+        clients.adopt(descriptor, listener: listener, peer: peer, hasGivenUp: hasGivenUp)
         guard let connection = clients.latest, connection.pointee.descriptor == descriptor else {
             return false
         }

@@ -19,6 +19,8 @@ struct Inheritance {
     ///
     /// After that they are served, and miss the items that are not loaded yet.
     private static let loadingTimeout: Duration = .seconds(2)
+    /// The pause after which a client that has hung up is taken to have given up on its writes.
+    private static let patience: Duration = .milliseconds(400)
 
     private(set) var record: HandoverRecord
     let sockets: InheritedSockets
@@ -78,9 +80,10 @@ struct Inheritance {
             usleep(5_000)
         }
         let (count, connections) = (shared.inboxes.count, record.connections)
+        let isLate = pause >= Self.patience
         for (loop, inbox) in shared.inboxes.enumerated() {
             let share = stride(from: loop, to: connections.count, by: count).map { connections[$0] }
-            inbox.post(.restart(.resume(share)))
+            inbox.post(.restart(.resume(share, isLate: isLate)))
         }
         (record.connections, record.shards, record.cluster) = ([], [], [])
         report(shared.awaitRestartReports(), shared)

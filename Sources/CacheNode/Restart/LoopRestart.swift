@@ -51,10 +51,10 @@ struct LoopRestart {
             if clients.number == 0 { acceptor.hold() }
             step = .holding(since: clients.shared.clock.now)
         case .end: step = .ending
-        case .resume(let connections):
+        case .resume(let connections, let isLate):
             clients.now = clients.shared.clock.reading
-            let kept = connections.count { $0.resume(in: &clients, &router) }
-            if clients.number == 0 { acceptor.release() }
+            let kept = connections.count { $0.resume(isLate: isLate, in: &clients, &router) }
+            if clients.number == 0 { acceptor.release(isLate: isLate) }
             clients.shared.restart.reports.withLock {
                 ($0.loops, $0.kept) = ($0.loops + 1, $0.kept + kept)
                 $0.closed += connections.count - kept

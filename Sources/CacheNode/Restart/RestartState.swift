@@ -122,5 +122,7 @@ enum RestartOrder: Sendable {
     /// Report the connections, and end without closing them.
     case end
     /// Serve these connections of the previous process, and start accepting.
-    case resume([HandedConnection])
+    ///
+    /// `isLate` is true if the pause was so long that clients may have given up.
+    case resume([HandedConnection], isLate: Bool)
 }
