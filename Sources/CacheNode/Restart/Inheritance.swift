@@ -31,7 +31,33 @@ struct Inheritance {
             return manager.flatMap { take(from: $0, logger) }
         }
         unsetenv(variable)
-        return Inheritance(file: file, logger) { $0 }
+        let inheritance = Inheritance(file: file, logger) { $0 }
+        inheritance?.closeLeftovers()
+        return inheritance
+    }
+
+    /// Closes the epoll instance and the connections of the previous process's admin pages.
+    ///
+    /// SwiftNIO opens them without close-on-exec. Other descriptors stay open, because the program
+    /// that started the node may have passed them on purpose.
+    private func closeLeftovers() {
+        guard let directory = opendir("/proc/self/fd") else { return }
+        defer { closedir(directory) }
+        let ports = record.sockets.filter { $0.role == .admin }.map(\.port)
+        var link = [UInt8](repeating: 0, count: 32)
+        while let entry = readdir(directory) {
+            let name = withUnsafePointer(to: &entry.pointee.d_name) {
+                $0.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
+            }
+            // The record's descriptors have close-on-exec again by now.
+            guard let descriptor = Int32(name), descriptor > STDERR_FILENO,
+                fcntl(descriptor, F_GETFD) == 0
+            else { continue }
+            let count = readlink("/proc/self/fd/" + name, &link, link.count)
+            let isEpoll = link.prefix(max(0, count)).elementsEqual("anon_inode:[eventpoll]".utf8)
+            let port = Int(PeerAddress(nearEndOf: descriptor).port)
+            if isEpoll || ports.contains(port) { close(descriptor) }
+        }
     }
 
     /// Returns the inheritance that the previous process has left with the service manager.

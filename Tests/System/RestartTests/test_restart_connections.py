@@ -7,6 +7,7 @@ import socket
 import threading
 import urllib.request
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -211,6 +212,24 @@ def test_a_node_that_forgets_after_outages_does_so_only_if_a_writer_was_closed(a
                     assert encrypted.set(b"k", b"v") == b"STORED" if writes else encrypted.get(b"k") == b"v"
                     assert restart(f"{plain[0]}:{plain[1]}")["items"] == items
                 assert client.get(b"k") == value
+
+
+def test_the_admin_pages_leave_no_descriptor_behind(node):
+    def epolls() -> int:
+        links = []
+        for path in Path(f"/proc/{node.process.pid}/fd").iterdir():
+            with suppress(FileNotFoundError):
+                links.append(os.readlink(path))
+        return links.count("anon_inode:[eventpoll]")
+
+    counts = set()
+    for _ in range(3):
+        with Connection(("127.0.0.1", node.http_port)) as browser:
+            assert browser.ask_line(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n").endswith(b"200 OK")
+            counts.add(epolls())
+            restart(node)
+            browser.read_to_end()
+    assert len(counts) == 1
 
 
 def test_a_unix_socket_and_a_pid_file_are_kept_and_removed_at_the_end(tmp_path):
