@@ -45,6 +45,13 @@ struct LabeledKeys {
         let listed = listed
         return keys.indices.filter { listed.contains(labels[$0]) }.map { keys[$0] }
     }
+
+    /// The newest of each set of keys that differ only in their last two bytes.
+    var withDifferentStems: LabeledKeys {
+        var stems: Set<ArraySlice<UInt8>> = []
+        let kept = keys.indices.filter { stems.insert(keys[$0].dropLast(2)).inserted }
+        return LabeledKeys(kept.map { SampledKey(keys[$0], at: members[labels[$0]]) })
+    }
 }
 
 /// A product of likelihood ratios, which would overflow a `Double`.

@@ -90,8 +90,12 @@ struct RuleSearch {
                 screened.append(best)
             }
         }
-        let measured = (screened.map(\.rule) + ringRules).map {
-            RuleCandidate($0, bits: $0.evidence($0.buckets(of: group.keys), group))
+        // FNV puts keys that differ only in their last bytes next to each other on a ring. They
+        // also share a node if they belong to one connection, so only one of them is evidence.
+        let unrelated = group.withDifferentStems
+        let measured = (screened.map(\.rule) + ringRules).map { rule in
+            let used = rule.reduction == .ring && Self.weak.contains(rule.hash) ? unrelated : group
+            return RuleCandidate(rule, bits: rule.evidence(rule.buckets(of: used.keys), used))
         }
         guard var best = measured.max(by: { $0.bits < $1.bits }) else { return [] }
         if !best.rule.isRingLike { best.rule = withOtherServers(withFewestBuckets(best.rule)) }

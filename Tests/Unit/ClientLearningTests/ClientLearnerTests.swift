@@ -114,6 +114,36 @@ import Testing
         #expect(found.rules.count == 3 && found.bucket(of: key.span.bytes) == nil, "\(found.text)")
     }
 
+    /// Each worker keeps one connection, as it does through a balancer, and has keys of its own.
+    @Test(arguments: [100, 300])
+    func workersThatEachAskOneNodeGiveNoRule(count: Int) {
+        let patterns: [(Int, Int) -> String] = [
+            { "app\($0):\($1)" }, { "memtier-\($0 * count + $1)" },
+            { (worker: Int, number: Int) in "user:\(number / 4 * 3 + worker):f\(number % 4)" },
+        ]
+        for pattern in patterns {
+            let keys = (0..<3 * count).map { number in
+                let key = Array(pattern(number % 3, number / 3).utf8)
+                return SampledKey(key, at: LearningCluster.id(number % 3))
+            }
+            #expect(learned(keys) == .xxh3, "\(pattern(1, 17)): \(learned(keys).text)")
+        }
+    }
+
+    @Test(arguments: [ClientHash.fnv1a32, .fnv1a64])
+    func aRingOfFNVIsFoundAmongSerialNumbers(hash: ClientHash) {
+        var random = SeededGenerator(seed: 5)
+        let points = (0..<480).map { _ in random.next() >> 32 }.sorted()
+        let owners = points.map { _ in Int.random(in: 0..<3, using: &random) }
+        let keys = (0..<1_000).map { _ in
+            let key = Array("user:\(Int.random(in: 0..<1_000_000, using: &random))".utf8)
+            let position = hash.value(of: key.span.bytes)
+            let point = points.firstIndex { $0 >= position } ?? 0
+            return SampledKey(key, at: LearningCluster.id(owners[point]))
+        }
+        #expect(learned(keys).rules == [ClientRule(hash, .ring)])
+    }
+
     @Test func aSmallApplicationIsFoundBesideOneWithManyPrefixes() {
         let large = (0..<12).map {
             GeneratedClient(.gomemcache, servers: [0, 1, 2], prefix: "t\($0):")
