@@ -1,5 +1,6 @@
 // The interface through which the control thread queries and directs the rest of the node.
 internal import Coherence
+internal import DataPlane
 internal import Logging
 internal import NodeControl
 internal import NodeTransport
@@ -49,6 +50,11 @@ extension NodeShared: ControlledNode {
     func send(_ order: LoopOrder, loop: Int) { inboxes[loop].post(.control(order)) }
 
     func wake(loop: Int) { inboxes[loop].ring() }
+
+    func evictAll() {
+        // Unlike `flush_all`, this lets an heir of the memory accept older items from other nodes.
+        for shard in 0..<shards.access.count { shards.access.withShard(shard) { $0.flush([]) } }
+    }
 
     func cancelFlush() { flushes.cancel() }
 

@@ -38,6 +38,8 @@ package protocol ControlledNode: Sendable {
     func recallCopies()
     /// True once all copies invalidated by `recallCopies()` can no longer be served.
     var areCopiesRecalled: Bool { get }
+    /// Makes this node's items misses, as if they had been evicted.
+    func evictAll()
     /// Cancels a pending delayed `flush_all`.
     func cancelFlush()
     /// Stops the node as SIGTERM does.

@@ -24,6 +24,16 @@ public struct AddressKeys {
         return setting == .forget || !topology.homeArcs(of: member.id).isEmpty
     }
 
+    /// True if an outage of the address costs the items of every arc that the node owns.
+    public var includeAllOwned: Bool {
+        guard areForgotten, let own = topology.memberIndex(of: member.id),
+            let next = try? forgetting(topology.ring.afterOutage, mayReturn: false)
+        else { return false }
+        let bound = Version(epoch: next.epoch, counter: 0)
+        let arcs = zip(next.layout.owners, next.records.indices(covering: next.layout.marks))
+        return arcs.allSatisfy { $0 != own || next.records[$1].minVersion == bound }
+    }
+
     /// Returns the topology in which the items of these keys are invalid.
     ///
     /// - Parameters:

@@ -36,6 +36,18 @@ extension ControlThread {
         answer(request, json)
     }
 
+    /// Evicts the items of a node that is about to leave, if the cluster will forget them all.
+    ///
+    /// On their way to being forgotten, they would displace valid items on the other nodes. The
+    /// hand-offs still run, and carry the fencing tokens and later writes.
+    func evictItemsToBeForgotten() {
+        guard instance.afterOutageInForce != .keep, let topology = instance.topology,
+            let own = topology.members.first(where: { $0.id == instance.id }),
+            AddressKeys(of: own, in: topology).includeAllOwned
+        else { return }
+        node.evictAll()
+    }
+
     /// Warnings about the options that were given although the cluster has another setting.
     var ignoredOutageOptions: [String] {
         let actual = instance.topology?.ring.afterOutage

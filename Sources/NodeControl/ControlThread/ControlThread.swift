@@ -236,6 +236,7 @@ final class ControlThread {
                 for decision in decisions { note(decision, by: owner, isActedOn: isActedOn) }
             case .restart(let input): step(.restart(input))
             case .leave:
+                evictItemsToBeForgotten()
                 // A node without peers has no one to notify.
                 step(.leave)
             }

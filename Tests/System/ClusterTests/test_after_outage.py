@@ -104,6 +104,25 @@ def test_an_address_of_followed_clients_comes_back_empty(monkeypatch):
         check_outages(cluster, homes)
 
 
+@pytest.mark.parametrize("is_drained", [False, True], ids=["stopped", "drained first"])
+def test_items_that_will_be_forgotten_move_only_in_an_operators_drain(is_drained):
+    """On full nodes they would displace valid items, so that a stop would cost more than on memcached."""
+    with ListedCluster("--placement", "ketama") as cluster:
+        own = [key for key, number in ketama_homes(cluster).items() if number == VICTIM]
+        victim = cluster.nodes[VICTIM]
+        store(victim, own)
+        if is_drained:
+            assert run_kiln("drain", f"n{VICTIM}", "--server", victim.name).returncode == 0
+        stop(victim, signal.SIGTERM)
+        await_closing(cluster.nodes[0])
+        expected = len(own) if is_drained else 0
+        wait_until(
+            lambda: sum(int(node.statistics()["curr_items"]) for node in cluster.live()) == expected,
+            "the other nodes hold only what was drained",
+        )
+        assert hits(cluster.nodes[0], own) == []
+
+
 def test_a_node_that_only_stood_still_keeps_its_items():
     with ListedCluster("--placement", "ketama") as cluster:
         store(cluster.nodes[0], KEYS)

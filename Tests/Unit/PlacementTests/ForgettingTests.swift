@@ -94,6 +94,20 @@ import Testing
         }
     }
 
+    @Test func aNodeLosesAllItsItemsOnlyIfAllItsKeysAreForgotten() throws {
+        func losesAll(_ topology: Topology) -> Bool {
+            AddressKeys(of: topology.members[1], in: topology).includeAllOwned
+        }
+        let ketama = try cluster(.ketama, .auto)
+        #expect(losesAll(ketama))
+        #expect(losesAll(try cluster(.xxh3, .forget)))
+        #expect(!losesAll(try cluster(.ketama, .keep)))
+        #expect(!losesAll(try cluster(.xxh3, .auto)))
+        for topology in try crossed(following(prefix: "key:1").planned) {
+            #expect(!losesAll(topology))
+        }
+    }
+
     @Test func aRingForgetsUpToTheSamplesOfOtherAddresses() throws {
         let (nodes, function) = (members(2), try PositionFunction([ClientRule(.crc32, .ring)]))
         let samples = [(1 << 30, 0), (2 << 30, 1), (3 << 30, 0)].map { bucket, index in
