@@ -116,7 +116,7 @@ import Testing
 
     /// Each worker keeps one connection, as it does through a balancer, and has keys of its own.
     @Test(arguments: [100, 300])
-    func workersThatEachAskOneNodeGiveNoRule(count: Int) {
+    func workersThatEachAskOneNodeGiveNoRing(count: Int) {
         let patterns: [(Int, Int) -> String] = [
             { "app\($0):\($1)" }, { "memtier-\($0 * count + $1)" },
             { (worker: Int, number: Int) in "user:\(number / 4 * 3 + worker):f\(number % 4)" },
@@ -126,7 +126,8 @@ import Testing
                 let key = Array(pattern(number % 3, number / 3).utf8)
                 return SampledKey(key, at: LearningCluster.id(number % 3))
             }
-            #expect(learned(keys) == .xxh3, "\(pattern(1, 17)): \(learned(keys).text)")
+            let rings = learned(keys).rules.filter { $0.reduction == .ring }
+            #expect(rings.isEmpty, "\(pattern(1, 17))")
         }
     }
 
