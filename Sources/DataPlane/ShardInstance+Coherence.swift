@@ -44,9 +44,9 @@ extension ShardInstance {
     /// Returns true if a command must wait until all copies of its key are invalidated.
     ///
     /// A command does not wait if its condition fails, because it changes nothing. Nor does it wait
-    /// if it only extends the time to live, because a copy that expires early is harmless. A
-    /// deletion always waits: copies can outlive an evicted item, and a client that got NOT_FOUND
-    /// must not read such a copy afterwards.
+    /// if it only extends the time to live, because a copy that expires early is harmless. A write
+    /// that finds no item always waits: copies can outlive an evicted item, and a client that got
+    /// NOT_FOUND or NOT_STORED must not read such a copy afterwards.
     public mutating func mustWait(
         _ command: borrowing Command, key: RawSpan, hash: KeyHash,
         _ sessions: borrowing ReadSessions, at now: Moment
@@ -61,17 +61,14 @@ extension ShardInstance {
         _ command: borrowing Command, _ key: RawSpan, _ hash: KeyHash, _ now: Moment
     ) -> Bool {
         let item = store.find(key, hash: hash, at: now.instant, notBefore: now.notBefore)
-        let attributes = item.map { store.attributes(of: $0) }
+        guard let item else { return command.mayChangeItem }
+        let attributes = store.attributes(of: item)
         switch command.verb {
-        case .add: return attributes?.state.contains(.stub) ?? true
-        case .replace, .append, .prepend, .incr, .decr: return item != nil
-        case .cas: return attributes?.cas == command.number
+        case .add: return attributes.state.contains(.stub)
+        case .cas: return attributes.cas == command.number
         case .touch, .gat, .gats:
-            guard let attributes else { return false }
             return Expiry(exptime: command.exptime, at: now.clocks) < attributes.expiry
         case .metaGet:
-            // The `N` flag (create on miss) has an effect only if the item is missing.
-            guard let attributes else { return command.meta.has("N") }
             if attributes.state.isLeased { return true }
             if command.meta.changesValue { return true }
             guard command.meta.has("T") else { return false }
@@ -294,10 +291,10 @@ extension MetaArguments {
 }
 
 extension Command {
-    /// Returns true if this `ms` or `ma` may change anything, given the existing item, if any.
-    fileprivate func mayChange(_ found: ItemAttributes?) -> Bool {
+    /// Returns true if this `ms` or `ma` may change anything, given the existing item.
+    fileprivate func mayChange(_ found: ItemAttributes) -> Bool {
         let mode = verb == .metaSet ? meta.mode : 0
-        guard let found, !(meta.ignoresStubs && found.state.contains(.stub)) else {
+        if meta.ignoresStubs && found.state.contains(.stub) {
             switch mode {
             case UInt8(ascii: "E"): return true
             case UInt8(ascii: "R"): return false

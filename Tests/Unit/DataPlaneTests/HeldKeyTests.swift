@@ -35,7 +35,10 @@ import Testing
             "mg there v T50\r\n", "mg away N30\r\n", "mg there R30\r\n",
             "mg there v E9\r\n", "set there 0 0 1 noreply\r\nx\r\n", "delete there noreply\r\n",
             // Copies outlive an item that its owner had no room for.
-            "delete away\r\n",
+            "delete away\r\n", "replace away 0 0 1\r\nx\r\n", "append away 0 0 1\r\nx\r\n",
+            "prepend away 0 0 1\r\nx\r\n", "cas away 0 0 1 CAS\r\nx\r\n", "incr away 1\r\n",
+            "decr away 1\r\n", "touch away -1\r\n", "gat 5 away\r\n", "ms away 1 MA\r\nx\r\n",
+            "ms away 1 MR\r\nx\r\n", "ms away 1 CCAS\r\nx\r\n", "ma away\r\n", "mg away T5\r\n",
         ])
     func waits(text: String) {
         let (harness, sessions, cas) = Self.held()
@@ -50,15 +53,11 @@ import Testing
             "get there\r\n", "gets there\r\n", "get away\r\n", "mg there v\r\n",
             "mg there v f c s t h l k q O1\r\n", "mg away v\r\n",
             "mg there v N30\r\n",
-            "add there 0 0 1\r\nx\r\n", "replace away 0 0 1\r\nx\r\n",
-            "append away 0 0 1\r\nx\r\n", "prepend away 0 0 1\r\nx\r\n",
-            "cas there 0 0 1 999999\r\nx\r\n", "cas away 0 0 1 CAS\r\nx\r\n", "incr away 1\r\n",
-            "decr away 1\r\n", "touch away 5\r\n", "gat 5 away\r\n",
+            "add there 0 0 1\r\nx\r\n", "cas there 0 0 1 999999\r\nx\r\n",
             "touch there 100\r\n", "touch there 101\r\n", "touch there 0\r\n",
             "gat 200 there\r\n", "gats 0 there\r\n", "me there\r\n",
-            "ms there 1 ME\r\nx\r\n", "ms away 1 MA\r\nx\r\n", "ms there 1 C999\r\nx\r\n",
-            "ms away 1 MR\r\nx\r\n", "ms away 1 CCAS\r\nx\r\n", "ms there 1 MA C999\r\nx\r\n",
-            "ma away\r\n", "ma there C999\r\n", "mg there T101\r\n", "mg there f c T0\r\n",
+            "ms there 1 ME\r\nx\r\n", "ms there 1 C999\r\nx\r\n", "ms there 1 MA C999\r\nx\r\n",
+            "ma there C999\r\n", "mg there T101\r\n", "mg there f c T0\r\n",
         ])
     func isAnsweredAtOnce(text: String) {
         let (harness, sessions, cas) = Self.held()
@@ -116,7 +115,7 @@ import Testing
             #expect(harness.waits(text, sessions) == false, "\(text)")
         }
         #expect(harness.waits("add away 0 0 1\r\nx\r\n", sessions) == true)
-        #expect(harness.waits("incr away 1\r\n", sessions) == false)
+        #expect(harness.waits("mg away v\r\n", sessions) == false)
     }
 
     @Test("queued commands run in their order, and conditions are judged at that time")

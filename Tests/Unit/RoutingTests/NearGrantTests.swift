@@ -69,8 +69,19 @@ import Testing
     func grantsMisses(verb: String) throws {
         #expect(try fetch().refusal == .absent)
         #expect(try fetch { $0.keepsMiss = true }.kind == .miss)
-        #expect(!isDeferred("incr \(key) 1\r\n"))
+        #expect(!isDeferred("mg \(key) v\r\n"))
         #expect(isDeferred(verb == "mg" ? "mg \(key) N30\r\n" : "\(verb) \(key) 0 0 1\r\na\r\n"))
+    }
+
+    @Test("a write that finds no item ends the copies that have outlived it")
+    func endsCopiesOfEvictedItem() throws {
+        _ = bench.run("set \(key) 0 0 1\r\na\r\n", of: client)
+        #expect(try fetch().kind == .value)
+        // The item disappears without an invalidation, as in an eviction.
+        bench.router.waitsForCopies = false
+        #expect(!isDeferred("delete \(key)\r\n"))
+        bench.router.waitsForCopies = true
+        #expect(isDeferred("replace \(key) 0 0 1\r\nb\r\n"))
     }
 
     @Test("no copy is granted in another session, under a newer table, or of another node's key")
