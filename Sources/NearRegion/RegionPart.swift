@@ -47,6 +47,8 @@ public struct RegionPart: ~Copyable {
 
     /// The maximum number of evictions that wait for ``takeEvicted()``, more than a segment holds.
     static let evictedLimit = 1 << 15
+    /// The buckets of a region that one sweep covers while shedding: 1/16 of a region of 64 MiB.
+    private static let sheddingBuckets = 8_192
 
     private let buckets: UnsafeMutableRawPointer
     private let log: UnsafeMutableRawPointer
@@ -206,13 +208,20 @@ public struct RegionPart: ~Copyable {
     // MARK: Evictions
 
     /// Evicts the copies that match `isVoid` from the next buckets; `steps` calls cover the part.
-    public mutating func sweep(steps: Int, isVoid: (RegionCopy) -> Bool) {
+    ///
+    /// If `isShedding` is true, this covers more buckets and also evicts the copies that were read
+    /// fewer than 15 times.
+    public mutating func sweep(
+        steps: Int, isShedding: Bool = false, isVoid: (RegionCopy) -> Bool
+    ) {
         guard count > 0 else { return }
-        let end = min(shape.buckets, cursor + shape.buckets / steps + 1)
+        let least = isShedding ? Self.sheddingBuckets / shape.parts : 0
+        let end = min(shape.buckets, cursor + max(least, shape.buckets / steps + 1))
         for number in cursor..<end {
             let bucket = buckets + number * Int(NEAR_BUCKET_BYTES)
-            for slot in 0..<Int(NEAR_BUCKET_WORDS)
-            where word(bucket, slot) != 0 && isVoid(copy(at: item(bucket, slot))) {
+            for slot in 0..<Int(NEAR_BUCKET_WORDS) where word(bucket, slot) != 0 {
+                let isShed = isShedding && near_load_byte(seenByte(bucket, slot)) < NEAR_SEEN_MOST
+                guard isShed || isVoid(copy(at: item(bucket, slot))) else { continue }
                 noteEviction(bucket, slot)
                 change(bucket, slot, to: 0)
                 count -= 1

@@ -80,6 +80,12 @@ public struct NearFetches: Sendable {
         credit = min(max(credit + amount, Self.credits.lowerBound), Self.credits.upperBound)
     }
 
+    /// True while the existing copies keep costing much more than they save.
+    ///
+    /// The node then gives up its rarely read copies, because a release of thousands takes one
+    /// message and each invalidation takes two.
+    public var isShedding: Bool { credit <= Self.credits.lowerBound / 2 }
+
     /// Records reads that copies have answered.
     public mutating func noteHits(_ count: UInt64) {
         earn(Int(min(count, UInt64(Self.credits.count))) * Self.price)

@@ -225,7 +225,7 @@ struct NearKeeper {
         near.useFetches { for hash in hashes { $0.drop(KeyHash(value: hash), cell: cell) } }
     }
 
-    /// Removes some expired copies, and tells the owners which copies have left the regions.
+    /// Removes some expired or unprofitable copies, and tells the owners which copies are gone.
     ///
     /// Event loop 0 calls this whenever it renews the leases.
     mutating func tend(_ forwarder: inout Forwarder) {
@@ -235,18 +235,21 @@ struct NearKeeper {
         }
         nextTending = now.advanced(by: .nanoseconds(Self.tendNanoseconds))
         var reads: UInt64 = 0
+        let hits = exchange(&self.hits, with: 0)
         let releases = near.useFetches { [near] fetches -> [(member: Int, NearRelease)] in
             fetches.expire(at: now)
+            fetches.noteHits(hits)
+            near.forEachRegion { reads &+= $0.reportedReads }
+            fetches.noteHits(reads > before ? reads - before : 0)
+            let isShedding = fetches.isShedding
             near.forEachRegion { region in
-                reads &+= region.reportedReads
                 region.forEachPart { part in
-                    part.sweep(steps: Self.sweepSteps) {
+                    part.sweep(steps: Self.sweepSteps, isShedding: isShedding) {
                         !region.serves($0, under: leases, at: now)
                     }
                     fetches.dropEvicted(from: &part)
                 }
             }
-            fetches.noteHits(reads > before ? reads - before : 0)
             let dropped = fetches.takeDropped(isHeld: near.holds)
             return cells.enumerated().flatMap { member, cell -> [(member: Int, NearRelease)] in
                 guard let cell, let hashes = dropped[cell],

@@ -254,6 +254,29 @@ import Testing
         #expect(try asked().note?.fetches.count == NearNote.limit)
     }
 
+    @Test(
+        "a rarely read copy is released once invalidations far exceed local reads",
+        arguments: [
+            (600, 1, 0, true), (600, 15, 0, false), (300, 1, 0, false), (600, 1, 500, false),
+        ]
+    )
+    func sheds(invalidations: Int, reads: Int, programReads: Int, isReleased: Bool) throws {
+        try hold()
+        for _ in 0..<reads { send(get) }
+        bench.host.regions[0].reportedReads = UInt64(programReads)
+        let link = bench.connect(isPeer: true)
+        let request = CoherenceMessage.Invalidation(
+            session: Self.session, id: 1, hash: bench.hash("another"))
+        for _ in 0..<invalidations {
+            _ = try bench.hear(.invalidation(request), from: 1, over: link)
+        }
+        bench.pass(milliseconds: 170)
+        let release = NearRelease(number: 2, session: Self.session, hashes: [bench.hash(key).value])
+        let expected: [CoherenceMessage.Body] = isReleased ? [.release(release)] : []
+        #expect(try renew() == expected)
+        #expect(copies == 1 - expected.count)
+    }
+
     @Test("an expired copy is evicted and released")
     func sweeps() throws {
         try hold { $0.nanosecondsLeft = 1 }
