@@ -25,7 +25,8 @@ extension NearReadScenario.Result: BenchResult {
 
     private var targets: [Target] {
         let local = rows.first { !$0.mix.hasSameKeys }?.localShare ?? 0
-        let messages = rows.map(\.messagesPerOperation).max() ?? 0
+        let messages = rows.filter { $0.mix.phase != .rise }.map(\.messagesPerOperation).max() ?? 0
+        let rise = rows.first { $0.mix.phase == .rise }?.messagesPerOperation ?? 0
         return [
             Target(
                 name: "local_share", isMet: local >= leastLocalShare,
@@ -33,8 +34,13 @@ extension NearReadScenario.Result: BenchResult {
                     + " (at least \(percentage(leastLocalShare)))"),
             Target(
                 name: "messages_per_operation", isMet: messages <= Self.messageLimit,
-                text: "\(decimal(messages, places: 2)) messages per operation in the worst mix"
+                text:
+                    "\(decimal(messages, places: 2)) messages per operation in the worst steady mix"
                     + " (at most \(Self.messageLimit); forwarding alone takes 2)"),
+            Target(
+                name: "messages_during_rise", isMet: rise <= Self.messageLimit,
+                text: "\(decimal(rise, places: 2)) messages per operation just after writes rise"
+                    + " on full near nodes (at most \(Self.messageLimit))"),
             Target(
                 name: "stale_reads", isMet: staleReads == 0,
                 text: counted(staleReads, "stale read")),
@@ -43,10 +49,13 @@ extension NearReadScenario.Result: BenchResult {
 
     /// Returns a table with a row for each mix, followed by the limits.
     public func table(styled: Bool) -> String {
-        let headings = [">WRITES", "ON", ">LOCAL READS", ">FROM SHARED MEMORY", ">MESSAGES/OP"]
+        let headings = [
+            ">WRITES", "ON", "PHASE", ">LOCAL READS", ">FROM SHARED MEMORY", ">MESSAGES/OP",
+        ]
         let table = Table(headings, of: rows) { row in
             [
                 percentage(row.mix.writeShare), row.mix.hasSameKeys ? "same keys" : "other keys",
+                row.mix.phase == .afterRise ? "after the rise" : row.mix.phase.rawValue,
                 percentage(row.localShare),
                 percentage(Double(row.memoryReads) / Double(max(1, row.reads))),
                 decimal(row.messagesPerOperation, places: 2),
@@ -62,6 +71,7 @@ extension NearReadScenario.Result: BenchResult {
             JSONText.object([
                 ("write_share", .real(row.mix.writeShare)),
                 ("same_keys", .boolean(row.mix.hasSameKeys)),
+                ("phase", .string(row.mix.phase.rawValue)),
                 ("operations", .integer(row.operations)), ("reads", .integer(row.reads)),
                 ("shared_memory_reads", .integer(row.memoryReads)),
                 ("local_share", .real(row.localShare)),

@@ -9,19 +9,33 @@ import Primitives
 public struct NearReadScenario {
     /// The share of writes, and the keys that they go to.
     public struct Mix: Equatable, Sendable {
+        /// The part of a mix that is measured.
+        public enum Phase: String, Sendable {
+            /// The operations after the near nodes have adapted to the mix.
+            case steady
+            /// The first operations after writes rise sharply on full near nodes.
+            case rise
+            /// The operations after the near nodes have adapted to that rise.
+            case afterRise = "after_rise"
+        }
+
         /// The fraction of operations that are writes.
         public var writeShare: Double
         /// True if the most written keys are also the most read ones.
         public var hasSameKeys: Bool
+        /// The part that is measured.
+        public var phase = Phase.steady
 
         /// The mixes of a run, in order.
         ///
-        /// The two in which copies do not pay come first. After the long warm-up they would
-        /// measure the one-time cost of invalidating all its copies.
+        /// The first two start with empty near nodes, and the last two repeat the first on full
+        /// ones.
         public static let all = [
             Mix(writeShare: 0.5, hasSameKeys: true), Mix(writeShare: 0.2, hasSameKeys: true),
             Mix(writeShare: 0.05, hasSameKeys: false), Mix(writeShare: 0.01, hasSameKeys: true),
             Mix(writeShare: 0.05, hasSameKeys: true),
+            Mix(writeShare: 0.5, hasSameKeys: true, phase: .rise),
+            Mix(writeShare: 0.5, hasSameKeys: true, phase: .afterRise),
         ]
     }
 
@@ -73,6 +87,8 @@ public struct NearReadScenario {
     private static let pipelineDepth = 200
     /// The unmeasured operations before each other mix, as a multiple of ``operations``.
     private static let settlingFactor = 4
+    /// The unmeasured operations after the rise of writes, as a multiple of ``operations``.
+    private static let recoveryFactor = 20
 
     private let owners: [ServerTarget]
     private let paths: [String]
@@ -92,7 +108,7 @@ public struct NearReadScenario {
         var result = Result(leastLocalShare: leastLocalShare)
         for (number, mix) in Mix.all.enumerated() {
             let name = "mix \(number + 1)/\(Mix.all.count)"
-            let unmeasured = mix.hasSameKeys ? Self.settlingFactor * operations : warmUpOperations
+            let unmeasured = unmeasuredOperations(before: mix)
             var row = Row(mix: mix)
             for done in stride(from: 0, to: unmeasured, by: Self.pipelineDepth) {
                 try machines.step(min(Self.pipelineDepth, unmeasured - done), &row)
@@ -111,6 +127,14 @@ public struct NearReadScenario {
         }
         (result.staleReads, result.misses) = (machines.staleReads, machines.misses)
         return result
+    }
+
+    private func unmeasuredOperations(before mix: Mix) -> Int {
+        switch mix.phase {
+        case .steady: mix.hasSameKeys ? Self.settlingFactor * operations : warmUpOperations
+        case .rise: 0
+        case .afterRise: Self.recoveryFactor * operations
+        }
     }
 
     /// Returns the messages that all nodes have received, and the near nodes' reads of copies.

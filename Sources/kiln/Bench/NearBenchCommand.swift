@@ -9,8 +9,9 @@ struct NearBenchCommand: ParsableCommand {
         abstract: "Measure how many reads near nodes answer, and what writes pay for it.",
         discussion: """
             Starts a cluster and its near nodes on this machine, and stops them at the end. Runs \
-            five mixes of reads and writes, and counts the local reads and the messages between \
-            nodes. Exits with 1 if a read is stale or a figure misses its limit.
+            five mixes of reads and writes and then a sudden rise of writes, and counts the local \
+            reads and the messages between nodes. Exits with 1 if a read is stale or a figure \
+            misses its limit.
             """)
 
     @Option(help: "Number of keys.")

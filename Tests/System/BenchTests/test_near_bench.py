@@ -27,7 +27,11 @@ def test_it_counts_local_reads_and_messages_and_fails_below_its_limit():
     report = bench(*SMALL, "--min-local", "100")
     assert not report["met"]["local_share"]
     assert (report["stale_reads"], report["misses"]) == (0, 0)
-    assert [mix["write_share"] for mix in report["mixes"]] == [0.5, 0.2, 0.05, 0.01, 0.05]
+    assert [mix["write_share"] for mix in report["mixes"]] == [0.5, 0.2, 0.05, 0.01, 0.05, 0.5, 0.5]
+    assert [mix["phase"] for mix in report["mixes"]] == [*["steady"] * 5, "rise", "after_rise"]
+    *steady, rise, after = (mix["messages_per_operation"] for mix in report["mixes"])
+    assert report["met"]["messages_per_operation"] == (max(*steady, after) <= 2.1)
+    assert report["met"]["messages_during_rise"] == (rise <= 2.1)
     assert max(mix["shared_memory_reads"] for mix in report["mixes"]) > 0
     for mix in report["mixes"]:
         assert mix["operations"] == 400
