@@ -217,7 +217,9 @@ public struct InvalidationRounds: Sendable {
     }
 
     /// Returns the holders of a key among the near nodes, and its account.
-    public func nearFacts(_ hash: KeyHash) -> NearKeyFacts { near.facts(of: hash) }
+    public func nearFacts(_ hash: KeyHash, isHot: Bool = false) -> NearKeyFacts {
+        near.facts(of: hash, isHot: isHot)
+    }
 
     /// Allows a temporary copy of the old value while an invalidation waits for unresponsive
     /// holders.

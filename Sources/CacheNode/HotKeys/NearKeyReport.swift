@@ -15,7 +15,9 @@ enum NearKeyReport {
             return nil
         }
         let (hash, shards) = (KeyHash(of: key.span.bytes), shared.shards.access)
-        let facts = shards.withShard(shards.shard(of: hash)) { $0.rounds.nearFacts(hash) }
+        let facts = shards.withShard(shards.shard(of: hash)) {
+            $0.rounds.nearFacts(hash, isHot: isHot)
+        }
         let names = facts.holders.compactMap { topology.nearName(of: $0) }.sorted()
         var json = JSONLine()
         json.add("holder_count", names.count)
@@ -36,7 +38,7 @@ enum NearKeyReport {
         item.describeItem(KeyHash(of: key.span.bytes).value, shared, shared.clock.reading)
         if item.valueBytes ?? 0 > RegionShape.valueLimit { return "too_large" }
         return switch facts.refusal {
-        case .unprofitable where !isHot: "unprofitable"
+        case .unprofitable: "unprofitable"
         case .directoryFull: "directory_full"
         default: nil
         }

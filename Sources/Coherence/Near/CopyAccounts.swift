@@ -79,18 +79,22 @@ struct CopyAccounts: Sendable {
         accounts[index].reads = Self.add(reads, to: Int(accounts[index].reads))
     }
 
+    private func isClosed(_ account: Account, isHot: Bool) -> Bool {
+        account.refusals > (isHot ? Self.hotCopies * Self.refusalsPerInvalidation : 0)
+    }
+
     /// Returns true if a key may be copied, and otherwise counts the refusal.
     mutating func admits(_ hash: KeyHash, isHot: Bool = false) -> Bool {
-        let waived = isHot ? Self.hotCopies * Self.refusalsPerInvalidation : 0
-        guard let index = find(hash), accounts[index].refusals > waived else { return true }
+        guard let index = find(hash), isClosed(accounts[index], isHot: isHot) else { return true }
         accounts[index].refusals -= 1
         return false
     }
 
     /// Returns a key's rounded sums, and whether its next fetch would be refused.
-    func balance(of hash: KeyHash) -> (reads: Int, invalidations: Int, isClosed: Bool) {
+    func balance(of hash: KeyHash, isHot: Bool) -> (reads: Int, invalidations: Int, isClosed: Bool)
+    {
         guard let account = find(hash).map({ accounts[$0] }) else { return (0, 0, false) }
         func whole(_ sum: UInt16) -> Int { (Int(sum) + Self.scale / 2) / Self.scale }
-        return (whole(account.reads), whole(account.invalidations), account.refusals > 0)
+        return (whole(account.reads), whole(account.invalidations), isClosed(account, isHot: isHot))
     }
 }

@@ -49,9 +49,9 @@ public struct NearHolders: Sendable {
     public var byteCount: Int { directory.table.byteCount + accounts.byteCount }
 
     /// Returns the facts about a key.
-    func facts(of hash: KeyHash) -> NearKeyFacts {
+    func facts(of hash: KeyHash, isHot: Bool) -> NearKeyFacts {
         var facts = NearKeyFacts()
-        let balance = accounts.balance(of: hash)
+        let balance = accounts.balance(of: hash, isHot: isHot)
         facts.holders = Set(directory.holders(of: hash).map(\.id)).sorted()
         (facts.reads, facts.invalidations) = (balance.reads, balance.invalidations)
         if directory.table.isFull && facts.holders.isEmpty { facts.refusal = .directoryFull }

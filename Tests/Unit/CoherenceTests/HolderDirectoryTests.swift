@@ -236,8 +236,11 @@ struct NearOwner {
     func sparesHotKeys() {
         var accounts = CopyAccounts(byteLimit: 64, secret: 1)
         accounts.record(apple, reads: 0, invalidations: CopyAccounts.hotCopies + 1)
+        #expect(accounts.balance(of: apple, isHot: true).isClosed)
         var refused = 0
         while !accounts.admits(apple, isHot: true) { refused += 1 }
+        #expect(!accounts.balance(of: apple, isHot: true).isClosed)
+        #expect(accounts.balance(of: apple, isHot: false).isClosed)
         #expect(refused == CopyAccounts.refusalsPerInvalidation)
     }
 
