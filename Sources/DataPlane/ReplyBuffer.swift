@@ -46,6 +46,7 @@ public struct ReplyBuffer: ~Copyable {
     }
 
     /// The number of bytes to send, including the values in ``splices``.
+    @inlinable @inline(__always)
     public var count: Int { bytes.count + splicedCount }
 
     /// Records that `value`, pinned by `shard`, follows the bytes appended so far.

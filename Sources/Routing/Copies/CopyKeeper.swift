@@ -172,6 +172,7 @@ struct CopyKeeper: ~Copyable {
     /// The time of the next read lease renewal, or nil if this node needs no leases.
     ///
     /// Event loop 0 renews the leases for the whole node.
+    @inline(__always)
     var renewalDue: Instant? {
         let needsLeases = !roles.wanted.isEmpty || near?.cells.isEmpty == false
         return needsLeases && host.loop == 0 && !isRetiring ? nextRenewal : nil
@@ -186,9 +187,15 @@ struct CopyKeeper: ~Copyable {
     }
 
     /// Sends renewal requests for the leases that are due.
+    @inline(__always)
     mutating func renewLeases(bootID: UInt64, _ forwarder: inout Forwarder) {
-        let now = forwarder.now
-        guard let due = renewalDue, now >= due, let table = forwarder.table else { return }
+        guard let due = renewalDue, forwarder.now >= due else { return }
+        sendRenewals(bootID: bootID, &forwarder)
+    }
+
+    @inline(never)
+    private mutating func sendRenewals(bootID: UInt64, _ forwarder: inout Forwarder) {
+        guard let table = forwarder.table, case let now = forwarder.now else { return }
         nextRenewal = now.advanced(by: .nanoseconds(ReadSessions.renewalInterval))
         for (place, member) in table.topology.members.enumerated() {
             // A near node keeps a lease with every owner, so that any second read can fetch.

@@ -304,8 +304,13 @@ struct OpenLink: ~Copyable {
     ///
     /// An outdated offset would give the next request a deadline that is too early or already past.
     /// An unanswered probe is repeated after the same interval.
+    @inline(__always)
     mutating func askForTimeIfDue(at now: Instant, epoch: UInt64, output: inout ByteWriter) {
-        guard clockDistance.needsRefresh(at: now) else { return }
+        if clockDistance.needsRefresh(at: now) { askForTime(at: now, epoch: epoch, &output) }
+    }
+
+    @inline(never)
+    private mutating func askForTime(at now: Instant, epoch: UInt64, _ output: inout ByteWriter) {
         if let timeAskedAt {
             let waited = now.nanoseconds - timeAskedAt.nanoseconds
             guard waited >= ClockOffset.refreshIntervalNanoseconds else { return }

@@ -97,6 +97,7 @@ public struct PeerFrame: Equatable, Sendable {
     /// Decodes the header at `start`, or returns nil if it is invalid.
     ///
     /// - Precondition: At least ``headerBytes`` bytes are readable.
+    @inlinable @inline(__always)
     public init?(at start: UnsafeRawPointer) {
         func word(_ offset: Int) -> UInt64 {
             UInt64(littleEndian: start.loadUnaligned(fromByteOffset: offset, as: UInt64.self))
