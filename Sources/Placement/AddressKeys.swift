@@ -50,7 +50,11 @@ public struct AddressKeys {
         )
         let (own, followed) = (try ownArcs(), setting == .forget ? followedArcs : [])
         let (isOwn, isFollowed) = (ArcSet(own, on: placement), ArcSet(followed, on: placement))
-        let claim = topology.previousOwners.first { $0.id == member.id }
+        // After two more epochs, the member may have returned and left again. Its claim would then
+        // cover items that other nodes stored while its address was open.
+        let claim = topology.previousOwners.first {
+            $0.id == member.id && topology.epoch < $0.epoch + 2
+        }
         let marks = ArcLayout.union(records.map(\.mark), (own + followed).flatMap(\.marks).sorted())
         let updated = zip(marks, records.indices(covering: marks)).map { mark, index in
             var record = records[index]

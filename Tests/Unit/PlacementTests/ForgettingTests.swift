@@ -141,6 +141,15 @@ import Testing
         #expect(reopened.previousOwners.isEmpty)
     }
 
+    @Test func aClaimFromAnEarlierRemovalSparesNothing() throws {
+        let whole = try cluster(.ketama, .auto)
+        let node = whole.members[1]
+        let later = try whole.losing(node.id).renewed().renewed()
+        #expect(later.previousOwners.map(\.id) == [node.id])
+        let closed = try later.forgettingItems(of: node, .auto, mayReturn: true)
+        #expect(closed.previousOwners.isEmpty)
+    }
+
     @Test func aRunningHandOffContinues() throws {
         let whole = try cluster(.ketama, .auto)
         let arc = whole.layout.arc(try #require(whole.layout.owners.firstIndex(of: 1)))
