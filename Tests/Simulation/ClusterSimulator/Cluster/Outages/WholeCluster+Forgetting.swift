@@ -92,6 +92,8 @@ extension WholeCluster {
             max(since, admission) + PoolLedger.spreading < start, !isInPlace(process)
         else { return }
         world.coverage.add(.commandsAtReopened)
+        // The previous process may have executed a command whose connection it passed on.
+        if let executed = operation.executedAt, executed < start { return }
         // A delete may be sent on by the node that owes it, and reveals no value.
         guard !operation.deletes, !operation.mayReadRecalledCopy, reply != .unknown,
             let seen = operation.before, let written = ledger.timeOfWriting(seen), written < start
