@@ -43,11 +43,14 @@ extension WholeCluster {
         world.note(
             "\(node.name) installs \(topology.epoch): \(topology.members.map(\.name)),"
                 + " flushes up to \(news.flushes.newest)")
+        var longest: Int64 = 0
+        defer { if process.restart.holdsClients { restarts.injectedDelay += longest } }
         for loop in process.loops {
             // Usually immediate, but one loop may keep the old table long after another switches.
             let wait =
                 delays.chance(permille: 100)
                 ? delays.within(0...200_000_000) : delays.within(0...5_000_000)
+            longest = max(longest, wait)
             world.schedule(
                 .table(
                     LoopAddress(machine: node.index, bootID: process.bootID, loop: loop.number)),

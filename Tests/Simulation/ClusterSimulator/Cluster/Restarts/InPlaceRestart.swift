@@ -46,6 +46,8 @@ struct RestartObserver {
     var seamless: Set<[UInt64]> = []
     /// The time from holding clients to reading them again in the latest restart.
     var lastPause: Int64 = 0
+    /// The time for which the simulator has held tables back from nodes whose clients were waiting.
+    var injectedDelay: Int64 = 0
 
     init(seed: UInt64) { random = SeededGenerator(seed: seed, purpose: 140) }
 }

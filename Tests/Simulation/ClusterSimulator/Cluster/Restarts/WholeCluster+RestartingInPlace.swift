@@ -290,6 +290,7 @@ extension WholeCluster {
         else { return }
         let (node, before) = (nodes[index], Self.failures.map { world.coverage[$0] })
         vigil = Vigil(property: "a restart in place disturbs no other node", culprit: index)
+        restarts.injectedDelay = 0
         try restartInPlace(index)
         let end = world.now + ClusterSimulation.recovery
         while node.process == nil || node.process?.restart.isUnderWay == true, world.now < end {
@@ -306,7 +307,7 @@ extension WholeCluster {
     ) throws(Finding) {
         let member = node.process?.control.topology?.members.first { $0.id == node.id }
         guard member?.bootID == node.process?.bootID, member?.restartedInPlace == true,
-            restarts.lastPause < Self.longestHealthyPause
+            restarts.lastPause - restarts.injectedDelay < Self.longestHealthyPause
         else {
             throw Finding(
                 "a successor is admitted at once",
