@@ -233,13 +233,15 @@ public struct HandOffSource: Sendable {
         if bucket == nil && !isLargeFirst {
             writeLarge(&store, &fills, at: now, until: end, &writer, &message)
         }
-        if isHotScan && hasRoom(after: writer.count, until: end) {
-            scanHot(&store, &fills, at: now, until: end, &writer)
-        } else if bucket != nil && hasRoom(after: writer.count, until: end) {
-            scan(&store, &fills, at: now, until: end, &writer)
+        // After a restart, the scan waits for the store, or it would miss the items not yet loaded.
+        let canScan = !store.isReopening
+        if canScan && bucket != nil && hasRoom(after: writer.count, until: end) {
+            isHotScan
+                ? scanHot(&store, &fills, at: now, until: end, &writer)
+                : scan(&store, &fills, at: now, until: end, &writer)
         }
         if backlog.changed.isEmpty && isScanned && isFinishing { writeFences(until: end, &writer) }
-        return close(message, from: start, at: now, &writer)
+        return close(message, from: start, canScan: canScan, at: now, &writer)
     }
 
     /// Asks whether the target is ready, or sends the changed keys if the target asked for them.
@@ -260,13 +262,13 @@ public struct HandOffSource: Sendable {
 
     /// Finishes a message, or discards it if it has no elements.
     private mutating func close(
-        _ message: Sent, from start: Int, at now: Instant, _ writer: inout ByteWriter
+        _ message: Sent, from start: Int, canScan: Bool, at now: Instant, _ writer: inout ByteWriter
     ) -> Step {
         var message = message
         if elements.count == 0 {
             writer.truncate(to: start)
             number -= 1
-            if !isScanned { return .unfinished }
+            if !isScanned && canScan { return .unfinished }
             guard backlog.changed.isEmpty, let fences, sentFences == fences.count + 1 else {
                 let silence = now.nanoseconds - lastMessage.nanoseconds
                 return silence >= Self.keepaliveNanoseconds

@@ -10,8 +10,9 @@ struct HandOffDeparture: Sendable {
     private static let (lostNanoseconds, silentNanoseconds): (Int64, Int64) = (
         5_000_000_000, 30_000_000_000
     )
-    /// The longest time to wait for a target that reports it is still purging its old items.
-    private static let forgettingNanoseconds: Int64 = 300_000_000_000
+    /// The longest time to wait for a target to purge its old items, or for this node to load its
+    /// own after a restart.
+    private static let preparingNanoseconds: Int64 = 300_000_000_000
     /// The number of consecutive reconnects after which sent data no longer counts as progress.
     ///
     /// The hand-off can then time out. Its own data is probably what breaks the link, so it would
@@ -62,9 +63,9 @@ struct HandOffDeparture: Sendable {
         if attempts <= Self.attemptLimit { movedAt = now }
     }
 
-    /// Extends the stall timeout, because the target responded that it is not ready yet.
+    /// Extends the stall timeout, because the target or this node is not ready yet.
     mutating func noteWaiting(at now: Instant) {
-        if now.nanoseconds - beganAt.nanoseconds < Self.forgettingNanoseconds { movedAt = now }
+        if now.nanoseconds - beganAt.nanoseconds < Self.preparingNanoseconds { movedAt = now }
     }
 
     /// Returns true if the hand-off has stalled and should be cancelled.

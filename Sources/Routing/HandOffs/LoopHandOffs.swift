@@ -13,6 +13,7 @@
 internal import DataPlane
 public import Placement
 internal import Primitives
+internal import Storage
 
 /// The part of a node's hand-off work that one event loop performs.
 public struct LoopHandOffs {
@@ -300,7 +301,7 @@ public struct LoopHandOffs {
     ) -> Bool {
         let departure = departures[place]
         let isUrgent = departure.isFinishing || departure.isFallingBehind
-        var (isReady, hasMoved, isFallingBehind) = (true, false, false)
+        var (isReady, hasMoved, isFallingBehind, isLoading) = (true, false, false, false)
         var messages = isUrgent ? Int.max : Self.messagesPerSlice
         let ownCount = (shards.count - loop + loops - 1) / loops
         for turn in 0..<ownCount {
@@ -337,8 +338,10 @@ public struct LoopHandOffs {
             shards.use(number) {
                 isReady = isReady && $0.isCaughtUp(departure.id)
                 isFallingBehind = isFallingBehind || $0.isFallingBehind(departure.id)
+                isLoading = isLoading || $0.store.isReopening
             }
         }
+        if isLoading { departures[place].noteWaiting(at: now) }
         departures[place].isFallingBehind = isFallingBehind
         if isReady || hasMoved { departures[place].noteProgress(at: now) }
         return isReady

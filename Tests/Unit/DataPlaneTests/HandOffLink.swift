@@ -26,9 +26,10 @@ final class HandOffLink {
     /// - Parameters:
     ///   - slots: Items that a shard may have.
     ///   - isShort: True if the target reads elements in their short form.
-    init(slots: Int = 256, isShort: Bool = true) {
+    ///   - source: The source, if it is not to begin empty.
+    init(slots: Int = 256, isShort: Bool = true, source: ShardHarness? = nil) {
         self.isShort = isShort
-        source = ShardHarness(slots: slots)
+        self.source = source ?? ShardHarness(slots: slots)
         target = ShardHarness(slots: slots)
     }
 

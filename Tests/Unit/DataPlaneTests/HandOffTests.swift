@@ -38,6 +38,26 @@ import Testing
         }
     }
 
+    @Test func aRestartedSourceSendsTheItemsThatItHasYetToLoad() {
+        let memory = ShardMemory(slots: 128, indexBytes: 1 << 20, isLasting: true)
+        let former = ShardHarness(on: memory, itemSizeLimit: 1 << 20, evicts: true)
+        let keys = moving("k", 200)
+        for key in keys { _ = former.run("set \(key) 0 0 3\r\nabc\r\n") }
+        let link = HandOffLink(source: ShardHarness(reopening: memory))
+        link.begin()
+        for _ in 0..<100 {
+            _ = link.target.shard.stepPurge(at: link.target.now.instant)
+            link.send()
+            link.receive()
+            link.advance(seconds: 0.006)
+        }
+        #expect(link.source.shard.handOff(HandOffLink.id)?.isCaughtUp == false)
+        while link.source.shard.store.stepReopening(at: link.source.now.instant) {}
+        link.settle()
+        link.finish()
+        #expect(!keys.contains { link.target.picture(of: $0) == nil })
+    }
+
     @Test func whatIsReadMostGoesFirst() {
         let link = HandOffLink()
         let keys = moving("k", 2_000)
