@@ -194,13 +194,14 @@ public struct ClusterRouter: ~Copyable {
 
     /// Returns the milliseconds until the router's next timer is due, capped at `longest`.
     public func waitMilliseconds(longest: Int64) -> Int64 {
-        var wait = min(longest, fills.waitMilliseconds ?? longest)
-        wait = min(wait, forwarder.reads.waitMilliseconds ?? wait)
+        var wait = longest
+        if let due = fills.waitMilliseconds { wait = min(wait, due) }
+        if let due = forwarder.reads.waitMilliseconds { wait = min(wait, due) }
         // Wake up soon to retry, because a routing table change usually completes quickly.
         if !forwarder.retries.isEmpty { wait = min(wait, 3) }
         if forwarder.outages.isWatching { wait = min(wait, LinkWatch.checkMilliseconds) }
-        wait = min(wait, restart.waitMilliseconds(forwarder) ?? wait)
-        wait = min(wait, outages.waitMilliseconds(forwarder) ?? wait)
+        if let due = restart.waitMilliseconds(forwarder) { wait = min(wait, due) }
+        if let due = outages.waitMilliseconds(forwarder) { wait = min(wait, due) }
         if deferred.isWaiting { wait = min(wait, DeferredCommands.stepMilliseconds) }
         if let due = copies.renewalDue {
             wait = min(wait, max(0, (due.nanoseconds - now.instant.nanoseconds) / 1_000_000 + 1))

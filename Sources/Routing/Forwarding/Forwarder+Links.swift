@@ -95,15 +95,7 @@ extension Forwarder {
         guard let looked = links[link] else { return }
         if looked.pointee.hold != nil { LinkHold.tick(link, &self) }
         if let open = looked.pointee.state.open {
-            // After one timeout the link is considered stalled, and new requests fail immediately.
-            // Requests in flight may still be executed, each until its own deadline.
-            while let late = open.pointee.takeExpired(at: now) {
-                lose(late, on: looked)
-                // The link is not stalled if it is busy receiving a large reply.
-                if isReceiving { continue }
-                if !open.pointee.isStalled { effects.append(.suspect(link: link)) }
-                open.pointee.isStalled = true
-            }
+            if open.pointee.inFlight > 0 { loseExpired(on: link, looked, open, isReceiving) }
             if outages.isEnabled || open.pointee.watch.isSilent {
                 if looked.pointee.watch(open, &outages, at: now) {
                     for read in open.pointee.takeReads() { fail(read, isKnown: false) }
@@ -124,6 +116,21 @@ extension Forwarder {
         if looked.pointee.isRetiring { forgetIfRetired(link) }
     }
 
+    /// Fails the expired requests of a link, which then counts as stalled and takes no new ones.
+    @inline(never)
+    private mutating func loseExpired(
+        on number: Int, _ link: UnsafeMutablePointer<Link>, _ open: UnsafeMutablePointer<OpenLink>,
+        _ isReceiving: Bool
+    ) {
+        while let late = open.pointee.takeExpired(at: now) {
+            lose(late, on: link)
+            // The link is not stalled if it is busy receiving a large reply.
+            if isReceiving { continue }
+            if !open.pointee.isStalled { effects.append(.suspect(link: number)) }
+            open.pointee.isStalled = true
+        }
+    }
+
     // MARK: Back-pressure
 
     /// Registers a paused connection to be resumed once the link to a member is less busy.
@@ -139,9 +146,12 @@ extension Forwarder {
     /// Resumes the connections blocked on a link once its backlog has shrunk or it has become
     /// unusable.
     public mutating func resumeBlocked(on number: Int) {
-        guard let link = links[number], !link.pointee.blocked.isEmpty,
-            link.pointee.isCalm
-        else { return }
+        if links[number]?.pointee.blocked.isEmpty == false { resumeIfCalm(number) }
+    }
+
+    @inline(never)
+    private mutating func resumeIfCalm(_ number: Int) {
+        guard let link = links[number], link.pointee.isCalm else { return }
         for connection in link.pointee.blocked {
             guard let queue = replies.connections.find(connection) else { continue }
             queue.pointee.blockedBy.removeAll { $0 == number }
