@@ -50,6 +50,7 @@ enum ClusterSimulation {
             try cluster.returnWarm()
             try cluster.restartHeirs()
             try cluster.cross()
+            try cluster.expireNearCopy()
             try cluster.interruptDrain()
             try cluster.flushAheadOfLeader()
             try cluster.renewLate()

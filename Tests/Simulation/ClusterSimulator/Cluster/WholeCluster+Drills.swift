@@ -57,12 +57,12 @@ extension WholeCluster {
     /// Runs one command through one node with the drill client and waits for the reply.
     mutating func carryOut(
         _ kind: ClusterOperation.Kind, _ key: Int, at index: Int, loop: Int? = nil,
-        fence: UInt64 = 0
+        fence: UInt64 = 0, seconds: Int? = nil
     ) throws(Finding) -> (operation: ClusterOperation, reply: ClusterReply) {
         let driller = ClusterClient.driller
         clients[driller].connection?.isWanted = false
         clients[driller].connection = nil
-        let operation = make(kind, key, driller, fence: fence)
+        let operation = make(kind, key, driller, fence: fence, seconds: seconds)
         guard let connection = connect(driller, to: index, loop: loop) else {
             throw Finding("a healed cluster serves", "m\(index) is down")
         }

@@ -83,6 +83,21 @@ extension WholeCluster {
         } catch { throw Finding("messages survive their encoding", "\(frame.note): \(error)") }
     }
 
+    /// Lets an item expire while a node has it in shared memory.
+    ///
+    /// During the faults, clients rewrite a copied key long before it expires.
+    mutating func expireNearCopy() throws(Finding) {
+        let near = nodes.filter { $0.process?.memory.regions.isEmpty == false }
+        guard !near.isEmpty, let (key, owner) = drawOwnedKey(),
+            let holder = near.first(where: { $0.index != owner }),
+            try carryOut(.set, key, at: owner, seconds: 1).reply == .done,
+            try isCopied(key, to: holder.index)
+        else { return }
+        world.note("drill: key-\(key) expires while \(holder.name) has a copy")
+        try run(until: world.now + 1_000_000_000 + 2 * Self.slack)
+        try judgeNearCopies(on: holder)
+    }
+
     // MARK: Observing
 
     /// Returns the copies of a key that programs on a machine could read right now.

@@ -88,7 +88,7 @@ extension WholeCluster {
     }
 
     /// Picks a random key and returns it with the machine that owns it.
-    private mutating func drawOwnedKey() -> (key: Int, owner: Int)? {
+    mutating func drawOwnedKey() -> (key: Int, owner: Int)? {
         let key = choices.below(keys.count)
         guard let leader, let table = nodes[leader].process?.table else { return nil }
         let bytes = keys[key]
@@ -98,7 +98,7 @@ extension WholeCluster {
     }
 
     /// Reads a key through a node until the node has a copy; returns false if it never gets one.
-    private mutating func isCopied(_ key: Int, to holder: Int) throws(Finding) -> Bool {
+    mutating func isCopied(_ key: Int, to holder: Int) throws(Finding) -> Bool {
         for _ in 0..<Self.readsForCopy {
             _ = try carryOut(.gets, key, at: holder)
             if nodes[holder].process?.shards[key % Self.shardsPerNode].copy(of: keys[key]) != nil {
