@@ -96,3 +96,11 @@ package struct GreetedPeer: @unchecked Sendable {
     /// The session of an encrypted link.
     package let tls: TLSStream?
 }
+
+extension ControlledNode {
+    /// Returns an arc's mark for logs and events; under range placement, a mark is a key.
+    package func shown(_ mark: ArcMark) -> String {
+        guard case .boundary(let key) = mark, redactsKeys, !key.isEmpty else { return "\(mark)" }
+        return shownName(key)
+    }
+}

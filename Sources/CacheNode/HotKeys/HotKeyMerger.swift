@@ -66,7 +66,7 @@ enum HotKeyMerger {
             let count = arc.replicas.count
             shared.logger.notice(
                 """
-                requesting replication of the arc at \(arc.mark) to \
+                requesting replication of the arc at \(shared.shown(arc.mark)) to \
                 \(count) other nodes (\(arc.reason))
                 """)
             shared.cluster?.post(.replicate(arc.mark, arc.replicas))

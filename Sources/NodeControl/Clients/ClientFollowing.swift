@@ -78,8 +78,11 @@ final class ClientFollowing {
     }
 
     /// Ends the pause between crossings if the event is an operator's `kiln follow on`.
-    func note(_ event: Event) {
-        if case .tableChanged(_, .followMode(.on)) = event { history.allowCrossing() }
+    func note(_ event: Event, _ control: ControlThread) {
+        guard case .tableChanged(_, .followMode(.on)) = event else { return }
+        // A crossing that has ended since the last sample would otherwise begin its pause later.
+        if let topology = control.instance.topology { catchUp(with: topology, control) }
+        history.allowCrossing()
     }
 
     /// Ends the learner's thread, if this node has one.

@@ -125,7 +125,8 @@ struct ClientsAnswer {
         case .unlisted: "clients no longer ask \(name), which gives up its keys in \(wait)"
         case .observing: "\(gain); run `kiln follow on` for that"
         case .formerRelease: "\(gain), but a node runs a release that cannot follow"
-        case .recentCrossing: "\(gain); the next crossing is allowed in \(wait)"
+        case .recentCrossing:
+            "\(gain); the next crossing is allowed in \(wait), or after `kiln follow on`"
         case .confirming: "\(gain); keys start to move in \(wait) if that holds"
         case .adopting: "\(gain); keys start to move now"
         case .crossing: "keys are moving; `kiln rebalance` shows the progress"

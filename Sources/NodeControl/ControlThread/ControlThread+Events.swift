@@ -32,7 +32,7 @@ extension ControlThread {
             return
         }
         counters.note(event)
-        following.note(event)
+        following.note(event, self)
         events.add(text, atUnixSeconds: seconds, kind: event.kind)
         if case .tableChanged(let epoch, let command) = event {
             learnPace(epoch, command)
@@ -141,14 +141,14 @@ extension ControlThread {
         case .endCrossing: "the crossing to another placement of keys is complete"
         case .afterOutage(let setting): "after-outage is now \(setting.name)"
         case .forgetItems(let address, let setting): AfterOutageText.event(address, setting)
-        case .split(let mark): "an arc of the ring is split in two at \(mark)"
+        case .split(let mark): "an arc of the ring is split in two at \(node.shown(mark))"
         case .arrange(let change):
             "key ranges were split at \(change.cuts.count) keys;"
                 + " \(change.overrides.count) ranges were assigned to a different owner"
         case .replicate(let mark, let replicas):
             replicas.isEmpty
-                ? "the arc at \(mark) has no replicas any more"
-                : "the arc at \(mark) is replicated on "
+                ? "the arc at \(node.shown(mark)) has no replicas any more"
+                : "the arc at \(node.shown(mark)) is replicated on "
                     + replicas.map { name(of: $0) }.joined(separator: ", ")
         case .beginHandOff(let arcs, let source, let target, _):
             "moving \(arcs.count) arcs from \(name(of: source)) to \(name(of: target))"

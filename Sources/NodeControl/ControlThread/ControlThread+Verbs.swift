@@ -277,6 +277,10 @@ extension ControlThread {
         guard let topology = instance.topology else {
             return complete(request, .unavailable(text(.noCluster)))
         }
+        // With masked prefixes the table would give wrong owners, so it is not shown at all.
+        guard !(node.redactsKeys && topology.hasKeyPrefixes) else {
+            return refuse(request, "ring table: its rules have key prefixes, which are redacted")
+        }
         var json = header()
         json.add("topology", hexadecimal(topology.protobuf))
         answer(request, json)

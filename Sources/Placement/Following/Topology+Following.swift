@@ -20,6 +20,11 @@ extension Topology {
     /// The change of the function that is planned or has begun, if any.
     public var crossing: Crossing? { ring.following?.crossing }
 
+    /// True if a rule of ``function`` or of the ``crossing`` has a prefix, which is part of a key.
+    public var hasKeyPrefixes: Bool {
+        (function.rules + (crossing?.function.rules ?? [])).contains { !$0.prefix.isEmpty }
+    }
+
     /// Returns the arcs of this table whose keys clients ask `member` for, even if it is absent.
     ///
     /// Once a crossing has begun, these are the cells of the member's column.

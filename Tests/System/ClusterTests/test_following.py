@@ -81,6 +81,19 @@ def test_an_observing_cluster_names_the_rule_and_follows_when_told_to():
             assert connection.ask_line(b"kiln follow me\r\n").startswith(b"CLIENT_ERROR kiln: give it as")
 
 
+def test_follow_on_ends_the_pause_after_a_crossing(monkeypatch):
+    monkeypatch.delenv("UNSAFE_FOR_TESTS_ONLY_KILN")
+    with Cluster([1, 1, 1], "--client-hash", "crc32-mod-3") as cluster:
+        node = cluster.nodes[cluster.leader()]
+        read_until(cluster, modulo(0, 1, 2), lambda answer: answer["sampled_keys"] > 0)
+        node.verb("follow off")
+        wait_until(lambda: node.verb("ring")["function"] == "xxh3", "the crossing ends")
+        node.verb("follow on")
+        states = ("recent-crossing", "confirming")
+        answer = read_until(cluster, modulo(0, 1, 2), lambda answer: answer["state"] in states)
+        assert answer["state"] == "confirming"
+
+
 def test_clients_that_ask_any_node_or_only_one_move_nothing():
     with Cluster([1, 1, 1]) as cluster:
         epoch = cluster.nodes[0].verb("clients")["epoch"]
@@ -125,11 +138,44 @@ def test_prefixes_can_be_redacted_and_nothing_is_learned_during_an_outage():
         answer = read_until(cluster, modulo(0, 1, 2, skip=7), follows)
         assert answer["placement"] == answer["rules"][0]["rule"] == "crc32-mod-3,prefix=*,skip=7"
         assert "secret" not in json.dumps(cluster.nodes[0].verb("ring"))
+        with cluster.nodes[0].connect() as connection:
+            assert connection.ask_line(b"kiln ring table\r\n").endswith(b"key prefixes, which are redacted")
         for node in cluster.nodes:
             assert_no_prefix_is_told(node)
         cluster.nodes[2].kill()
         answer = read_until(cluster, modulo(0, 1, 1, skip=7), lambda answer: answer["state"] == "outage")
         assert answer["reason"].startswith("n2 is down") and answer["sampled_keys"] == 0
+
+
+@pytest.mark.parametrize(
+    ("flags", "has_prefix"),
+    [
+        (["--client-hash", "crc32-mod-1,prefix=secret:"], True),
+        (["--client-hash", "crc32-mod-1", "--redact-keys"], False),
+    ],
+)
+def test_the_table_is_shown_if_it_has_nothing_to_redact(flags, has_prefix):
+    with Cluster([1], *flags) as cluster:
+        assert (b"secret:" in bytes.fromhex(cluster.nodes[0].verb("ring table")["topology"])) == has_prefix
+
+
+def test_an_account_with_a_prefix_cannot_read_the_rules(tmp_path, monkeypatch):
+    monkeypatch.setenv("KILN_PASSWORD", "password")
+    users = tmp_path / "users"
+    users.touch(0o600)
+    users.write_text(run_kiln("auth", "hash", "shop", "--prefix", "shop:").stdout)
+    flags = ("--peer-listen", "127.0.0.1:0", "--client-hash", "crc32-mod-1,prefix=secret:", "-Y", str(users))
+    with Node(*flags, "--insecure", login=b"shop password") as node, node.connect() as connection:
+        for verb in (b"ring table", b"ring", b"clients", b"follow", b"events"):
+            assert connection.ask_line(b"kiln %b\r\n" % verb) == b"CLIENT_ERROR this user may not do that"
+        assert b"secret" not in connection.ask_line(b"stats\r\n") + connection.read_until(b"END\r\n")
+
+
+def test_the_boundaries_of_ranges_are_redacted_in_logs_and_events():
+    with Cluster([1], "--placement", "range", "--redact-keys") as cluster:
+        node = cluster.nodes[0]
+        told = json.dumps([node.verb("ring split secret:5"), node.verb("events")]) + node.log()
+        assert "split in two at #" in told and "secret" not in told
 
 
 class MixedCluster(Cluster):
