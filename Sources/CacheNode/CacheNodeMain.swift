@@ -236,7 +236,8 @@ public enum CacheNodeMain {
         var hugePages = Array(repeating: 0, count: shared.shards.count)
         var tenth = timespec(tv_sec: 0, tv_nsec: 100_000_000)
         for turn in 1... {
-            let number = sigtimedwait(&set, nil, &tenth)
+            var origin = siginfo_t()
+            let number = sigtimedwait(&set, &origin, &tenth)
             if number < 0 {
                 if let route = shared.restart.takeRequest() { restart.run(by: route) }
                 shared.shards.pool.prepareMemory(&preparedMemory)
@@ -257,7 +258,7 @@ public enum CacheNodeMain {
                 manager?.notify("READY=1")
                 continue
             }
-            if number == SIGUSR1, manager?.restartsInPlace == true {
+            if manager?.asksForRestart(by: number, from: origin._sifields._kill.si_pid) == true {
                 // The manager is waiting for this process to end, so a failure leads to a stop.
                 shared.restart.ask(by: .store)
                 restart.run(by: .store)

@@ -31,8 +31,14 @@ package struct ServiceManager {
         watchdogNanoseconds = isMeant ? min(max(wanted, 0), Int64.max / 1000) * 1000 : 0
     }
 
-    /// True if the unit sends SIGUSR1 for a restart, and has room in its store for a handover.
-    package var restartsInPlace: Bool { getenv("_KILN_SIGUSR1_RESTARTS") != nil }
+    /// Returns true if a signal begins a restart by the manager, which will start an heir.
+    ///
+    /// The unit's signal must be one on which older releases stop in order. It is SIGINT, because
+    /// operators stop memcached with SIGUSR1. A signal from any other process means a stop.
+    package func asksForRestart(by signal: Int32, from sender: Int32) -> Bool {
+        signal == SIGINT && getenv("_KILN_SIGINT_RESTARTS") != nil
+            && [1, getppid()].contains(sender)
+    }
 
     /// Sends a notification, ignoring errors because the node can run without its manager.
     package func notify(_ state: String) {

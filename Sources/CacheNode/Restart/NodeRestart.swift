@@ -74,7 +74,7 @@ struct NodeRestart {
     private static var isStopPending: Bool {
         var pending = sigset_t()
         sigpending(&pending)
-        return [SIGTERM, SIGINT].contains { sigismember(&pending, $0) == 1 }
+        return [SIGTERM, SIGINT, SIGUSR1].contains { sigismember(&pending, $0) == 1 }
     }
 
     /// Waits until the items of the previous process are loaded.

@@ -3,14 +3,16 @@
 import os
 import signal
 import socket
+import subprocess
 from contextlib import ExitStack
 
 import pytest
 
 from blackbox.keeping import found, store
 from blackbox.servers import REPOSITORY, Server
+from blackbox.waiting import wait_until
 
-VARIABLE = "_KILN_SIGUSR1_RESTARTS"
+VARIABLE = "_KILN_SIGINT_RESTARTS"
 
 
 class Service(Server):
@@ -38,7 +40,7 @@ def manager(tmp_path, monkeypatch):
 
 def stop_for_restart(node, manager, kept):
     """Sends the unit's RestartKillSignal, and adds what the node stores to ``kept``."""
-    node.process.send_signal(signal.SIGUSR1)
+    node.process.send_signal(signal.SIGINT)
     kept.pop("kiln-handover", None)
     while "kiln-handover" not in kept:
         words, descriptors, _, _ = socket.recv_fds(manager, 200, 1)
@@ -74,12 +76,27 @@ def test_a_failed_check_leads_to_an_orderly_stop(manager, tmp_path):
     settings.touch()
     with Server("kiln", "-t", "1", "--config", str(settings)) as node:
         settings.write_text("no-such-setting = 1\n")
-        node.process.send_signal(signal.SIGUSR1)
+        node.process.send_signal(signal.SIGINT)
         assert node.process.wait(30) == 0
         assert "not restarted" in node.log() and "node stopped" in node.log()
+
+
+@pytest.mark.parametrize(("name", "sender"), [("USR1", "systemd"), ("USR1", "shell"), ("INT", "shell")])
+def test_other_stop_signals_save_the_items(manager, tmp_path, name, sender):
+    flags = ("-t", "1", "--save-to", str(tmp_path / "items"))
+    with Server("kiln", *flags) as node, node.connect() as client:
+        store(client, "key:", "value", range(100))
+        if sender == "systemd":
+            node.process.send_signal(signal.Signals["SIG" + name])
+        else:
+            subprocess.run(["bash", "-c", f"kill -{name} {node.process.pid}"], check=True)
+        assert node.process.wait(30) == 0
+        assert "node stopped" in node.log() and "restarting in place" not in node.log()
+    with Server("kiln", *flags) as node, node.connect() as client:
+        wait_until(lambda: len(found(client, "key:", range(100))) == 100, "the saved items are loaded")
 
 
 @pytest.mark.parametrize("unit", ["kiln.service", "kiln-near.service"])
 def test_the_units_ask_for_it(unit):
     lines = (REPOSITORY / "packaging" / unit).read_text().splitlines()
-    assert {"RestartKillSignal=SIGUSR1", f"Environment={VARIABLE}=yes", "FileDescriptorStoreMax=4"} <= set(lines)
+    assert {"RestartKillSignal=SIGINT", f"Environment={VARIABLE}=yes", "FileDescriptorStoreMax=4"} <= set(lines)

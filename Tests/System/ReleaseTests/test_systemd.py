@@ -36,13 +36,25 @@ await 'mg item s' 'HD s4'
 [[ $(confinement kiln) == "$before" ]]
 
 systemctl start kiln-near
+# The package is upgraded while half a command waits on the open connection.
+printf 'mg it' >&3
 dpkg -i --force-confold /root/new.deb
+ask 'em s' 'HD s4' || [[ $reply == EN$'\r' ]]
 await 'mg item s' 'HD s4'
+[[ $(stat -L -c %i "/proc/$(pid kiln)/exe") == $(stat -L -c %i /usr/bin/kiln) ]]
 [[ $(restarts kiln) == 3 && $(restarts kiln-near) == 1 && $(confinement kiln) == "$before" ]]
 [[ $(stat -c %G /run/kiln/near.sock) == kiln-near ]]
 
 systemctl stop kiln-near kiln
 if ask version '*'; then false; fi
+
+# SIGUSR1 is an orderly stop, as for memcached.
+stops() { journalctl --sync && journalctl -u kiln | grep -c 'node stopped'; }
+systemctl start kiln
+stopped=$(stops)
+systemctl kill --signal USR1 kiln
+while [[ $(pid kiln) != 0 ]]; do sleep 0.2; done
+[[ $(stops) == $((stopped + 1)) ]]
 echo "check has passed"
 """
 
