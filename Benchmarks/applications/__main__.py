@@ -12,9 +12,10 @@ from pathlib import Path
 from blackbox.network import reason_to_skip
 from common.report import cluster_arguments, finish
 
+from .comparisons import compare
 from .plays import APPLICATIONS, PLAYS, SERVERS, Job, run
 from .records import Round
-from .tables import loss_table, result_page, rule_table, summarise, table
+from .tables import comparison_table, loss_table, result_page, rule_table, summarise, table
 from .verdicts import RULES
 
 #: More rounds than this are split between sets of servers, which can run side by side.
@@ -130,13 +131,17 @@ def main() -> None:
     tables = f"{table(rows)}\n\n{rule_table(violations)}" if violations else table(rows)
     if "django" in options.apps:
         tables += f"\n\n{loss_table(rounds)}"
+    comparisons = compare(rounds, options.apps, options.load)
+    tables += f"\n\n{comparison_table(comparisons)}"
     print(tables)
     missed = {title: found["kiln"] for title, found in violations.items() if found.get("kiln")}
+    missed |= {one.title: [one.figures] for one in comparisons if one.is_missed}
     for title, found in missed.items():
         print(f"\nMISSED: {title}", *found[:SHOWN_VIOLATIONS], sep="\n  ")
     if options.markdown:
         options.markdown.write_text(result_page(tables, options.outage, options.recovery))
-    finish("apps", options, {"rows": [asdict(row) for row in rows], "violations": violations}, not missed)
+    results = {"rows": list(map(asdict, rows)), "violations": violations, "comparisons": list(map(asdict, comparisons))}
+    finish("apps", options, results, not missed)
 
 
 if __name__ == "__main__":

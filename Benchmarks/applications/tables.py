@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from .comparisons import LEAST_ROUNDS, Comparison
 from .plays import APPLICATIONS, SERVERS
 from .records import SLOW_SECONDS, Round
 
@@ -75,6 +76,17 @@ def loss_table(rounds: list[Round]) -> str:
     for play in dict.fromkeys(played.play for played in rounds):
         lost = [sum(one.lost_items for one in rounds if (one.play, one.servers) == (play, name)) for name in servers]
         lines.append([play, *(f"{count:,}" for count in lost)])
+    return aligned(lines, 1)
+
+
+def comparison_table(comparisons: list[Comparison]) -> str:
+    """Formats the comparisons with memcached, except those in which both have a count of 0."""
+    if not comparisons:
+        return f"Kiln was not compared with memcached: that takes {LEAST_ROUNDS} rounds of a play on both."
+    lines = [["compared with memcached, unless both have 0", "Kiln", "memcached", "limit for Kiln"]]
+    for one in comparisons:
+        if one.kiln or one.memcached:
+            lines.append([one.title, f"{one.kiln:,}", f"{one.memcached:,}", f"{one.limit:,}"])
     return aligned(lines, 1)
 
 

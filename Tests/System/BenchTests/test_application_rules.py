@@ -2,6 +2,7 @@
 
 import random
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -9,8 +10,9 @@ import pytest
 sys.path.append(str(Path(__file__).resolve().parents[3] / "Benchmarks"))
 
 from applications.catalogue import Catalogue, count_stale
+from applications.comparisons import compare
 from applications.records import ClientError, Outage, Page, Round
-from applications.tables import summarise, table
+from applications.tables import comparison_table, summarise, table
 from applications.verdicts import RULES
 
 VICTIM, OTHER = 0, 1
@@ -99,3 +101,41 @@ def test_a_restart_in_place_must_go_unnoticed(harm):
     assert violations(round_of("in-place", Page("django", 1.0, origin_reads=1))) == []
     assert len(violations(round_of("in-place", Page("django", 1.0, **harm)))) == 1
     assert violations(round_of("restart", Page("django", 1.0, **harm))) == []
+
+
+def missed(play, application, kiln, memcached, rounds=2):
+    """Returns the missed comparisons; ``kiln`` and ``memcached`` are the stale values and lost items of each round."""
+    played = [
+        replace(round_of(play, Page(application, 1.0, stale_values=stale), servers=servers), lost_items=lost)
+        for servers, (stale, lost) in {"kiln": kiln, "memcached": memcached}.items()
+    ]
+    comparisons = compare(played * rounds, [application], 1.0)
+    titles = [one.title for one in comparisons if one.is_missed]
+    assert all(title in comparison_table(comparisons) for title in titles)
+    return titles
+
+
+@pytest.mark.parametrize(
+    ("play", "application", "kiln", "memcached", "is_missed"),
+    [
+        ("restart", "wordpress", 40, 40, False),
+        ("restart", "wordpress", 41, 40, True),
+        ("kill", "wordpress", 1, 0, True),
+        ("cut", "django", 1, 0, True),
+        ("kill", "django", 26, 5, False),
+        ("kill", "django", 27, 5, True),
+    ],
+)
+def test_kiln_may_give_no_more_stale_values_than_memcached(play, application, kiln, memcached, is_missed):
+    assert len(missed(play, application, (kiln, 0), (memcached, 0))) == is_missed
+
+
+def test_a_crash_may_cost_a_tenth_more_items():
+    assert missed("kill", "django", (0, 1650), (0, 1500)) == []
+    assert missed("kill", "django", (0, 1651), (0, 1500)) == ["kill: Django's articles lost"]
+    assert missed("cut", "django", (0, 1651), (0, 1500)) == []
+
+
+def test_a_single_round_is_not_compared():
+    assert missed("kill", "django", (100, 5000), (0, 1500), rounds=1) == []
+    assert "not compared" in comparison_table([])
