@@ -9,6 +9,7 @@ internal import Raft
 internal import Routing
 internal import SWIM
 internal import TLS
+internal import Synchronization
 
 /// The facts that cluster startup needs about the items saved by this node's previous process.
 package protocol InheritedItems {
@@ -118,6 +119,8 @@ package final class ClusterStart {
                 effects: &effects)
         } catch { throw .controlPlane(error) }
         self.effects = effects
+        // The loops greet other nodes as soon as they have a table, which is an early effect.
+        cluster.clusterID.store(instance.identity.cluster, ordering: .releasing)
     }
 
     /// Runs the startup checks without changing anything.

@@ -114,11 +114,12 @@ extension PeerTraffic {
         _ router: inout ClusterRouter
     ) {
         let wasOpen = link.state == .open
-        let shouldLog = link.reset(reason, at: clients.now.instant)
+        let isHeld = RouterRestart.isHeld(link: link.slot, router)
+        let shouldLog = link.reset(reason, isExpected: isHeld, at: clients.now.instant)
         router.linkClosed(link.slot)
         carryOut(&clients, &router)
         if wasOpen { shared.cluster?.post(.linkClosed(link.id)) }
-        guard shouldLog, number == 0, !RouterRestart.isHeld(link: link.slot, router) else { return }
+        guard shouldLog, number == 0 else { return }
         shared.logger.warning("peer \(link.name) at \(link.place.text) is unavailable: \(reason)")
     }
 

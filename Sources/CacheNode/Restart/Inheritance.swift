@@ -102,6 +102,8 @@ struct Inheritance {
         RestartMoment.heirHasItems.reach()
         let end = shared.clock.now.advanced(by: Self.loadingTimeout)
         ClusterRestart.awaitServing(shared)
+        // The other members do not wait while items are loaded, so that time does not count.
+        let isCrash = shared.cluster != nil && pause >= RestartStage.longestPause
         while shared.shards.wereIndexesLost, shared.isLoading, shared.clock.now < end {
             usleep(5_000)
         }
@@ -112,16 +114,18 @@ struct Inheritance {
             inbox.post(.restart(.resume(share, isLate: isLate)))
         }
         (record.connections, record.shards, record.cluster) = ([], [], [])
-        report(shared.awaitRestartReports(), shared)
+        report(shared.awaitRestartReports(), isCrash: isCrash, shared)
     }
 
-    private func report(_ reports: RestartState.Reports, _ shared: NodeShared) {
+    private func report(_ reports: RestartState.Reports, isCrash: Bool, _ shared: NodeShared) {
         var status = RestartStatus(attempt: record.attempt, state: .done, reason: record.failure)
         let pause = NodeClock.machine.sinceBoot &- record.pauseStart
         status.pauseMilliseconds = Int(pause / 1_000_000)
         status.connections = reports.kept
         status.closedConnections = record.closedConnections + reports.closed
         status.items = shared.shards.file?.isWarm == true ? record.items : .lost
+        status.isLate = isCrash
+        if isCrash { shared.logger.warning("the restart took so long that it counts as a crash") }
         if record.failure.isEmpty {
             shared.logger.notice(
                 "restarted in place",

@@ -22,6 +22,8 @@ struct RestartStatus {
     /// The number of those that had to be closed.
     var closedConnections = 0
     var items = HandoverRecord.Items.kept
+    /// True if a cluster member's heir began to serve so late that the restart counts as a crash.
+    var isLate = false
 
     var isRunning: Bool { ![.none, .done, .failed].contains(state) }
 
@@ -37,6 +39,7 @@ struct RestartStatus {
         json.add("connections", connections)
         json.add("closed_connections", closedConnections)
         json.add("items", items.word)
+        json.add("late", isLate)
         return json
     }
 }

@@ -9,6 +9,7 @@ public struct RestartReport: Report {
         let state, version: String
         let reason, items: String?
         let pauseMs, connections, closedConnections: Int?
+        let late: Bool?
     }
 
     /// The longest wait for a restart, most of which is for moving a large cache into a file.
@@ -131,22 +132,29 @@ public struct RestartReport: Report {
         return time.tv_sec
     }
 
+    /// The harm that a member's restart has done to its cluster; nil if there is none.
+    var harm: String? {
+        if status.late == true { return "it came back so late that the cluster counted a crash" }
+        return status.items == "lost" ? "it came back without its items" : nil
+    }
+
     /// The version, the pause and what was passed on, in one line.
     var summary: String {
         """
         kiln \(printable(status.version)), paused \(status.pauseMs ?? 0) ms, \
-        \(status.connections ?? 0) connections kept, \(status.closedConnections ?? 0) closed, \
-        items \(printable(status.items ?? "-"))
+        \(counted(status.connections ?? 0, "connection")) kept, \
+        \(status.closedConnections ?? 0) closed, items \(printable(status.items ?? "-"))
         """
     }
 
     /// Returns the version, the pause and what was passed on, ignoring `styled`.
     public func table(styled: Bool) -> String {
         let (kept, closed) = (status.connections ?? 0, status.closedConnections ?? 0)
+        let remark = status.late == true ? ", which the cluster counted as a crash" : ""
         return aligned(
             [
                 ("restarted", "kiln \(printable(status.version))"),
-                ("pause", "\(status.pauseMs ?? 0) ms"),
+                ("pause", "\(status.pauseMs ?? 0) ms\(remark)"),
                 ("connections", "\(kept) kept, \(closed) closed"),
                 ("items", printable(status.items ?? "-")),
             ], to: 13)

@@ -5,7 +5,6 @@ import Glibc
 public struct RollingRestart: Report {
     /// The parts of the answer to `kiln members` that decide when a node may restart.
     private struct View: Decodable {
-        let cluster: String
         let leader: String?
         let members: [MembersAnswer.Member]
         let hasMajority: Bool
@@ -13,6 +12,16 @@ public struct RollingRestart: Report {
         init(at server: ServerAddress) throws(ConsoleError) {
             var client = try MemcachedClient(to: server)
             self = try View(json: client.ask(["members"]), from: server)
+        }
+
+        /// Returns the view of a cluster member, or nil if the node is standalone.
+        static func ofMember(at server: ServerAddress) throws(ConsoleError) -> View? {
+            do throws(ConsoleError) { return try View(at: server) } catch {
+                guard case .refused(_, let reply) = error,
+                    reply.hasPrefix("CLIENT_ERROR kiln: this node is alone")
+                else { throw error }
+                return nil
+            }
         }
 
         /// Returns the reason why no node should restart now; `restarted` must be back in the ring.
@@ -35,7 +44,7 @@ public struct RollingRestart: Report {
     private var restarted: [(name: String, report: RestartReport)] = []
     private var skipped: [(name: String, reason: String)] = []
 
-    /// Restarts the members of the cluster of `server`, the leader last.
+    /// Restarts the members of the cluster of `server`, the leader last, or a standalone node.
     ///
     /// `progress` gets a line of text for each member.
     ///
@@ -43,9 +52,13 @@ public struct RollingRestart: Report {
     public init(
         at server: ServerAddress, progress: (String) throws(ConsoleError) -> Void
     ) throws(ConsoleError) {
-        let view = try View(at: server)
-        let isAlone = view.cluster.isEmpty
-        if !isAlone, let obstacle = view.obstacle(after: nil) {
+        guard let view = try View.ofMember(at: server) else {
+            let report = try RestartReport.restart(at: server)
+            restarted = [(server.description, report)]
+            try progress("\(printable(server.description))  \(report.summary)\n")
+            return
+        }
+        if let obstacle = view.obstacle(after: nil) {
             throw .restartFailed(server: "the cluster", reason: "\(obstacle); see `kiln members`")
         }
         let leads = { (member: MembersAnswer.Member) in member.name == view.leader }
@@ -60,14 +73,16 @@ public struct RollingRestart: Report {
                 try show(member, "skipped: \(reason)")
                 continue
             }
-            let address = isAlone ? server : try ServerAddress(member.client).under(server.security)
-            let report =
-                isAlone
-                ? try RestartReport.restart(at: server)
-                : try RestartReport.restart(member.name, at: address, through: server)
+            let address = try ServerAddress(member.client).under(server.security)
+            let report = try RestartReport.restart(member.name, at: address, through: server)
             restarted.append((member.name, report))
             try show(member, report.summary)
-            if !isAlone { try Self.awaitReturn(of: member.name, at: address) }
+            if let harm = report.harm {
+                throw .restartFailed(
+                    server: "\(member.name) in place",
+                    reason: "\(harm); see its log (no further node was restarted)")
+            }
+            try Self.awaitReturn(of: member.name, at: address)
         }
     }
 
@@ -92,7 +107,7 @@ public struct RollingRestart: Report {
 
     /// Returns the totals, ignoring `styled`.
     public func table(styled: Bool) -> String {
-        "restarted \(restarted.count) of \(restarted.count + skipped.count) nodes\n"
+        "restarted \(restarted.count) of \(counted(restarted.count + skipped.count, "node"))\n"
     }
 
     /// Each restarted node's report, and the members that were skipped.

@@ -94,7 +94,8 @@ extension ControlThread {
         // The peer may come back with a release that understands only the older format.
         if let target = link.target { cluster.keyring.forgetForm(at: target.text) }
         link.waiting.removeAll()
-        if link.reset(reason, at: now), !isEnding {
+        // A restart in place closes open links too, so only a failed attempt to connect is logged.
+        if link.reset(reason, isExpected: wasOpen, at: now), !isEnding {
             node.logger.warning("node at \(link.address) can't be reached: \(reason)")
         }
         guard wasOpen, let member = member(at: link.address) else { return }

@@ -332,8 +332,9 @@ open class PeerConnection {
 
     /// Closes the connection and schedules the next attempt with exponential backoff.
     ///
-    /// - Returns: True if the reason is new and should be logged.
-    package final func reset(_ reason: String, at now: Instant) -> Bool {
+    /// - Returns: True if the reason is new and should be logged. That is never so if `isExpected`,
+    ///   but a later failure with the same reason then counts as new.
+    package final func reset(_ reason: String, isExpected: Bool = false, at now: Instant) -> Bool {
         caller.resolver.expireEarly(place.host, port: place.port, state == .open ? nil : target)
         hangUp()
         isPlain = false
@@ -344,7 +345,7 @@ open class PeerConnection {
         due = now.advanced(by: .nanoseconds(Int64.random(in: wait / 2...wait)))
         lastFailure = reason
         let isEarly = unresolvedSince.map { now < $0.advanced(by: Self.resolvingTime) } ?? false
-        guard loggedReason != reason, !isEarly else { return false }
+        guard loggedReason != reason, !isEarly, !isExpected else { return false }
         loggedReason = reason
         return true
     }

@@ -5,7 +5,7 @@ import shutil
 from pathlib import Path
 from typing import Any
 
-from .cluster import run_kiln
+from .cluster import Cluster, Node, run_kiln
 from .servers import Server, kiln_binary
 
 
@@ -25,15 +25,16 @@ def refusal(server: Server, *options: str) -> str:
     return done.stderr
 
 
-class InstalledServer(Server):
-    """A standalone node with an executable and a settings file of its own, which a test may replace."""
+class Installed(Server):
+    """A node with an executable and a settings file of its own, which a test may replace."""
 
-    def __init__(self, folder: Path, settings: str = "", *flags: str, copies: bool = False, **options: Any):
+    def set_up(self, folder: Path, settings: str = "", copies: bool = False) -> list[str]:
+        """Creates both files, and returns the flags that the node needs for them."""
         self.executable = folder / "kiln"
         self.settings = folder / "kiln.conf"
         self.settings.write_text(settings)
         self.install(kiln_binary(), copies=copies)
-        super().__init__("kiln", "--config", str(self.settings), *flags, **options)
+        return ["--config", str(self.settings)]
 
     def install(self, binary: Path, copies: bool = False) -> None:
         """Replaces the executable by a rename, with a copy of ``binary`` or a link to it."""
@@ -49,3 +50,26 @@ class InstalledServer(Server):
 
     def _command(self) -> list[str]:
         return [str(self.executable), *super()._command()[1:]]
+
+
+class InstalledServer(Installed):
+    """A standalone node."""
+
+    def __init__(self, folder: Path, settings: str = "", *flags: str, copies: bool = False, **options: Any):
+        super().__init__("kiln", *self.set_up(folder, settings, copies), *flags, **options)
+
+
+class InstalledNode(Installed, Node):
+    """A cluster member."""
+
+    def __init__(self, folder: Path, *flags: str):
+        Node.__init__(self, *self.set_up(folder), *flags)
+
+
+class InstalledCluster(Cluster):
+    """A cluster whose nodes can be upgraded one by one."""
+
+    def launch(self, number: int, flags: list[str]) -> Node:
+        folder = self.directory / f"installed-{number}"
+        folder.mkdir(exist_ok=True)
+        return InstalledNode(folder, *flags)

@@ -8,10 +8,11 @@ import threading
 import pytest
 
 from bench import end_of, start, wait_for_reads
-from blackbox.cluster import Cluster, Node, run_kiln
+from blackbox.cluster import Cluster, run_kiln
 from blackbox.near import NearNode
 from blackbox.pausing import pause, resume
-from blackbox.restarting import restart
+from blackbox.restarting import InstalledCluster, restart
+from blackbox.servers import Server, kiln_binary
 from blackbox.waiting import wait_until
 from blackbox.wire import Connection
 from test_memory_files import LastingCluster
@@ -82,6 +83,11 @@ def restart_all(node):
     return json.loads(done.stdout)
 
 
+def warnings(node):
+    """Returns the log's warnings, except that of an expired lease, which a slow pause of the only voter causes."""
+    return {line for line in node.log().splitlines() if '"warning"' in line and "cannot serve its keys" not in line}
+
+
 def await_voters(cluster, count):
     wait_until(lambda: len(cluster.nodes[0].verb("raft")["voters"]) == count, f"{count} nodes vote")
 
@@ -93,8 +99,10 @@ def test_all_nodes_restart_without_a_lost_or_repeated_increment(size, disks):
         leader = cluster.leader()
         connections = [node.connect() for node in cluster.nodes]
         fill(connections[0])
+        before = [warnings(node) for node in cluster.nodes]
         with Counting(connections) as counting:
             report = restart_all(cluster.nodes[0])
+        assert [line for node in cluster.nodes for line in warnings(node) - before.pop(0)] == []
         assert (len(report["nodes"]), report["nodes"][-1]["name"], report["skipped"]) == (size, f"n{leader}", [])
         counting.assert_exact()
         assert [figure(node, "soft_answers") for node in cluster.nodes] == ["0"] * size
@@ -181,21 +189,12 @@ def test_beside_an_older_member_a_node_leaves_and_joins_again(monkeypatch):
         assert missing(connection) == []
 
 
-class SettingsCluster(Cluster):
-    """Nodes with a settings file each."""
-
-    def launch(self, number, flags):
-        settings = self.directory / f"n{number}.conf"
-        settings.touch()
-        return Node("--config", str(settings), *flags)
-
-
 def test_a_rolling_restart_stops_at_the_first_failure_and_spares_a_weakened_cluster():
-    with SettingsCluster([1, 1, 1]) as cluster:
+    with InstalledCluster([1, 1, 1]) as cluster:
         await_voters(cluster, 3)
         leader = cluster.leader()
         first, second = (number for number in range(3) if number != leader)
-        (cluster.directory / f"n{second}.conf").write_text("no-such-setting = 1\n")
+        cluster.nodes[second].settings.write_text("no-such-setting = 1\n")
         done = run_kiln("restart", "--all", "--server", cluster.nodes[0].name)
         assert done.returncode == 1 and "no-such-setting" in done.stderr and cluster.nodes[second].name in done.stderr
         assert re.fullmatch(rf"n{first}  kiln \S+, paused \d+ ms, .* 0 closed, items kept\n", done.stdout)
@@ -205,6 +204,41 @@ def test_a_rolling_restart_stops_at_the_first_failure_and_spares_a_weakened_clus
         wait_until(lambda: cluster.nodes[first].verb("members")["members"][second]["state"] != "alive", "it is missed")
         done = run_kiln("restart", "--all", "--server", cluster.nodes[first].name)
         assert done.returncode == 1 and f"the voter n{second} is" in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("heir", "harm"),
+    [("sleep 2", "the cluster counted a crash"), ('set -- "$@" -t 4 -m 1024', "without its items")],
+    ids=["late", "empty"],
+)
+def test_a_rolling_restart_stops_after_a_harmful_restart(heir, harm, tmp_path):
+    script = tmp_path / "harmful"
+    script.write_text(f'#!/bin/bash\n[ -z "$_KILN_HANDOVER" ] || {heir}\nexec "{kiln_binary().resolve()}" "$@"\n')
+    script.chmod(0o755)
+    with InstalledCluster([1, 1]) as cluster:
+        leader, first = cluster.nodes[cluster.leader()], cluster.nodes[1 - cluster.leader()]
+        first.install(script)
+        done = run_kiln("restart", "--all", "--server", leader.name, timeout=120)
+        assert done.returncode == 1 and harm in done.stderr, done
+        assert (first.verb("restart status")["state"], leader.verb("restart status")["state"]) == ("done", "none")
+
+
+def test_a_rolling_restart_of_a_standalone_node():
+    with Server("kiln", "-t", "1") as node:
+        done = run_kiln("restart", "--all", "--server", node.name, timeout=120)
+        line = rf"{node.name}  kiln \S+, paused \d+ ms, 1 connection kept, 0 closed, items kept"
+        assert re.fullmatch(line + "\nrestarted 1 of 1 node\n", done.stdout), done
+        assert [(entry["name"], entry["restart"]["attempt"]) for entry in restart_all(node)["nodes"]] == [
+            (node.name, 2)
+        ]
+
+
+def test_a_crash_after_a_restart_in_place_is_still_reported():
+    with Cluster([1, 1]) as cluster:
+        restart(cluster.nodes[1])
+        cluster.nodes[1].kill()
+        for text in (f"{cluster.nodes[1].peer} can't be reached", f"{cluster.nodes[1].peer} is unavailable"):
+            wait_until(lambda text=text: text in cluster.nodes[0].log(), cluster.nodes[0].log)
 
 
 @pytest.mark.parametrize("step", ["prepared", "clients-held", "lease-returned", "heir-has-items", "heir-admitted"])
