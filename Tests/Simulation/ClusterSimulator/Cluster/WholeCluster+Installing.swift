@@ -44,7 +44,6 @@ extension WholeCluster {
             "\(node.name) installs \(topology.epoch): \(topology.members.map(\.name)),"
                 + " flushes up to \(news.flushes.newest)")
         var longest: Int64 = 0
-        defer { if process.restart.holdsClients { restarts.injectedDelay += longest } }
         for loop in process.loops {
             // Usually immediate, but one loop may keep the old table long after another switches.
             let wait =
@@ -56,6 +55,8 @@ extension WholeCluster {
                     LoopAddress(machine: node.index, bootID: process.bootID, loop: loop.number)),
                 after: wait)
         }
+        if process.restart.holdsClients { restarts.injectedDelay += longest }
+        restarts.tableDelays[node.index, default: 0] += longest
     }
 
     /// Delivers the newest table to a loop.

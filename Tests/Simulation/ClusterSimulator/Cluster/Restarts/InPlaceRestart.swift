@@ -48,6 +48,8 @@ struct RestartObserver {
     var lastPause: Int64 = 0
     /// The time for which the simulator has held tables back from nodes whose clients were waiting.
     var injectedDelay: Int64 = 0
+    /// The time for which it has held tables back from each node since the drill began.
+    var tableDelays: [Int: Int64] = [:]
 
     init(seed: UInt64) { random = SeededGenerator(seed: seed, purpose: 140) }
 }

@@ -17,6 +17,8 @@ extension WholeCluster {
     private static let failures: [CoverageEvent] = [
         .forwardsGivenUp, .ownersUnreachable, .withheld, .refusedWithheld,
     ]
+    /// The time for which a request waits until its receiver has the sender's table.
+    private static let tableTimeout: Int64 = 300_000_000
 
     // MARK: The operator
 
@@ -290,7 +292,7 @@ extension WholeCluster {
         else { return }
         let (node, before) = (nodes[index], Self.failures.map { world.coverage[$0] })
         vigil = Vigil(property: "a restart in place disturbs no other node", culprit: index)
-        restarts.injectedDelay = 0
+        (restarts.injectedDelay, restarts.tableDelays) = (0, [:])
         try restartInPlace(index)
         let end = world.now + ClusterSimulation.recovery
         while node.process == nil || node.process?.restart.isUnderWay == true, world.now < end {
@@ -316,6 +318,8 @@ extension WholeCluster {
         }
         // Reads miss for a moment whenever an arc moves.
         guard topologies.allSatisfy({ $0.key < epoch || $0.value.handOffs.isEmpty }) else { return }
+        // They also miss if a node lacks a table for longer than its peers wait, restart or not.
+        guard restarts.tableDelays.values.allSatisfy({ $0 < Self.tableTimeout }) else { return }
         world.coverage.add(.restartsUnnoticed)
         for (event, count) in zip(Self.failures, before) where world.coverage[event] > count {
             throw Finding("a restart in place fails no request", "\(node.name): \(event)")
