@@ -98,8 +98,6 @@ public struct HandOffSource: Sendable {
 
     /// The number of items sent, including resends.
     public private(set) var itemCount: UInt64 = 0
-    /// The total size of the messages sent, including resends.
-    public private(set) var byteCount: UInt64 = 0
 
     init(
         _ id: UInt64, _ arcs: ArcSet, inheritedSince: UInt64?, stream: Int, of streamCount: Int
@@ -280,7 +278,6 @@ public struct HandOffSource: Sendable {
         }
         message.bytes = writer.count - start
         sentBytes += message.bytes
-        byteCount += UInt64(message.bytes)
         sent.append(message)
         lastMessage = now
         return .composed

@@ -53,9 +53,6 @@ public struct TopKeys: ~Copyable, Sendable {
         table = Array(repeating: 0, count: slots)
     }
 
-    /// The maximum number of keys.
-    public var capacity: Int { entries.count }
-
     /// The total size in bytes of the keys, the entries and the hash table.
     public var byteCount: Int {
         keys.count + entries.count * MemoryLayout<Entry>.stride + table.count * 2

@@ -37,8 +37,6 @@ public enum ReplyText {
     public static let metaExists: StaticString = "EX"
     /// The item does not exist; `mg` replies `EN` instead.
     public static let metaNotFound: StaticString = "NF"
-    /// The complete reply to `mn`.
-    public static let metaNoop: StaticString = "MN\r\n"
     /// The start of a reply to `me`; the key comes next.
     public static let metaDebug: StaticString = "ME "
 
@@ -93,6 +91,4 @@ public enum ReplyText {
         "CLIENT_ERROR sleep must be one second or less\r\n"
     /// The reply to `refresh_certs` when TLS is disabled.
     public static let tlsNotEnabled: StaticString = "Error TLS not enabled\r\n"
-    /// The reply to a command that is sent before the client has logged in.
-    public static let unauthenticated: StaticString = "CLIENT_ERROR unauthenticated\r\n"
 }

@@ -53,25 +53,6 @@ public struct HashRing: Equatable, Sendable {
         points[pointIndex(at: position)].member
     }
 
-    /// Returns up to `count` members in ring order from `position`, reordered so that every zone
-    /// appears once before any zone appears twice.
-    ///
-    /// The owner comes first, followed by the candidates for replicas. Each member appears at most
-    /// once, and members of weight 0 are left out. The search may walk the whole ring, so use it
-    /// for building tables and not on the request path.
-    public func replicas(at position: UInt64, count: Int, of members: [Member]) -> [Int] {
-        var order: [Int] = []
-        var isMet = [Bool](repeating: false, count: members.count)
-        let owners = members.count { $0.weight > 0 }
-        let start = pointIndex(at: position)
-        for step in points.indices where order.count < owners {
-            let member = points[(start + step) % points.count].member
-            if !isMet[member] { order.append(member) }
-            isMet[member] = true
-        }
-        return Array(ZoneSpread.order(order, of: members).prefix(count))
-    }
-
     /// Returns the index of the first point at or after `position`, wrapping around.
     func pointIndex(at position: UInt64) -> Int {
         let index = points.partitioningIndex { $0.position >= position }

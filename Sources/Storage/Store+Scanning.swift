@@ -27,9 +27,6 @@ extension Store {
         prefix.isEmpty || item.layout.key.starts(with: prefix)
     }
 
-    /// Returns the item's read count, which is capped at 15 and halved by each eviction round.
-    public func frequency(of item: Item) -> Int { Index.frequency(item.word) }
-
     /// Bytes the item takes, header and padding included.
     public func bytes(of item: Item) -> Int { item.layout.bytes }
 }

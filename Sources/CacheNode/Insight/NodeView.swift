@@ -26,9 +26,6 @@ public struct NodeView: Sendable {
     /// The address of the node's admin pages.
     let http: NodeAddress
 
-    /// True if the node takes part in a cluster.
-    public var isClustered: Bool { shared.cluster != nil }
-
     /// The indexes of the event loops that have been stuck for a second or more.
     public var hangingLoops: [Int] {
         let now = shared.clock.now.nanoseconds

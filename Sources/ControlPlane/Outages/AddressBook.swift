@@ -16,7 +16,7 @@ public struct ClientAddress: Equatable, Sendable {
 
 /// The addresses of removed members, and of new processes that are not members yet.
 ///
-/// It tells a node that returns, whose clients have dropped writes, from one that is new. Only the
+/// It distinguishes a returning node, whose clients have dropped writes, from a new one. Only the
 /// leader's decisions depend on it, so the routing tables stay equal even if a snapshot of an older
 /// release has dropped it.
 public struct AddressBook: Equatable, Sendable {
@@ -28,9 +28,6 @@ public struct AddressBook: Equatable, Sendable {
 
     /// Creates an empty book.
     public init() {}
-
-    /// True if a member was removed and has not been admitted again.
-    public var isAnyClosed: Bool { !entries.isEmpty }
 
     /// Returns the address that a process takes over, if it is not the last one seen there.
     func address(takenOverBy process: Member, in topology: Topology) -> Member? {

@@ -18,12 +18,6 @@ struct ZipfStream {
         random = SeededGenerator(seed: seed)
     }
 
-    /// The share of the key of rank `rank` (from 1).
-    func share(_ rank: Int) -> Double {
-        let before = rank > 1 ? cumulative[rank - 2] : 0
-        return (cumulative[rank - 1] - before) / (cumulative.last ?? 1)
-    }
-
     /// The next rank, from 1.
     mutating func next() -> Int {
         let point = Double(random.next() >> 11) * 0x1p-53 * (cumulative.last ?? 1)

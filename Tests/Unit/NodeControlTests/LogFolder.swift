@@ -60,8 +60,6 @@ final class StepBudget: Sendable {
 
     init(_ steps: Int) { left = Synchronization.Mutex(steps) }
 
-    var remaining: Int { left.withLock { $0 } }
-
     private func take(_ wanted: Int) -> Int {
         left.withLock { left in
             let taken = min(left, wanted)

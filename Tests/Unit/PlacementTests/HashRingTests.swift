@@ -140,29 +140,6 @@ func weights() throws {
     for (old, new) in zip(try names(list), heavier) { #expect(old == new || new == "a") }
 }
 
-@Test("replicas are distinct nodes, in distinct zones while there are some")
-func replicasSpread() throws {
-    let list = members(7, zones: ["x", "x", "x", "y", "y", "z", "z"])
-    let ring = try HashRing(list, RingSettings())
-    var random = SeededGenerator(seed: 5)
-    for _ in 0..<500 {
-        let position = random.next()
-        let all = ring.replicas(at: position, count: 10, of: list)
-        #expect(all.first == ring.member(at: position))
-        #expect(all.sorted() == Array(0..<7))
-        #expect(Set(all.prefix(3).map { list[$0].zone }).count == 3)
-        // The second round of zones before the third.
-        #expect(Set(all.prefix(6).map { list[$0].zone }.dropFirst(3)).count == 3)
-        for count in 0...7 {
-            #expect(
-                ring.replicas(at: position, count: count, of: list) == all.prefix(count).map(\.self)
-            )
-        }
-    }
-    let alone = members(["only"]) + [member("router", weight: 0)]
-    #expect(try HashRing(alone, RingSettings()).replicas(at: 9, count: 3, of: alone) == [0])
-}
-
 @Test("where points fall together the first member has the arc, and the other its own once it left")
 func pointsThatFallTogether() throws {
     var twin = member("b")

@@ -63,9 +63,6 @@ struct RaftLedger {
         }
     }
 
-    /// The leader of `term`, if there was one.
-    func leader(of term: UInt64) -> NodeID? { leaders[term] }
-
     /// A vote is given once per term (Figure 3.1, RequestVote).
     mutating func voted(_ voter: NodeID, for candidate: NodeID, term: UInt64) throws(Finding) {
         let ballot = Ballot(term: term, voter: voter)

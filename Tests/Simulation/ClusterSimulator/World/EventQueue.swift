@@ -19,9 +19,6 @@ struct EventQueue<Action> {
     private var freeSlots: [Int] = []
     private var scheduled: UInt64 = 0
 
-    /// The number of scheduled actions.
-    var count: Int { heap.count }
-
     /// Adds `action` for `time`, in nanoseconds of true time.
     mutating func push(_ action: Action, at time: Int64) {
         let slot: Int
