@@ -4,8 +4,8 @@ internal import Primitives
 
 /// The sampled keys, and the best proposal for them.
 ///
-/// It is *eager* for a while after each surprise: it then asks for many samples and works on them
-/// every few seconds. Otherwise it takes a trickle, and works twice a minute.
+/// The model is *eager* for a while after the traffic changes: it asks for many samples and
+/// processes them every few seconds. Otherwise it asks for few, and processes them twice a minute.
 struct ClientModel: Sendable {
     /// The keys per second and node that are sampled when nothing is left to learn.
     static let trickle = 48
@@ -15,9 +15,9 @@ struct ClientModel: Sendable {
     static let keyLimit = 131_072
     /// The number of keys kept while no rule is known, so that new clients soon dominate.
     private static let unexplainedKeyLimit = 1_024
-    /// The time for which a surprise makes the model eager.
+    /// The time for which the model stays eager after the traffic changes.
     private static let eagerTime: Duration = .seconds(30)
-    /// The improvement for which one function replaces another, so that equal ones do not
+    /// The improvement that a function needs to replace another, so that equal ones do not
     /// alternate.
     private static let margin = 0.01
 
@@ -34,7 +34,7 @@ struct ClientModel: Sendable {
     private var lastFit = Instant(nanoseconds: .min / 2)
     private var lastSearch = Instant(nanoseconds: .min / 2)
     private var eagerUntil: Instant?
-    /// True if a good part of the latest samples were new keys.
+    /// True if a significant share of the latest samples were new keys.
     private var findsNewKeys = false
 
     init(_ times: FollowTimes) { self.times = times }

@@ -1,5 +1,5 @@
-// The leader's part in following the clients: samples go in; a report, and now and then a proposal
-// to adopt, come out.
+// The leader's part in following the clients: it turns samples into a report, and sometimes into a
+// proposal to adopt.
 internal import Placement
 public import Primitives
 
@@ -28,7 +28,7 @@ public struct ClientObserver: Sendable {
     static let roundLimit = 16_384
     /// The time after which a member that sends no samples counts as idle.
     private static let idleTime: Duration = .seconds(3)
-    /// The fall of the score that shows that the clients have changed.
+    /// The drop in the score that shows that the clients have changed.
     private static let surprise = 0.08
 
     private var model: ClientModel
@@ -43,14 +43,14 @@ public struct ClientObserver: Sendable {
     private var names: [NodeID: [String]] = [:]
     private var random: SeededGenerator
 
-    /// Creates an observer that knows nothing.
+    /// Creates an observer without samples.
     public init(_ times: FollowTimes, seed: UInt64) {
         model = ClientModel(times)
         policy = FollowPolicy(times)
         random = SeededGenerator(seed: seed)
     }
 
-    /// Advances by the samples of about one second, of which there may be none.
+    /// Processes the samples of about one second, which may be empty.
     public mutating func step(
         _ samples: [(member: NodeID, sample: ClientSample)], _ cluster: ClusterView, at now: Instant
     ) -> Outcome {

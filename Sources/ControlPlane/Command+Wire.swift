@@ -101,7 +101,7 @@ extension Command {
             case 19: command = .beginCrossing(asOf: try reader.varint(field))
             case 20: command = .endCrossing(asOf: try reader.varint(field))
             case 32:
-                // A setting of a later release forgets nothing here.
+                // An unknown setting from a later release counts as `keep`.
                 let code = UInt8(exactly: try reader.varint(field))
                 answer = .afterOutage(code.flatMap { AfterOutage(rawValue: $0) } ?? .keep)
             case 33: command = (try reader.part(field) as WrittenForgetting).command

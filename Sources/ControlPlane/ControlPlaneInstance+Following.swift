@@ -8,7 +8,7 @@ extension ControlPlaneInstance {
     /// Returns the reason why the cluster cannot follow a function now, or nil if it can.
     public func refusalToFollow(_ topology: Topology) -> Answer.Refusal? {
         guard topology.followMode == .on, settings.movesItems else { return .notFollowing }
-        // A node of an older release stops at the first command, even if it is no member yet.
+        // A node of an older release stops at the first command, even before it is a member.
         guard !swim.members.contains(where: { $0.status.isLive && !canFollow($0) }) else {
             return .formerRelease
         }

@@ -8,7 +8,7 @@ import Storage
 ///
 /// An item is changed in place, so its CAS rises once, as after a write. The scan cannot make an
 /// invalid item valid: it renews only what may be served now, and any later flush or change of
-/// owner ends the new version too.
+/// owner invalidates the new version too.
 public struct RenewalScan {
     /// The number of buckets scanned per step, about 150 items; the shard is locked meanwhile.
     private static let bucketsPerStep = 32

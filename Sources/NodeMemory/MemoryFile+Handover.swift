@@ -61,7 +61,7 @@ extension MemoryFile {
             guard file >= 0 else { throw .system("can't be created", code: code) }
             let never = Instant(nanoseconds: .max)
             try write(segments, to: file, from: pool, until: never, clock, logger) {
-                // A crash must not leave a memory file that looks whole.
+                // A crash must not leave a memory file that looks valid.
                 header.retire()
                 giveBackPages(of: $0, at: $1)
             }

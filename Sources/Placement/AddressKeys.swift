@@ -1,7 +1,7 @@
 // Forgets the items of one client address, as a flush of the arcs that clients ask for there.
 //
 // Raising the arcs' lowest valid version reaches the items wherever they are. Owners recall their
-// copies, a hand-off's target judges items by the same table, and the items of an heir or of a
+// copies, a hand-off's target checks items against the same table, and the items of an heir or of a
 // previous owner have lower versions.
 import Primitives
 

@@ -35,7 +35,7 @@ public struct KeyPlacement: Sendable {
     /// True if arcs are ranges of keys, and not of ring positions.
     public var hasRanges: Bool { kind == .range }
 
-    /// True if keys are placed by the clients' hash, or a crossing to or from it is under way.
+    /// True if keys are placed by the clients' hash, or a crossing to or from it is in progress.
     public var followsClients: Bool { following != nil }
 
     /// True if the cluster can start to follow its clients.

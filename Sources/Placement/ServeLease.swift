@@ -18,7 +18,7 @@ public struct ServeLease: Equatable, Sendable {
     /// The previous owner has sent its last writes for that hand-off, which proves that it has
     /// stopped serving the arcs. Hand-offs with higher IDs are incomplete.
     public var delivered: UInt64
-    /// True while a new process must answer no client's key, not even by forwarding.
+    /// True while a new process must not serve or forward any client's request.
     ///
     /// Its routing table may not yet have invalidated the items that its address must forget.
     public var isReopening = false

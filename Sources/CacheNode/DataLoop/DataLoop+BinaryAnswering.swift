@@ -14,7 +14,8 @@ extension DataLoop {
             counters.add(.protocolErrors, 1)
             if refusal == .tooLarge {
                 var command = batch.commands[slot]
-                // A rejected `set` deletes the old value, and so does a write that was given up.
+                // A rejected `set` deletes the old value, and so does a write whose client has hung
+                // up.
                 let isLate = connection.state.access.hasGivenUp && head.opcode != .add
                 command.verb = head.opcode == .set || isLate ? .set : .add
                 refuseLargeValue(command, window: window, slot: slot)

@@ -17,7 +17,7 @@ enum KeyArrival: Equatable {
     /// could serve.
     private static let settlingTime: Int64 = 2_000_000_000
 
-    /// Returns nil unless one node serves a hot key's reads although others have copies.
+    /// Returns nil unless one node serves nearly all reads although others have copies.
     init?(
         _ tracked: PromotionPolicy.Tracked?, _ key: CoherenceMessage.Account.Key,
         settings: PromotionSettings, at now: Instant

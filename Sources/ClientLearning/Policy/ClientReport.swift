@@ -12,7 +12,7 @@ public enum FollowState: UInt8, CaseIterable, Sendable {
     case noRule
     /// The clients use one node only.
     case oneNode
-    /// A member is down or has just come back, so the traffic is not learned from.
+    /// A member is down or has just come back, so learning is paused.
     case outage
     /// The rule predicts too few keys.
     case lowScore
@@ -30,7 +30,7 @@ public enum FollowState: UInt8, CaseIterable, Sendable {
     case formerRelease
     /// The last crossing was too recent.
     case recentCrossing
-    /// The proposal has not been better for long enough.
+    /// The proposal is better, but has not been so for long enough.
     case confirming
     /// The leader is asking the cluster to adopt the proposal.
     case adopting

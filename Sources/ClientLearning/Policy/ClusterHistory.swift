@@ -1,4 +1,4 @@
-// Remembers outages and crossings, which the routing table no longer shows once they are over.
+// Remembers outages and crossings, which the routing table no longer shows once they have ended.
 public import Placement
 public import Primitives
 

@@ -13,9 +13,9 @@ struct FollowPolicy: Sendable {
         var until: Instant?
     }
 
-    /// The least gain in the one-hop share that is worth moving keys.
+    /// The minimum gain in the one-hop share that is worth moving keys.
     static let leastGain = 0.01
-    /// The least score; a wrong rule scores about 1/N, and two lists in equal use at most 2/3.
+    /// The minimum score; a wrong rule scores about 1/N, and two lists in equal use at most 2/3.
     static let leastScore = 0.7
     /// The most keys that a member may get, as a multiple of its share by weight.
     static let shareLimit = 1.5
@@ -78,7 +78,7 @@ struct FollowPolicy: Sendable {
         return overloaded(by: proposal, cluster).map { Verdict(state: .unbalanced, member: $0) }
     }
 
-    /// Returns true if the proposal knows the present function's homes much more precisely.
+    /// Returns true if the proposal knows the current function's homes much more precisely.
     ///
     /// That saves few hops, but after an outage it decides which items are forgotten.
     private func refines(

@@ -11,8 +11,8 @@ public struct FollowTimes: Equatable, Sendable {
         return times
     }
 
-    /// The time for which a new function must be better, which leaves most of two minutes for the
-    /// crossing.
+    /// The time for which a new function must be better; short enough for a cluster to follow its
+    /// clients within two minutes, including the crossing.
     public var confirmsFunction: Duration = .seconds(20)
     /// The time for which other homes must be better; longer than it takes to notice a crash.
     public var confirmsHomes: Duration = .seconds(8)

@@ -19,7 +19,7 @@ struct FreshScore: Sendable {
     /// rule of all the others.
     private(set) var score = 0.0
 
-    /// The share of requests that the proposal would save a hop.
+    /// The share of requests for which the proposal would save a hop.
     var gain: Double { expected - current }
 
     /// Adds a second's samples.

@@ -1,7 +1,7 @@
 // Picks a few of the keys that one event loop's clients ask for.
 internal import Primitives
 
-/// Samples an event loop's requests at random intervals, for a subtraction per batch.
+/// Samples an event loop's requests at random intervals, at the cost of one subtraction per batch.
 ///
 /// The interval adapts to the traffic, so that each period yields a little less than the quota.
 public struct KeySampler: Sendable {
@@ -11,12 +11,12 @@ public struct KeySampler: Sendable {
     /// none.
     private static let picksPerKey = 8
 
-    /// The number of requests to pass over before the next sample.
+    /// The number of requests to skip before the next sample.
     @usableFromInline var countdown = KeySampler.never
     /// The mean number of requests from one sample to the next.
     private var interval = 1
     private var quota = 0
-    /// The number of requests inspected in this period, had the interval always been the same.
+    /// The number of requests inspected in this period, scaled to the current interval.
     private var picks = 0
     private var keys = PackedKeys()
     private var random: SeededGenerator

@@ -127,7 +127,8 @@ public struct ClientLearner {
                 parent = prefix
             }
         }
-        // A prefix of all these keys is still narrower than the empty one, which has others, too.
+        // A prefix that all these keys share still counts, because the empty prefix also covers
+        // other keys.
         let ranked = found.filter { $0.parent.isEmpty || counts[$0.prefix] != counts[$0.parent] }
             .map { (prefix: $0.prefix, count: counts[$0.prefix] ?? 0) }
             .filter { $0.count >= leastKeys / 2 }.sorted { $0.count > $1.count }

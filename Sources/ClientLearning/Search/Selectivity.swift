@@ -55,7 +55,7 @@ struct Selectivity {
         guard Self.leavesGaps(buckets, of: filled.count) else { return Finding() }
         for bucket in buckets { filled[Int(bucket)] += 1 }
         let least = Self.leastCount(filled)
-        // Regular keys often leave some buckets empty, but hardly all except one for each member.
+        // Regular keys often leave some buckets empty, but rarely fill just one per member.
         guard filled.count(where: { $0 >= least }) <= members, !mayBeLinear(rule) else {
             return Finding()
         }
@@ -139,7 +139,7 @@ struct Selectivity {
             deviations: difference / variance.squareRoot())
     }
 
-    /// Returns the number of keys from which a bucket counts as filled, which strays don't reach.
+    /// Returns the number of keys that makes a bucket count as filled; stray keys stay below it.
     private static func leastCount(_ filled: [Int]) -> Int { max(1, (filled.max() ?? 0) / 12) }
 
     private static func lookAlikes(of keys: [[UInt8]]) -> [[UInt8]] {

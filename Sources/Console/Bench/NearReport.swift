@@ -1,7 +1,7 @@
 // The reports of `kiln bench near`.
 public import LoadGenerator
 
-/// A measured figure, and whether it meets its limit.
+/// A measured value, and whether it meets its limit.
 private struct Target {
     var name: String
     var isMet: Bool

@@ -21,7 +21,7 @@ final class ClientFollowing {
     /// The maximum number of samples that wait for the learner; more are dropped.
     private static let sampleLimit = 1_024
 
-    /// The leader's latest report; a blank one if the present leader has sent none.
+    /// The leader's latest report; a blank one if the current leader has sent none.
     private(set) var report = ClientReport()
 
     private let times =

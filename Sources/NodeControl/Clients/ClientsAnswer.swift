@@ -112,10 +112,10 @@ struct ClientsAnswer {
                 + " name in the clients' list with --known-as"
         case .noRule: "no rule explains where keys arrive, so no keys move"
         case .oneNode: "clients ask one node only, so keys stay where they are"
-        case .outage: "\(name) is down or has just come back, so the traffic is not learned from"
+        case .outage: "\(name) is down or has just come back, so learning is paused"
         case .lowScore:
             "the rule predicts \(Self.percent(report.scorePerMille)) of the keys, less than 70 %"
-        case .noGain: "following would save less than 1 % of the requests a hop"
+        case .noGain: "following would save a hop for less than 1 % of the requests"
         case .unbalanced:
             "\(name) would get more than 1.5 times its share of the keys: list more nodes in the"
                 + " clients, or change the weights"

@@ -1,4 +1,5 @@
-// Runs the learner beside the control thread, whose leases and heartbeats cannot wait for a search.
+// Runs the learner on its own thread, because the control thread's leases and heartbeats cannot
+// wait for a search.
 internal import ClientLearning
 internal import Glibc
 internal import NodeTransport

@@ -38,7 +38,7 @@ extension ControlThread {
 
     /// Evicts the items of a node that is about to leave, if the cluster will forget them all.
     ///
-    /// On their way to being forgotten, they would displace valid items on the other nodes. The
+    /// If they were handed off, they would displace valid items on the other nodes. The
     /// hand-offs still run, and carry the fencing tokens and later writes.
     func evictItemsToBeForgotten() {
         guard instance.afterOutageInForce != .keep, let topology = instance.topology,

@@ -1,6 +1,6 @@
 // When a crossing begins or ends, all records of an owner merge into one, which has the highest
-// minimum version. To keep its older items, the owner first gives them new versions. Only the
-// items depend on that: one that is passed over becomes a miss.
+// minimum version. To keep its older items, the owner first gives them new versions. Correctness
+// does not depend on that: an item that is skipped becomes a miss.
 public import Primitives
 
 /// The work that lets an owner keep its items when its arc records are merged.
@@ -12,7 +12,7 @@ public struct Renewal: Equatable, Sendable {
     /// A scan counts only if it ran under the table of this epoch or a later one.
     public let epoch: UInt64
 
-    /// Creates the renewal for an owner's records, or returns nil if merging them ends no item.
+    /// Creates the renewal for an owner's records, or returns nil if merging invalidates no item.
     init?(_ records: [ArcRecord]) {
         guard let floor = records.map(\.minVersion).max(),
             records.contains(where: { $0.minVersion < floor })
