@@ -64,7 +64,7 @@ class Fleet(ABC):
         cluster = server.statistics("cluster") if isinstance(server, Node) else {}
         seen = Counter(
             requests=sum(int(general[name]) for name in COMMAND_COUNTERS) + int(cluster.get("cluster_copy_reads", 0)),
-            forwarded=int(cluster.get("cluster_forwarded_requests", 0)),
+            forwarded=int(cluster.get("cluster_forwarded_keys", 0)),
         )
         self._counts += seen - self._last_seen.get(server, Counter())
         self._last_seen[server] = seen
