@@ -94,7 +94,7 @@ soak-node:  ## run mixed load with node churn for TIME=3600 seconds and check fo
 simulate:  ## run a few hundred seeds of each simulated cluster; ARGS="--seeds 1-2000" runs more
 	scripts/simulate $(ARGS)
 
-soak:  ## run 10,000 seeds of each simulated cluster and all planted bugs; takes a night
+soak:  ## run thousands of seeds of each simulation and all planted bugs; takes a night
 	scripts/soak
 
 mutants:  ## plant bugs in copies of the pure modules and check that the simulator finds each
