@@ -90,11 +90,12 @@ extension WholeCluster {
         let near = nodes.filter { $0.process?.memory.regions.isEmpty == false }
         guard !near.isEmpty, let (key, owner) = drawOwnedKey(),
             let holder = near.first(where: { $0.index != owner }),
-            try carryOut(.set, key, at: owner, seconds: 1).reply == .done,
+            try carryOut(.set, key, at: owner, seconds: 2).reply == .done,
             try isCopied(key, to: holder.index)
         else { return }
+        world.coverage.add(.nearCopiesExpired)
         world.note("drill: key-\(key) expires while \(holder.name) has a copy")
-        try run(until: world.now + 1_000_000_000 + 2 * Self.slack)
+        try run(until: world.now + 2_000_000_000 + 2 * Self.slack)
         try judgeNearCopies(on: holder)
     }
 

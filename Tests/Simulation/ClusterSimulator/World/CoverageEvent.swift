@@ -43,7 +43,7 @@ public enum CoverageEvent: Int, CaseIterable, Sendable {
     case recallsSpared, leasesOutlived, clocksReadEarly
     // Near nodes' copies.
     case nearFetches, nearReads, knownMisses, ownCopiesReleased, copiesReleased, releasesOvertaken
-    case copiesUnprofitable, directoriesFull, leasesWithheld
+    case copiesUnprofitable, directoriesFull, leasesWithheld, nearCopiesExpired
     // Whole nodes: hand-offs.
     case handOffsBegun, handOffsSwitched, handOffsEnded, handOffsAborted, coldBeginnings
     case handOffsBegunAgain, handOffMessages, elementsApplied, keysKept, timesToLive
@@ -131,7 +131,7 @@ extension CoverageEvent {
         .fetchesRefused, .copiesKept, .copiesLent, .copyReads, .holderReads, .orders,
         .commandsQueued, .queuedRefused, .roundsSuspended, .recalls, .recallsSpared,
         .nearFetches, .nearReads, .knownMisses, .ownCopiesReleased, .copiesReleased,
-        .copiesUnprofitable, .directoriesFull, .leasesWithheld,
+        .copiesUnprofitable, .directoriesFull, .leasesWithheld, .nearCopiesExpired,
         .softAnswers, .lateAnswers, .oldValuesDeleted, .newValuesSpared,
         .addressesClosed, .addressesReopened, .commandsAtReopened, .failovers, .droppedWritesRead,
         .clocksReadEarly, .connectionsCut, .binaryResponses, .touches, .oversizeValues, .uploads,
