@@ -67,6 +67,10 @@ class Client(threading.Thread):
         self._requests_left = self.random.randint(20, 400)
         return self._connection
 
+    def route(self, connection: Connection, key: str) -> Connection:
+        """Returns the connection for a key; this client asks any node for any key."""
+        return connection
+
     def _hang_up(self) -> None:
         if self._connection:
             self._connection.close()
@@ -109,12 +113,15 @@ class Client(threading.Thread):
         draw = self.random.random()
         if draw < 0.45:
             key = f"{self.working_on}-hot{self.random.randrange(HOT_KEYS)}"
+            connection = self.route(connection, key)
             if self.random.random() < 0.97:
                 return self.get(connection, key)
             return self.set(connection, key)
         if draw < 0.55:
-            return self.count_up(connection, f"{self.working_on}-count{self.random.randrange(COUNTERS)}")
+            key = f"{self.working_on}-count{self.random.randrange(COUNTERS)}"
+            return self.count_up(self.route(connection, key), key)
         key = f"{self.working_on}-key{self.random.randrange(KEYS)}"
+        connection = self.route(connection, key)
         if draw < 0.75:
             self.get(connection, key)
         elif draw < 0.86:

@@ -4,9 +4,12 @@ import argparse
 import os
 import random
 import time
-from collections.abc import Collection
+from collections import Counter
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
+from crossings import CROSS, Crossings, HashedTraffic
 from faults import Fault, broken
 from violations import Kind, Violation, kinds_line
 from world import World
@@ -25,26 +28,56 @@ class Driver:
 
     def __init__(self, options: argparse.Namespace, faults: dict[str, tuple[Fault, float, float]], apart: Collection[str]):
         self.options = options
-        self.faults = faults
+        self.faults = dict(faults)
         self.apart = apart
         self.draw = random.Random(options.seed)
         self.violations: list[Violation] = []
         self.begin = time.monotonic()
         self.slowest: dict[str, tuple[float, float]] = {}
+        self.injected: Counter[str] = Counter()
+        self.crossings: Crossings | None = None
         self.serving_seconds = SERVING_SECONDS
         self.whole_seconds = WHOLE_SECONDS + (LONGEST_WAIT_SECONDS if options.shipped_settings else 0)
 
     def say(self, text: str) -> None:
         print(f"{time.monotonic() - self.begin:7.1f} s  {text}", flush=True)
 
+    @contextmanager
+    def following(self, world: World) -> Iterator[HashedTraffic | None]:
+        """With `--follow`, runs clients that hash and adds the fault that changes their hash."""
+        if not self.options.follow:
+            yield None
+            return
+        traffic = HashedTraffic(world, self.draw.getrandbits(60))
+        others = [name for name in self.options.fault or [] if name != CROSS] or self.possible(world)
+        self.crossings = Crossings(traffic, [self.faults[name][0] for name in others])
+        self.faults[CROSS] = (self.crossings.cross, 0.5, 4)
+        traffic.start()
+        try:
+            yield traffic
+            if not self.violations:
+                self.crossings.finish()
+            if not traffic.is_alive():
+                self.violations.append(Violation(Kind.DEATH, traffic.name, "it has ended by itself", []))
+        finally:
+            traffic.is_over = True
+            traffic.join(timeout=30)
+        self.violations += self.crossings.violations
+        self.say(self.crossings.summary)
+
+    def possible(self, world: World) -> list[str]:
+        """Returns the names of the faults that this machine can inject."""
+        return [name for name in self.faults if world.is_apart or name not in self.apart]
+
     def deck(self, world: World) -> list[str]:
         """All faults once, in any order."""
-        names = self.options.fault or [name for name in self.faults if world.is_apart or name not in self.apart]
+        names = self.options.fault or self.possible(world)
         return self.draw.sample(names, len(names))
 
     def break_once(self, world: World, name: str) -> bool:
         """One fault, and the time until the cluster is whole again; false where it is not in time."""
         fault, least, most = self.faults[name]
+        self.injected[name] += 1
         trouble = (time.monotonic(), float("inf"))
         world.troubles.append(trouble)
         with broken(fault, world, self.draw) as what:
@@ -62,7 +95,7 @@ class Driver:
         self.say(f"{what}{lasted}: serves after {serving:.1f} s, whole after {serving + healing:.1f} s")
         slowest = self.slowest.get(name, (0.0, 0.0))
         self.slowest[name] = (max(slowest[0], serving), max(slowest[1], serving + healing))
-        return True
+        return not (self.crossings and self.crossings.violations)
 
     def not_healed(self, world: World, reason: str) -> None:
         logs = "\n".join(f"-- n{number}\n{node.log()[-1500:]}" for number, node in enumerate(world.nodes))
@@ -70,6 +103,7 @@ class Driver:
 
     def judge_nodes(self, world: World) -> None:
         """All nodes must be there at the end; of a failure their logs are kept."""
+        self.say(f"{world.restarts_in_place} restarts in place")
         deaths = world.deaths + [
             f"n{number} has died: {node.log()[-2000:]}" for number, node in enumerate(world.nodes) if not node.is_running()
         ]
@@ -81,6 +115,7 @@ class Driver:
 
     def report(self, has_seen: bool) -> int:
         """Says what was found; the exit code."""
+        self.say("faults: " + ", ".join(f"{count} {name}" for name, count in sorted(self.injected.items())))
         healed = (f"{name} {serving:.1f}/{whole:.1f}" for name, (serving, whole) in sorted(self.slowest.items()))
         self.say(f"slowest to serve/be whole again, in seconds: {', '.join(healed)}")
         for violation in self.violations[:10]:
@@ -89,7 +124,7 @@ class Driver:
             print(kinds_line(self.violations))
             print(f"{len(self.violations)} violations; seed {self.options.seed}")
             return 1
-        if not has_seen:
+        if not has_seen or (self.crossings and self.crossings.traffic.hits == 0):
             print("clients saw nothing: this run proves nothing")
             return 2
         print("every answer is explained")
@@ -101,7 +136,8 @@ def parser(description: str | None, faults: Collection[str]) -> argparse.Argumen
     parser = argparse.ArgumentParser(description=description)
     parser.add_argument("--time", type=float, default=60, help="seconds of faults")
     parser.add_argument("--seed", type=int, default=int.from_bytes(os.urandom(4)))
-    parser.add_argument("--fault", action="append", choices=list(faults), help="only this one; may be given again")
+    parser.add_argument("--fault", action="append", choices=[*faults, CROSS], help="only this one; may be given again")
+    parser.add_argument("--follow", action="store_true", help="clients hash, and change their hash (short timers only)")
     parser.add_argument("--unsafe", default="", help="promises that nodes break on purpose (NodeTransport/UnsafeSwitches)")
     parser.add_argument("--keep", type=Path, help="folder for the histories and logs of a failure")
     parser.add_argument(
@@ -112,8 +148,20 @@ def parser(description: str | None, faults: Collection[str]) -> argparse.Argumen
     return parser
 
 
+def parse(words: argparse.ArgumentParser, arguments: list[str]) -> argparse.Namespace:
+    """Returns the options; the fault that changes the clients' hash implies `--follow`."""
+    options = words.parse_args(arguments)
+    crosses = CROSS in (options.fault or [])
+    if crosses and options.shipped_settings:
+        words.error(f"--fault {CROSS} needs short timers; production timers allow one crossing in ten minutes")
+    options.follow = (options.follow or crosses) and not options.shipped_settings
+    return options
+
+
 def set_switches(options: argparse.Namespace) -> None:
     """Tells the nodes that will be started which promises they are to break."""
     # Members that come and go get no longer trials each time: otherwise there would soon be few owners and few faults.
     switches = options.unsafe if options.shipped_settings else f"forgive-at-once,{options.unsafe}"
+    if options.follow:
+        switches += ",follow-quickly"
     os.environ["UNSAFE_FOR_TESTS_ONLY_KILN"] = switches

@@ -8,8 +8,6 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from blackbox.network import NetworkNode
-from blackbox.servers import kiln_binary
 from blackbox.threads import loops
 from blackbox.threads import stopped as one_thread_stopped
 from world import World
@@ -48,14 +46,14 @@ def restart_in_place(world: World, draw: random.Random) -> Iterator[str]:
     """`kiln restart`; every third time, the node is killed at some moment of it."""
     number = draw.randrange(len(world.nodes))
     node, is_killed = world.nodes[number], draw.randrange(3) == 0
-    local = [str(kiln_binary()), "restart", "--server", node.name]
-    command = node.cli("restart") if isinstance(node, NetworkNode) else local
+    command = world.command(number, "restart")
     with world.paused(number), subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as asking:
         if is_killed:
             time.sleep(draw.uniform(0, 1.5))
             node.kill()
         output, _ = asking.communicate(timeout=120)
     assert is_killed or asking.returncode == 0, output
+    world.restarts_in_place += asking.returncode == 0
     yield f"n{number} {'killed while it restarts' if is_killed else 'restarted'} in place"
     if is_killed:
         world.restart(number)

@@ -19,7 +19,7 @@ from pathlib import Path
 from blackbox.region import Client
 from blackbox.servers import REPOSITORY
 from blackbox.wire import ServerClosed
-from driver import Driver, parser, set_switches
+from driver import Driver, parse, parser, set_switches
 from faults import APART, FAULTS, Fault, stopped
 from near_board import KEYS, PINNED, READER, Board, Writer, flush
 from violations import Kind, Violation
@@ -170,7 +170,8 @@ class NearTorture(Driver):
             for thread in [*writers, disturber]:
                 thread.start()
             try:
-                self.torment(world, board)
+                with self.following(world):
+                    self.torment(world, board)
                 # Without them, programs would read what never changes.
                 self.violations += [
                     Violation(Kind.DEATH, thread.name, "it has ended by itself", [])
@@ -246,7 +247,7 @@ class NearTorture(Driver):
 def main(arguments: list[str]) -> int:
     words = parser(__doc__, NEAR_FAULTS)
     words.add_argument("--reads", type=int, default=0, help="go on until so many reads from memory were judged")
-    options = words.parse_args(arguments)
+    options = parse(words, arguments)
     set_switches(options)
     return NearTorture(options).run()
 

@@ -44,3 +44,10 @@ def test_a_short_torture_of_nodes_that_keep_their_items(tmp_path: Path) -> None:
     kept = {fault: int(count) for count, fault in re.findall(r"(\d+) items were kept across (\S+)", output)}
     assert kept["kill-all"] > 0
     assert kept["reboot-all"] > 0
+
+
+def test_a_short_torture_with_a_crossing_and_a_near_node(tmp_path: Path) -> None:
+    """The cluster follows clients that hash, and a node is stopped for a while when the crossing is in the table."""
+    output = torture(tmp_path, "--time", "0", "--near", "1", "--fault", "cross", "--fault", "pause")
+    assert re.search(r" [1-9]\d* crossings", output)
+    assert "the crossing from xxh3 to crc32-mod-3" in output

@@ -7,7 +7,8 @@ import time
 import history
 from checker import check
 from clients import Client
-from driver import Driver, parser, set_switches
+from crossings import CROSS, HashedTraffic, HashingClient
+from driver import Driver, parse, parser, set_switches
 from faults import APART, FAULTS
 from guards import Guard, check_fences, check_locks
 from history import Operation
@@ -29,19 +30,26 @@ class Torture(Driver):
     def __init__(self, options: argparse.Namespace):
         super().__init__(options, faults_of(options), APART)
         self.counts = {"operations": 0, "unknown": 0, "misses": 0, "hits": 0}
+        #: The reads that each process of a near node has served from its copies, by its process ID.
+        self.near_reads: dict[int, int] = {}
 
     def run(self) -> int:
-        self.say(f"seed {self.options.seed}, {self.options.nodes} nodes")
-        with World(self.options.nodes, has_memory_files=self.options.memory_file, saves=self.options.save_to) as world:
+        options = self.options
+        self.say(f"seed {options.seed}, {options.nodes} nodes, {options.near} near nodes")
+        count = options.nodes + options.near
+        with World(count, near=options.near, has_memory_files=options.memory_file, saves=options.save_to) as world:
             witnesses = Witnesses(world)
             if not world.is_apart:
                 self.say("no rights for namespaces: nodes on loopback, without faults of network, disk and clocks")
-            clients = [Client(world, f"c{n}", self.draw.getrandbits(60), 0.004) for n in range(self.options.clients)]
-            guards = [Guard(world, f"g{n}", self.draw.getrandbits(60)) for n in range(4)]
-            for client in clients + guards:
-                client.start()
+            clients: list[Client] = []
+            guards: list[Guard] = []
             try:
-                self.torment(world, clients, witnesses)
+                with self.following(world) as traffic:
+                    clients += [self.client(world, traffic, number) for number in range(options.clients)]
+                    guards += [Guard(world, f"g{n}", self.draw.getrandbits(60)) for n in range(4)]
+                    for client in clients + guards:
+                        client.start()
+                    self.torment(world, clients, witnesses)
             finally:
                 for client in clients + guards:
                     client.is_over = True
@@ -57,7 +65,23 @@ class Torture(Driver):
         )
         for fault, count in witnesses.kept.items():
             self.say(f"{count} items were kept across {fault}")
-        return self.report(self.counts["hits"] > 0 and tenures > 0 and all(witnesses.kept.values()))
+        near_reads = sum(self.near_reads.values())
+        if options.near:
+            self.say(f"at least {near_reads} reads from the copies of near nodes")
+        has_copied = near_reads > 0 or not options.near
+        return self.report(self.counts["hits"] > 0 and tenures > 0 and all(witnesses.kept.values()) and has_copied)
+
+    def client(self, world: World, traffic: HashedTraffic | None, number: int) -> Client:
+        """Returns a client; with hashed traffic, every third one hashes too."""
+        if traffic and number % 3 == 2:
+            return HashingClient(traffic, f"c{number}", self.draw.getrandbits(60), self.options.pause)
+        return Client(world, f"c{number}", self.draw.getrandbits(60), self.options.pause)
+
+    def count_near_reads(self, world: World) -> None:
+        """Records the near nodes' counts, which the next fault may reset."""
+        for node in (world.nodes[number] for number in world.near):
+            reads = int(node.statistics("cluster")["cluster_copy_reads"])
+            self.near_reads[node.process.pid] = max(reads, self.near_reads.get(node.process.pid, 0))
 
     def torment(self, world: World, clients: list[Client], witnesses: Witnesses) -> None:
         end = time.monotonic() + self.options.time
@@ -74,6 +98,7 @@ class Torture(Driver):
             self.violations += witnesses.check(fault)
             faults += 1
             time.sleep(self.draw.uniform(0.8, 1.6))
+            self.count_near_reads(world)
             if faults % CHAPTER_FAULTS == 0:
                 self.end_chapter(clients)
 
@@ -115,11 +140,15 @@ class Torture(Driver):
 def main(arguments: list[str]) -> int:
     words = parser(__doc__, FAULTS | MEMORY_FILE_FAULTS | SAVE_TO_FAULTS)
     words.add_argument("--nodes", type=int, default=5)
+    words.add_argument("--near", type=int, default=0, help="near nodes in addition, which clients ask like any node")
     words.add_argument("--clients", type=int, default=16)
+    words.add_argument("--pause", type=float, default=0.004, help="a client's mean pause between requests, in seconds")
     words.add_argument("--memory-file", action="store_true", help="nodes keep their items in a memory file")
     words.add_argument("--save-to", action="store_true", help="nodes save their items when they stop")
-    options = words.parse_args(arguments)
-    for fault in set(options.fault or []) - set(faults_of(options)):
+    options = parse(words, arguments)
+    if options.near and (options.memory_file or options.save_to):
+        words.error("--near cannot be combined with --memory-file or --save-to, whose faults stop all nodes")
+    for fault in set(options.fault or []) - {*faults_of(options), CROSS}:
         words.error(f"--fault {fault} needs {'--save-to' if fault in SAVE_TO_FAULTS else '--memory-file'}")
     set_switches(options)
     return Torture(options).run()

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from blackbox.cluster import Cluster, Node
 from blackbox.network import LOOPBACK, Network, NetworkNode, reason_to_skip
+from blackbox.servers import kiln_binary
 from blackbox.wire import ServerClosed
 
 _LIBC = ctypes.CDLL(None, use_errno=True)
@@ -71,6 +72,8 @@ class World(Cluster):
         self.deaths: list[str] = []
         #: Which nodes have stood still, or nearly, and when.
         self.pauses: list[tuple[int, float, float]] = []
+        #: The number of restarts in place that succeeded.
+        self.restarts_in_place = 0
         try:
             super().__init__([0 if number in self.near else 1 for number in range(count)], threads=threads)
         except BaseException:
@@ -104,6 +107,13 @@ class World(Cluster):
         if node.process.poll() not in (None, 0, -signal.SIGKILL):
             self.deaths.append(f"n{number} has ended with {node.process.returncode}: {node.log()[-2000:]}")
         super().restart(number)
+
+    def command(self, number: int, *words: str) -> list[str]:
+        """Returns the command line with which an operator on a node's machine runs `kiln WORDS`."""
+        node = self.nodes[number]
+        if isinstance(node, NetworkNode):
+            return node.cli(*words)
+        return [str(kiln_binary()), *words, "--server", node.name]
 
     def socket(self, number: int) -> Path:
         """Returns the path at which programs find a near node."""
