@@ -2,6 +2,7 @@
 
 `data/format-1.tar.gz` has the data directories of three nodes as commit 0094b09 left them: n1 to n3 on
 127.0.0.1:17111 to 17113, peers 10,000 above, with the key `celebrity` pinned and n3 given weight 50.
+`data/format-1-c88f4cf.tar.gz` has the same as commit c88f4cf left it.
 
 `data/format-2.tar.gz` has the same nodes in the format of commit fadf349. Their cluster was created with
 `--client-hash oaat-mod-3`, and has crossed to clients that hash by CRC-32 over n1, n2 and n3.
@@ -45,7 +46,7 @@ class StoredNode(Node):
 
 
 @pytest.fixture
-def nodes(tmp_path: Path, data_format: int) -> Iterator[list[StoredNode]]:
+def nodes(tmp_path: Path, data_format: str) -> Iterator[list[StoredNode]]:
     reason = reason_to_skip()
     if reason:
         pytest.skip(reason)
@@ -62,7 +63,7 @@ def nodes(tmp_path: Path, data_format: int) -> Iterator[list[StoredNode]]:
         network.close()
 
 
-@pytest.mark.parametrize("data_format", [1])
+@pytest.mark.parametrize("data_format", ["1", "1-c88f4cf"])
 def test_format_1_opens(nodes: list[StoredNode]) -> None:
     def members() -> dict[str, dict] | None:
         answer = nodes[0].verb("members")
@@ -78,7 +79,7 @@ def test_format_1_opens(nodes: list[StoredNode]) -> None:
         assert weights == {"n1": None, "n2": None, "n3": 50}
 
 
-@pytest.mark.parametrize("data_format", [2])
+@pytest.mark.parametrize("data_format", ["2"])
 def test_format_2_opens(nodes: list[StoredNode]) -> None:
     keys = [f"key:{number}" for number in range(40)]
     homes = [f"n{zlib.crc32(key.encode()) % 3 + 1}" for key in keys]
