@@ -225,6 +225,7 @@ let package = Package(
                 "kiln", "CacheNode", "NodeTransport", "ControlPlane", "Routing", "DataPlane",
                 "TLS", "Coherence", "Placement", "SWIM", "Raft", "Storage", "MemcacheProtocol",
                 "Primitives", "TextFiles", "TestScripts", "ClientLearning", "Handover",
+                "LoadGenerator", "Migration",
             ],
             path: "Tests/Fuzz", exclude: ["Corpus", "RequestParser.dict"],
             swiftSettings: unoptimised),

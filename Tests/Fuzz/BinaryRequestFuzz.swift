@@ -107,5 +107,13 @@ func fuzzBinaryRequests(_ start: UnsafePointer<UInt8>, _ count: Int) -> CInt {
     for arrived in stride(from: step, to: stream, by: step) { pieces.advance(to: arrived) }
     pieces.advance(to: stream)
     precondition(pieces.hash == whole.hash, "cutting the stream changed its meaning")
+    checkLogin(UnsafeRawBufferPointer(start: base, count: stream))
     return 0
+}
+
+/// Checks that the credentials of a SASL message are its last two parts.
+private func checkLogin(_ message: UnsafeRawBufferPointer) {
+    guard case .credentials(let name, let password) = PlainLogin(message: message) else { return }
+    let parts = [0] + name + [0] + password
+    precondition(message.elementsEqual(parts) || message.elementsEqual(name + parts))
 }

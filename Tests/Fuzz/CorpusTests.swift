@@ -1,3 +1,6 @@
+import ClientLearning
+import ControlPlane
+import Placement
 import TestScripts
 import Testing
 
@@ -17,6 +20,25 @@ import Testing
 
     @Test func controlPlane() {
         #expect(FuzzCorpus("ControlPlaneFuzz").replay(fuzzControlPlane) > 0)
+    }
+
+    @Test func clusterStates() throws {
+        let corpus = FuzzCorpus("ClusterStateFuzz")
+        #expect(corpus.replay(fuzzClusterState) > 0)
+        // The fuzzer would not find a whole crossing by itself.
+        let seed = try #require(corpus.inputs.first { $0.name == "seed-crossing" })
+        #expect(clusterState(after: seed.bytes).topology?.function.text == "crc32-mod-2")
+    }
+
+    @Test func clientSamples() throws {
+        let corpus = FuzzCorpus("ClientSampleFuzz")
+        #expect(corpus.replay(fuzzClientSamples) > 0)
+        let seed = try #require(corpus.inputs.first { $0.name == "seed-modulo" })
+        #expect(learnerOutcome(for: seed.bytes)?.adoption?.function.text == "crc32-mod-3")
+    }
+
+    @Test func toolInput() {
+        #expect(FuzzCorpus("ToolInputFuzz").replay(fuzzToolInput) > 0)
     }
 
     @Test func logFiles() {
