@@ -22,7 +22,7 @@ extension Message {
         case .handOffReport(let report): writer.part(report, field: 9)
         case .heatReport(let report): writer.part(report, field: 11)
         case .clients(let message): writer.presentBytes(message, field: 25)
-        case .restartOrder(let bootID): writer.fixed64(bootID, field: 40)
+        case .restartOrder(let bootID): writer.presentFixed64(bootID, field: 40)
         case .lockRenewal(let renewal): writer.part(renewal, field: 60)
         case .lockVerdict(let verdict): writer.part(verdict, field: 61)
         }

@@ -311,7 +311,7 @@ import Testing
             HeatReport(
                 bootID: 3, operations: 9_000,
                 arcs: [.init(.position(7), operations: 5, largestKey: 3)])),
-        .clients([1, 2]), .restartOrder(bootID: 7),
+        .clients([1, 2]), .restartOrder(bootID: 7), .restartOrder(bootID: 0),
         .handOffReport(HandOffReport(id: 0, news: .caughtUp)),
         .handOffReport(HandOffReport(id: 7, news: .delivered)),
         .handOffReport(HandOffReport(id: 8, news: .undelivered)),
