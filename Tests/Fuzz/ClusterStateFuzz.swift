@@ -5,7 +5,7 @@ import ControlPlane
 import Placement
 import Primitives
 
-/// A cluster with one member, whose ID is 1. Few ring points keep each command fast.
+/// A cluster whose only member has the ID 1, with few ring points so that commands are fast.
 private let founded: CoordinatorState = {
     let address = NodeAddress(host: "a", port: 1)
     let founder = Member(name: "a", id: NodeID(1), client: address, peer: address)
