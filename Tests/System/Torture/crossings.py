@@ -17,18 +17,19 @@ from world import World
 
 #: The name of the fault.
 CROSS = "cross"
-#: The clients' hashes, by their names in a rule.
+#: The clients' hashes, by their names in a rule. The leader tries only those that some library takes modulo N.
 HASHES: dict[str, Callable[[bytes], int]] = {
     "crc32": zlib.crc32,
     "crc15": lambda key: zlib.crc32(key) >> 16 & 0x7FFF,
-    "md5": lambda key: int.from_bytes(hashlib.md5(key).digest()[:4], "little"),
+    "md5be31": lambda key: int.from_bytes(hashlib.md5(key).digest()[:4], "big") & 0x7FFF_FFFF,
 }
 #: The function of a cluster that follows nothing.
 UNFOLLOWED = "xxh3"
 #: The time limit for a crossing to be planned, and again to end. Both wait 30 seconds for a member that was lost.
 CROSSING_SECONDS = 180.0
+KEY_PREFIX = "hashed-"
 #: Enough keys for the leader to learn a rule, and for every hand-off to carry items.
-KEYS = [b"hashed-%d" % number for number in range(3_000)]
+KEYS = [f"{KEY_PREFIX}{number}".encode() for number in range(3_000)]
 #: The keys read and written per request, and the pause after it. Most of a run's reads are then these.
 READS, WRITES, PAUSE_SECONDS = 100, 5, 0.02
 
@@ -52,7 +53,7 @@ class HashedTraffic(threading.Thread):
 
     @property
     def function(self) -> str:
-        """The current hash, as `kiln ring` names it."""
+        """The current hash, as a rule names it."""
         return f"{self.hash}-mod-{self.servers}"
 
     def use(self, name: str) -> None:
@@ -131,31 +132,22 @@ class Crossings:
     def cross(self, world: World, draw: random.Random) -> Iterator[str]:
         """Changes the clients' hash or switches following off, and injects another fault during the crossing."""
         # The first crossing is the one that the clients' first hash causes.
-        if self.disturbed > 0 or self._ring()["function"] != UNFOLLOWED:
+        if self.disturbed > 0 or self._function() != UNFOLLOWED:
             self.finish()
             self._change(draw)
         source = self.functions[-1]
-
-        def is_planned() -> bool:
-            ring = self._ring()
-            return ring["crossing"] is not None or ring["function"] != source
-
-        self._await(is_planned, "planned")
+        self._await(lambda: self._is_crossing() or self._function() != source, "planned")
         # Spread the faults over the crossing's steps.
         time.sleep(draw.uniform(0, 0.3))
-        is_crossing = self._ring()["crossing"] is not None
+        is_crossing = self._is_crossing()
         self.disturbed += is_crossing
         for what in draw.choice(self.faults)(world, draw):
             yield f"{'during' if is_crossing else 'after'} the crossing from {source} to {self._goal}, {what}"
 
     def finish(self) -> None:
         """Waits until the cluster uses the function that it should."""
-
-        def has_ended() -> bool:
-            ring = self._ring()
-            return ring["function"] == self._goal and ring["crossing"] is None
-
-        if self._await(has_ended, "ended") and self.functions[-1] != self._goal:
+        has_ended = self._await(lambda: self._function() == self._goal and not self._is_crossing(), "ended")
+        if has_ended and self.functions[-1] != self._goal:
             self.functions.append(self._goal)
 
     @property
@@ -183,8 +175,16 @@ class Crossings:
         command = self.world.command(0, "follow", "on" if self._is_on else "off")
         self._await(lambda: subprocess.run(command, capture_output=True, check=False).returncode == 0, "ordered")
 
-    def _ring(self) -> dict:
-        return self.world.nodes[0].verb("ring")
+    def _is_crossing(self) -> bool:
+        return self.world.nodes[0].verb("ring")["crossing"] is not None
+
+    def _function(self) -> str:
+        """Returns the rule for the hashed keys. The leader may limit it to their prefix, as other clients do not hash."""
+        for rule in self.world.nodes[0].verb("clients")["placement"].split(";"):
+            name, _, prefix = rule.partition(",prefix=")
+            if KEY_PREFIX.startswith(prefix):
+                return name
+        return UNFOLLOWED
 
     def _await(self, condition: Callable[[], bool], step: str) -> bool:
         if self._unfinished:
