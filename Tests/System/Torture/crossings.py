@@ -179,7 +179,7 @@ class Crossings:
         return self.world.nodes[0].verb("ring")["crossing"] is not None
 
     def _function(self) -> str:
-        """Returns the rule for the hashed keys. The leader may limit it to their prefix, as other clients do not hash."""
+        """Returns the rule for the hashed keys, which the leader may have limited to their prefix."""
         for rule in self.world.nodes[0].verb("clients")["placement"].split(";"):
             name, _, prefix = rule.partition(",prefix=")
             if KEY_PREFIX.startswith(prefix):

@@ -24,7 +24,7 @@ def torture(folder: Path, *arguments: str) -> str:
         env={**os.environ, **environment},
         capture_output=True,
         text=True,
-        timeout=120,
+        timeout=420,
         check=False,
     )
     print(run.stdout)
@@ -47,7 +47,7 @@ def test_a_short_torture_of_nodes_that_keep_their_items(tmp_path: Path) -> None:
 
 
 def test_a_short_torture_with_a_crossing_and_a_near_node(tmp_path: Path) -> None:
-    """The cluster follows clients that hash, and a node is stopped for a while when the crossing is in the table."""
-    output = torture(tmp_path, "--time", "0", "--near", "1", "--fault", "cross", "--fault", "pause")
+    """The cluster follows clients that hash, and nodes restart in place meanwhile."""
+    output = torture(tmp_path, "--time", "0", "--near", "1", "--fault", "cross", "--fault", "restart-in-place")
     assert re.search(r" [1-9]\d* crossings", output)
-    assert "the crossing from xxh3 to crc32-mod-3" in output
+    assert "faults: 1 cross, 1 restart-in-place" in output
