@@ -46,6 +46,7 @@ struct LoopFills {
     }
 
     /// The longest time the event loop may block, or nil if no timer is needed.
+    @inline(__always)
     var waitMilliseconds: Int64? {
         if endings.hasUndispatched || endings.hasEnded { return 0 }
         if reads.hasReady { return 1 }
