@@ -52,12 +52,27 @@ extension WholeCluster {
         for member in topology.members where previous.keepsAll(of: member.id, in: topology) {
             throw Finding("new positions end all copies", "\(name) spares those of \(member.name)")
         }
+        try judgeRenewals(demandedBy: previous)
         let (before, after): (RoutingTable, RoutingTable)
         do throws(PlacementError) {
             before = try RoutingTable(previous, for: node.id)
             after = try RoutingTable(topology, for: node.id)
         } catch { throw Finding("every topology makes a table", "\(node.name): \(error)") }
         for key in keys.indices { try judgePosition(of: key, before, after) }
+    }
+
+    /// Checks that each process has renewed its items, if it was a member when that became due.
+    private func judgeRenewals(demandedBy table: Topology) throws(Finding) {
+        for case (let member, let renewal?) in zip(table.members, Relabelling(table).renewals) {
+            guard topologies[renewal.epoch]?.lists(member.id, bootID: member.bootID) == true,
+                let process = nodes.first(where: { $0.id == member.id })?.process,
+                process.bootID == member.bootID,
+                process.shards.contains(where: { $0.shard.renewedEpoch < renewal.epoch })
+            else { continue }
+            throw Finding(
+                "new positions wait for all renewals",
+                "\(member.name) has not renewed its items under table \(renewal.epoch)")
+        }
     }
 
     private mutating func judgePosition(
