@@ -26,6 +26,8 @@ public struct FlushBarrier: Sendable {
     private var prefixes: [[UInt8]] = []
     /// The sequence number of the latest flush, and the time when this loop first saw it.
     private var latest = (number: UInt64(0), since: Instant(nanoseconds: 0))
+    /// True if another loop has received a flush since this loop last read its clock.
+    private var hasMissedFlush = false
     /// At most one entry per connection, because a waiting connection is paused.
     private var waiters: [Waiter] = []
     /// The clients resumed in this iteration, whose next command has waited already.
@@ -37,6 +39,7 @@ public struct FlushBarrier: Sendable {
     mutating func begin(_ prefix: [UInt8], number: UInt64, at now: Instant) {
         isInFlight = true
         prefixes.append(prefix)
+        if number > latest.number + 1 { hasMissedFlush = true }
         latest = (number, now)
     }
 
@@ -86,7 +89,8 @@ public struct FlushBarrier: Sendable {
         _ progress: PendingFlushes.Progress, _ current: () -> [[UInt8]], at now: Instant
     ) -> [ConnectionNumber] {
         let (asked, done) = progress
-        if asked != latest.number { latest = (asked, now) }
+        if asked != latest.number || hasMissedFlush { latest = (asked, now) }
+        hasMissedFlush = false
         if asked > done || !prefixes.isEmpty { prefixes = current() }
         isInFlight = asked > done && now < latest.since.advanced(by: Self.timeout)
         guard !waiters.isEmpty || !released.isEmpty else { return [] }

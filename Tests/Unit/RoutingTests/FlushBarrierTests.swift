@@ -42,6 +42,17 @@ import Testing
         #expect(bench.place("mg \(key) v\r\n", of: client) == served)
     }
 
+    @Test func aFlushOnAnotherLoopDuringALongIterationHoldsForItsWholeTime() {
+        _ = flushes.begin(Array("key-".utf8))
+        flush("other")
+        // The iteration took 300 ms, and the other loop may have read its flush at any time in it.
+        _ = isResumed(after: 300)
+        _ = isResumed(after: 900)
+        #expect(bench.router.barrier.isInFlight)
+        _ = isResumed(after: 100)
+        #expect(!bench.router.barrier.isInFlight)
+    }
+
     @Test func otherKeysAndOtherNodesDoNotWait() {
         #expect(bench.place("delete other\r\n", of: client) != .flushing)
         let node = bench.connect(isPeer: true)
