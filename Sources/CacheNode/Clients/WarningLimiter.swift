@@ -1,4 +1,5 @@
 // Keeps clients from flooding the log.
+internal import NodeTransport
 internal import Primitives
 internal import Synchronization
 

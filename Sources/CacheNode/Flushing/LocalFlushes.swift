@@ -1,6 +1,7 @@
 // The flushes that a node runs without the control plane, and the timer of a delayed `flush_all`.
 internal import DataPlane
 internal import NodeMemory
+internal import NodeTransport
 internal import Primitives
 internal import Synchronization
 

@@ -2,6 +2,7 @@
 // the owners report how long their writes waited for it.
 internal import Coherence
 internal import NodeControl
+internal import NodeTransport
 internal import NodeViews
 internal import Placement
 internal import Primitives

@@ -1,5 +1,6 @@
 // Metrics about near nodes: what they save their clients, and what they cost the owners.
 internal import Coherence
+internal import NodeTransport
 internal import Placement
 internal import Primitives
 internal import Synchronization

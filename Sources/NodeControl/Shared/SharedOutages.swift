@@ -1,4 +1,5 @@
 // Gives all threads of a node access to its owed deletes.
+internal import NodeTransport
 package import Routing
 internal import Synchronization
 

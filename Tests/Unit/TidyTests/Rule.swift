@@ -11,6 +11,7 @@ enum Rule: String, CaseIterable, Sendable {
     case pureModulesPrintNothing
     case nothingIsLeftToDoOnMain
     case concurrencyChecksStayOn
+    case locksCompileWithTheThreadSanitizer
     case packageHasNoUnsafeFlags
     case filesAreShort
     case linesAreShort
@@ -29,6 +30,7 @@ enum Rule: String, CaseIterable, Sendable {
         case .pureModulesUseSeededRandomness: found = Self.randomViolations(file)
         case .nothingIsLeftToDoOnMain: found = Self.leftoverViolations(file)
         case .concurrencyChecksStayOn: found = Self.concurrencyViolations(file)
+        case .locksCompileWithTheThreadSanitizer: found = Self.lockViolations(file)
         case .packageHasNoUnsafeFlags: found = Self.flagViolations(file)
         case .filesAreShort: found = Self.lengthViolations(file)
         case .linesAreShort: found = Self.widthViolations(file)
@@ -134,6 +136,18 @@ extension Rule {
             }
             let above = index > 0 ? file.lines[index - 1].drop { $0 == " " } : ""
             return above.hasPrefix("//") ? nil : "\(escape) without a comment above that says why"
+        }
+    }
+
+    /// Finds locks in files that cannot see the `SanitizedMutex` of `make tsan`.
+    private static func lockViolations(_ file: SourceFile) -> Findings {
+        let sanitized = ["CacheNode", "NodeControl", "NodeMemory", "NodeViews"]
+        guard file.isSwift, let module = file.module, sanitized.contains(module),
+            !file.text.contains("import NodeTransport\n")
+        else { return [] }
+        return findings(file.codeLines) { line in
+            containsWord("Mutex", in: line) || line.contains(".withLock")
+                ? "a file that uses a lock must import NodeTransport, or make tsan fails" : nil
         }
     }
 

@@ -65,6 +65,11 @@ extension Rule {
                 Self.swift("CacheNode", "extension Loop: @unchecked Sendable {}"),
                 Self.swift("CacheNode", "// Why.\n\nnonisolated(unsafe) var count = 0"),
             ]
+        case .locksCompileWithTheThreadSanitizer:
+            [
+                Self.swift("CacheNode", "let lock = Mutex(0)"),
+                Self.swift("NodeControl", "shared.table.withLock { $0 }"),
+            ]
         case .packageHasNoUnsafeFlags:
             [
                 SourceFile(path: "Package.swift", text: "swiftSettings: [.unsafe" + "Flags([])]"),
@@ -137,6 +142,11 @@ extension Rule {
             [
                 Self.swift("CacheNode", "// One thread only.\nclass A: @unchecked Sendable {}"),
                 Self.swift("Storage", "/// Never `@unchecked Sendable`."),
+            ]
+        case .locksCompileWithTheThreadSanitizer:
+            [
+                Self.swift("CacheNode", "internal import NodeTransport\nlet lock = Mutex(0)"),
+                Self.swift("Console", "let lock = Mutex(0)"),
             ]
         case .packageHasNoUnsafeFlags:
             [
