@@ -91,7 +91,8 @@ import Testing
         try client.awaitStatistic("kiln_blocked_connections") { $0 == 1 }
         #expect(try client.statistic("lru_crawler_running") == 1)
         #expect(try client.ask("set during 0 0 1\r\nx") == "STORED")
-        #expect(node.residentKilobytes() - before < 4096)
+        // A sanitizer keeps shadow memory of its own.
+        if getenv("KILN_SANITIZER") == nil { #expect(node.residentKilobytes() - before < 4096) }
         #expect(try reader.line() == "OK")
         var keys: Set<Substring> = []
         while let line = try reader.line(), line != "END" {

@@ -70,7 +70,7 @@ enum Snapshot {
 final class SignalRain {
     private final class Target: Sendable {
         let thread: pthread_t
-        nonisolated(unsafe) var isOver = false
+        let isOver = Atomic(false)
         init(_ thread: pthread_t) { self.thread = thread }
     }
 
@@ -86,7 +86,7 @@ final class SignalRain {
                 guard let argument else { return nil }
                 let target = Unmanaged<Target>.fromOpaque(argument).takeUnretainedValue()
                 var random = SeededGenerator(seed: 5)
-                while !target.isOver {
+                while !target.isOver.load(ordering: .relaxed) {
                     usleep(50 + UInt32(random.next() % 400))
                     pthread_kill(target.thread, SIGUSR2)
                 }
@@ -95,7 +95,7 @@ final class SignalRain {
     }
 
     func end() {
-        target.isOver = true
+        target.isOver.store(true, ordering: .relaxed)
         pthread_join(thread, nil)
         Self.mask(SIG_BLOCK)
     }
