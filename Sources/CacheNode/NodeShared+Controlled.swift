@@ -51,11 +51,6 @@ extension NodeShared: ControlledNode {
 
     func wake(loop: Int) { inboxes[loop].ring() }
 
-    func evictAll() {
-        // Unlike `flush_all`, this lets an heir of the memory accept older items from other nodes.
-        for shard in 0..<shards.access.count { shards.access.withShard(shard) { $0.flush([]) } }
-    }
-
     func cancelFlush() { flushes.cancel() }
 
     func shownName(_ key: [UInt8]) -> String { hotKeys.name(key) }

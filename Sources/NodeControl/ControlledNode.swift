@@ -38,8 +38,6 @@ package protocol ControlledNode: Sendable {
     func recallCopies()
     /// True once all copies invalidated by `recallCopies()` can no longer be served.
     var areCopiesRecalled: Bool { get }
-    /// Makes this node's items misses, as if they had been evicted.
-    func evictAll()
     /// Cancels a pending delayed `flush_all`.
     func cancelFlush()
     /// Stops the node as SIGTERM does.
@@ -84,6 +82,8 @@ package enum LoopOrder: Sendable {
     case restart(RestartStage)
     /// Deliver the deletes that the previous process still owed.
     case inheritDeletes
+    /// Make all of the node's items misses, as if they had been evicted.
+    case evictAll
 }
 
 /// A peer connection that the control thread passes to an event loop.

@@ -1,5 +1,6 @@
 // Handles messages from other threads to an event loop.
 internal import Coherence
+internal import DataPlane
 internal import NodeControl
 internal import NodeTransport
 internal import NodeViews
@@ -78,6 +79,9 @@ extension DataLoop {
         case .inheritDeletes:
             let time = shared.clock.now
             shared.cluster?.restart.inherit { RouterRestart.inherit($0, at: time, &router) }
+        case .evictAll:
+            // Unlike `flush_all`, this lets an heir of the memory accept older items from others.
+            for shard in 0..<shards.count { shards.withShard(shard) { $0.flush([]) } }
         case .suspect(let id, let isSuspect):
             traffic.mark(id, isSuspect: isSuspect, at: now.instant, &router)
         }

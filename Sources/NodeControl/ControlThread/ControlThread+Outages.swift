@@ -45,7 +45,8 @@ extension ControlThread {
             let own = topology.members.first(where: { $0.id == instance.id }),
             AddressKeys(of: own, in: topology).includeAllOwned
         else { return }
-        node.evictAll()
+        // A node with one event loop has no locks on its shards, so only that loop may use them.
+        node.send(.evictAll, loop: 0)
     }
 
     /// Warnings about the options that were given although the cluster has another setting.
