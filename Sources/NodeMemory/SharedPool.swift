@@ -195,8 +195,11 @@ package final class SharedPool: Sendable {
 
     /// Records for the next process which cluster and boot ID the items belong to.
     package func recordOwner(cluster: UInt64, bootID: UInt64) {
-        guard let file, file.header.owner != (cluster, bootID) else { return }
-        file.header.owner = (cluster, bootID)
+        guard let file else { return }
+        // Every event loop reports the admission.
+        state.withLock { _ in
+            if file.header.owner != (cluster, bootID) { file.header.owner = (cluster, bootID) }
+        }
     }
 
     /// The time of a delayed flush, kept for the next process; 0 for none.

@@ -37,12 +37,12 @@ package final class SharedSamples: Sendable {
 
     /// Returns the node's sample, and sets the quota for the next.
     func take(nextQuota: Int) -> ClientSample {
-        let taken = state.withLock { state in
+        let (keys, rate, forwardedRate) = state.withLock { state in
             defer { (state.keys, state.quota) = ([], nextQuota) }
-            return state
+            let rate = state.rates.reduce(0) { $0 + $1.keys }
+            return (state.keys, rate, state.rates.reduce(0) { $0 + $1.forwarded })
         }
         return ClientSample(
-            keys: taken.keys.flatMap(\.unpacked), keyRate: taken.rates.reduce(0) { $0 + $1.keys },
-            forwardedRate: taken.rates.reduce(0) { $0 + $1.forwarded })
+            keys: keys.flatMap(\.unpacked), keyRate: rate, forwardedRate: forwardedRate)
     }
 }

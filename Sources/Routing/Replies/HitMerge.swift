@@ -135,6 +135,8 @@ final class HitMerge {
     ///   - hits: That part's hits, which were not buffered.
     ///   - output: Receives the hits.
     func compose(_ last: Int, _ hits: UnsafeRawBufferPointer, into output: inout [UInt8]) {
+        // Appending nothing would write to the storage that all empty arrays share.
+        guard kept.count + hits.count > 0 else { return }
         keys.append(contentsOf: repeatElement(UInt8(ascii: " "), count: Self.padding))
         output.append(addingCapacity: kept.count + hits.count) { span in
             span.withUnsafeMutableBufferPointer { target, count in
