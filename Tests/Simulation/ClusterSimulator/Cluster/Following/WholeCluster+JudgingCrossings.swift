@@ -115,12 +115,17 @@ extension WholeCluster {
     mutating func judgeUpkeep(
         of items: [(Int, ShardItem)], _ loop: ClusterLoop, _ process: ClusterProcess
     ) throws(Finding) {
+        guard !items.isEmpty else { return }
         let shard = process.shards[loop.number]
+        // A renewal reads the serve lease again, which a paused turn may have begun without.
+        var gate = loop.gate
+        gate?.begin(loop.host.lease, at: loop.clock)
         for (key, old) in items {
             let new = shard.item(keys[key], hashes[key], at: loop.clock)
             guard new != old else { continue }
             var counts = false
-            if case .serve(let notBefore)? = verdict(loop, key) {
+            let word = keys[key]
+            if case .serve(let notBefore)? = gate?.verdict(word.span.bytes, hashes[key]) {
                 counts = old.version >= notBefore
             }
             let name = "m\(loop.address.machine) makes \(String(describing: new)) of \(old)"
