@@ -84,7 +84,7 @@ struct WhyAnswer: ClusterAnswer {
             ("share", percentage(share)),
             (
                 "writes",
-                "\(percentage(writeShare)) (no copies above \(percentage(writeShareLimit)))"
+                "\(percentage(writeShare)) (no hot-key copies above \(percentage(writeShareLimit)))"
             ),
             ("served by", "\(copies)"),
         ]

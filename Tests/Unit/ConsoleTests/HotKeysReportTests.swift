@@ -89,7 +89,7 @@ struct HotKeysReportTests {
                 heat        21.0 % of a node's load (threshold 5.0 %)
                 rate        500/s (threshold 200/s), 1.95 KiB/s (or 1.91 MiB/s)
                 share       21.0 %
-                writes      2.0 % (no copies above 5.0 %)
+                writes      2.0 % (no hot-key copies above 5.0 %)
                 served by   1
                 mode        on
                 decisions
