@@ -3,6 +3,7 @@ internal import Glibc
 internal import Logging
 internal import NodeControl
 internal import NodeTransport
+internal import Placement
 internal import Synchronization
 
 /// The steps of a restart that involve other nodes; the main thread runs them.
@@ -51,6 +52,15 @@ struct ClusterRestart {
         guard let cluster = shared.cluster else { return }
         cluster.restart.awaitServing(cluster, on: shared)
         RestartMoment.heirAdmitted.reach()
+    }
+
+    /// Returns true in the heir if the cluster forgets its items, because its clients noticed the
+    /// restart and may have dropped writes.
+    static func areItemsForgotten(_ shared: NodeShared) -> Bool {
+        guard let cluster = shared.cluster, let topology = shared.topology else { return false }
+        let own = cluster.member
+        let listed = topology.members.first { $0.id == own.id && $0.bootID == cluster.bootID }
+        return listed?.restartedInPlace != true && AddressKeys(of: own, in: topology).areForgotten
     }
 }
 

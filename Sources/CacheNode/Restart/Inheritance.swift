@@ -123,7 +123,8 @@ struct Inheritance {
         status.pauseMilliseconds = Int(pause / 1_000_000)
         status.connections = reports.kept
         status.closedConnections = record.closedConnections + reports.closed
-        status.items = shared.shards.file?.isWarm == true ? record.items : .lost
+        let isWarm = shared.shards.file?.isWarm == true
+        status.items = isWarm && !ClusterRestart.areItemsForgotten(shared) ? record.items : .lost
         status.isLate = isCrash
         if isCrash { shared.logger.warning("the restart took so long that it counts as a crash") }
         if record.failure.isEmpty {

@@ -135,7 +135,10 @@ public struct RestartReport: Report {
     /// The harm that a member's restart has done to its cluster; nil if there is none.
     var harm: String? {
         if status.late == true { return "it came back so late that the cluster counted a crash" }
-        return status.items == "lost" ? "it came back without its items" : nil
+        guard status.items == "lost" else { return nil }
+        guard status.closedConnections ?? 0 > 0 else { return "it came back without its items" }
+        return "it closed connections and came back without its items (a cluster forgets them if"
+            + " clients may have dropped writes, unless `kiln after-outage` is keep)"
     }
 
     /// The version, the pause and what was passed on, in one line.

@@ -12,7 +12,7 @@ enum AfterOutageText {
             ? "all items that clients may ask for there" : "the items that clients ask for there"
         return "\(address.member.name) \(moment) at \(address.member.client.text): forgot \(keys),"
             + " because they may have dropped writes (after-outage \(setting.name));"
-            + " `kiln restart` keeps the address open and the items"
+            + " `kiln restart` keeps the address open and the items, unless it closes TLS clients"
     }
 
     /// Returns a warning if a node's options ask for another setting than its cluster has.

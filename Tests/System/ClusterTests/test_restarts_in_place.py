@@ -4,6 +4,7 @@ import json
 import re
 import signal
 import threading
+from contextlib import ExitStack
 
 import pytest
 
@@ -258,3 +259,16 @@ def test_a_node_that_is_killed_at_any_step_returns_without_an_old_value(step, tm
         with cluster.nodes[1].connect() as returned:
             wait_until(lambda: any(map(returned.get, keys[1::2])), "the node serves its other items", 60)
             assert answered and {returned.get(key) for key in answered} <= {b"new", None}
+
+
+def test_a_rolling_restart_stops_when_a_closed_writer_makes_the_cluster_forget():
+    with Cluster([1, 1], "--after-outage", "forget") as cluster, ExitStack() as stack:
+        restart_all(cluster.nodes[0])
+        # A restart closes watchers as it closes TLS clients.
+        for node in cluster.nodes:
+            writer = stack.enter_context(node.connect())
+            assert writer.set(b"k", b"v") == b"STORED"
+            assert writer.ask_line(b"watch evictions\r\n") == b"OK"
+        done = run_kiln("restart", "--all", "--server", cluster.nodes[0].name, timeout=120)
+        assert done.returncode == 1 and "closed connections and came back without its items" in done.stderr, done
+        assert sorted(node.verb("restart status")["items"] for node in cluster.nodes) == ["kept", "lost"]
