@@ -79,6 +79,7 @@ public enum CacheNodeMain {
         kiln_give_way()
         let merger = try HotKeyMerger.start(shared)
         let authWorker = try AuthWorker.start(shared)
+        if inheritance != nil { RestartMoment.heirHasItems.reach() }
         let control = try start?.run(shared)
         inheritance?.resumeClients(shared)
         var restart = NodeRestart(

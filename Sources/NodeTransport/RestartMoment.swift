@@ -13,7 +13,7 @@ package enum RestartMoment: String {
     case loopsEnded = "restart-loops-ended"
     case recordWritten = "restart-record-written"
     case heirBegins = "restart-heir-begins"
-    /// The heir has taken over the items, but serves no client yet.
+    /// The heir has taken over the items, but neither serves clients nor has asked to be admitted.
     case heirHasItems = "restart-heir-has-items"
     case heirAdmitted = "restart-heir-admitted"
 

@@ -99,7 +99,6 @@ struct Inheritance {
 
     /// Starts serving clients, first those of the previous process; the loops must be running.
     mutating func resumeClients(_ shared: NodeShared) {
-        RestartMoment.heirHasItems.reach()
         let end = shared.clock.now.advanced(by: Self.loadingTimeout)
         ClusterRestart.awaitServing(shared)
         // The other members do not wait while items are loaded, so that time does not count.
