@@ -9,7 +9,8 @@ from contextlib import ExitStack
 import pytest
 
 from bench import end_of, start, wait_for_reads
-from blackbox.cluster import Cluster, run_kiln
+from blackbox.certificates import tls_options
+from blackbox.cluster import Cluster, Node, run_kiln
 from blackbox.near import NearNode
 from blackbox.pausing import pause, resume
 from blackbox.restarting import InstalledCluster, restart
@@ -261,14 +262,18 @@ def test_a_node_that_is_killed_at_any_step_returns_without_an_old_value(step, tm
             assert answered and {returned.get(key) for key in answered} <= {b"new", None}
 
 
-def test_a_rolling_restart_stops_when_a_closed_writer_makes_the_cluster_forget():
-    with Cluster([1, 1], "--after-outage", "forget") as cluster, ExitStack() as stack:
-        restart_all(cluster.nodes[0])
-        # A restart closes watchers as it closes TLS clients.
+def test_a_rolling_restart_stops_when_a_closed_writer_makes_the_cluster_forget(authority, identity):
+    class EncryptedCluster(Cluster):
+        def launch(self, _number, flags):
+            return Node(*flags, *tls_options(identity), context=authority.context())
+
+    with EncryptedCluster([1, 1], "--after-outage", "forget") as cluster, ExitStack() as stack:
+        tls = ("--tls", "--ca-file", str(authority.certificate))
+        command = ("restart", "--all", "--server", cluster.nodes[0].name, *tls)
+        done = run_kiln(*command, timeout=120)
+        assert done.returncode == 0, done
         for node in cluster.nodes:
-            writer = stack.enter_context(node.connect())
-            assert writer.set(b"k", b"v") == b"STORED"
-            assert writer.ask_line(b"watch evictions\r\n") == b"OK"
-        done = run_kiln("restart", "--all", "--server", cluster.nodes[0].name, timeout=120)
+            assert stack.enter_context(node.connect()).set(b"k", b"v") == b"STORED"
+        done = run_kiln(*command, timeout=120)
         assert done.returncode == 1 and "closed connections and came back without its items" in done.stderr, done
         assert sorted(node.verb("restart status")["items"] for node in cluster.nodes) == ["kept", "lost"]
