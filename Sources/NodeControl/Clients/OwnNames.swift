@@ -22,7 +22,10 @@ final class OwnNames: Sendable {
     }
 
     /// The names that are known so far.
-    var all: [String] { names.withLock { $0 } }
+    var all: [String] {
+        // Return a real copy, because the thread sanitizer does not see copy-on-write.
+        names.withLock { $0.map(\.self) }
+    }
 
     /// Adds the names of the machine and its addresses on another thread, as DNS may be slow.
     func lookUp(_ listeners: [Listener]) throws(NodeError) {
