@@ -32,6 +32,8 @@ final class ClusterLink {
     let output: SendBuffer
     /// The arrival time of the last message sent; later messages arrive after it.
     var lastArrival: Int64 = 0
+    /// The time at which the sender gives up on a write that was lost on this connection.
+    var lostWriteEnds: Int64 = 0
     var lastReturn: Int64 = 0
     /// The hand-off messages held by a stalled connection, and the time when the stall began.
     var heldBack: [ClusterFrame] = []

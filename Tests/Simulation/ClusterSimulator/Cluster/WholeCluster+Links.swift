@@ -39,6 +39,7 @@ extension WholeCluster {
 
     private mutating func open(_ link: ClusterLink, _ owner: LoopAddress) {
         link.connection += 1
+        link.lostWriteEnds = 0
         link.state = .greeting
         let event = LinkEvent(
             owner: owner, link: link, connection: link.connection, kind: .hello)
@@ -122,6 +123,7 @@ extension WholeCluster {
         world.note("m\(owner.machine).\(owner.loop) drops its link to m\(link.receiver)")
         link.state = .down
         link.connection += 1
+        link.lostWriteEnds = 0
         link.output.bytes.removeAll()
         retry(link, owner)
         loop.router.linkClosed(link.number)
@@ -198,11 +200,14 @@ extension WholeCluster {
             world.coverage.add(.timeQuestions)
         }
         guard let delay = passage(from: address.machine, to: link.receiver) else {
+            if operations.contains(where: { !$0.isPlainRead }) { link.lostWriteEnds = givenUpAt }
             guard header.kind == .handOff else { return }
             // On a stream, everything after a lost message is lost too, so drop the link.
             world.coverage.add(.handOffsBegunAgain)
             return try drop(link, loop)
         }
+        // A stream delivers no command behind a lost write, whose timeout then closes the link.
+        guard operations.isEmpty || world.now >= link.lostWriteEnds else { return }
         let frame = ClusterFrame(
             header, payload, operations, link, from: address, node.id, givenUpAt: givenUpAt,
             isMistimed: link.leaps != node.leaps)
