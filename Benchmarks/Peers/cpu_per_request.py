@@ -14,7 +14,8 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from common.generator import Generator, Load
-from common.report import arguments, finish, in_turn, progress, spread, table, verdict
+from common.page import show_table, write_page
+from common.report import add_markdown_option, arguments, finish, in_turn, progress, spread, verdict
 from common.servers import Server
 
 MEMORY_MB = 2048
@@ -35,6 +36,12 @@ CASES = {
     "binary50": (Load(keys_per_get=50, protocol="binary"), 0.30),
     "value64k": (Load(keys=2000, value_bytes=64 << 10, prefix="mid:"), 1.0),
     "value512k": (Load(keys=200, value_bytes=512 << 10, prefix="big:"), 1.0),
+}
+LABELS = {
+    "depth1": "`get`", "depth16": "`get`, pipelines of 16", "mget50": "`get` of 50 keys",
+    "sets16": "`set`, pipelines of 16", "mg16": "`mg key v`, pipelines of 16", "binary1": "binary get",
+    "binary16": "binary get, pipelines of 16", "binary50": "binary get of 50 keys",
+    "value64k": "`get` of 64 KiB", "value512k": "`get` of 512 KiB",
 }
 # Our own server with two threads against itself with one, the generator beside them.
 THREADS_CASES = {"depth1": 1.15, "depth16": 1.15}
@@ -134,6 +141,7 @@ def hot_key(options):
 
 def main():
     parser = arguments(__doc__.splitlines()[0], pairs=7)
+    add_markdown_option(parser)
     parser.add_argument("--cases", nargs="*", choices=list(CASES), default=list(CASES),
                         metavar="CASE", help=f"only these cases, of: {' '.join(CASES)}")
     parser.add_argument("--seconds", type=float, default=3.0, help="measured time per case")
@@ -148,11 +156,22 @@ def main():
         results += threads2(options)
     if options.hot_key:
         results += hot_key(options)
-    table(
-        ["case", "ours us", "peer us", "ratio", "low", "high", "target", ""],
-        [[r["case"], f"{r['ours_us']:.3f}", f"{r['peer_us']:.3f}", f"{r['ratio']['median']:.3f}",
+    text = show_table(
+        ["load", "Kiln, us", "memcached, us", "ratio", "lowest pair", "highest", "target", ""],
+        [[LABELS.get(r["case"], r["case"]),
+          f"{r['ours_us']:.3f}", f"{r['peer_us']:.3f}", f"{r['ratio']['median']:.3f}",
           f"{r['ratio']['low']:.3f}", f"{r['ratio']['high']:.3f}", f"<= {r['target']:.2f}",
           verdict(r["passed"])] for r in results])
+    write_page(options, "CPU time per request", [
+        f"""Each server has one thread pinned to one core, and holds {options.keys:,} items of 100 bytes. The load
+        generator runs on another core, with 50 connections. Figures are medians of {options.pairs} alternating pairs
+        of {options.seconds:g} s, each with new servers. [side_by_side.md](side_by_side.md) has rates and latencies.""",
+        text,
+        "`threads2` rows compare Kiln with `-t 2` to Kiln with `-t 1`, not to memcached." if options.threads2 else "",
+        f"""`hot key` rows compare one key to {SPREAD_KEYS:,} keys, both on Kiln with `-t 2`.""" if options.hot_key else "",
+        """The targets were set against memcached 1.6.18, which is much slower with pipelined `get` commands than
+        current releases.""",
+    ])
     finish("cpu_per_request", options, results, all(r["passed"] for r in results))
 
 

@@ -17,7 +17,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
-from common.report import arguments, finish, progress, spread, table, verdict
+from common.page import show_table, write_page
+from common.report import add_markdown_option, arguments, finish, progress, spread, verdict
 from common.servers import Server
 
 BATCH_KEYS = 100
@@ -156,6 +157,7 @@ def summarize(name, runs):
 
 def main():
     parser = arguments(__doc__.splitlines()[0], pairs=3)
+    add_markdown_option(parser)
     parser.add_argument("--workloads", nargs="*", choices=list(WORKLOADS), metavar="NAME",
                         default=list(WORKLOADS), help=f"of: {' '.join(WORKLOADS)}")
     parser.add_argument("--memory", type=int, default=64, help="-m of both servers, MiB")
@@ -168,11 +170,21 @@ def main():
     results = [
         summarize(name, [run(name, options, options.seed + i) for i in range(options.pairs)])
         for name in options.workloads]
-    table(
-        ["workload", "ours", "peer", "ours - peer", "low", "high", "target", ""],
+    text = show_table(
+        ["workload", "Kiln", "memcached", "difference", "lowest seed", "highest", "target", ""],
         [[r["workload"], f"{r['ours']:.4f}", f"{r['peer']:.4f}",
           *(f"{r['difference'][k]:+.4f}" for k in ("median", "low", "high")), ">= 0",
           verdict(r["passed"])] for r in results])
+    write_page(options, "Hit ratio", [
+        f"""Both servers have one thread and `-m {options.memory}`, and get the same reads, of {options.oversize:g} times
+        more data than fits. The client stores each key that it misses. {options.requests:,} reads are counted after
+        a warm-up of {options.warm_up:,}. Figures are medians over the seeds ({options.pairs}).""",
+        f"""Keys have a Zipf distribution with the exponent in the workload's name. Values have {options.value_bytes}
+        bytes, or {MIXED_BYTES[0]} to {MIXED_BYTES[1]:,} (log-uniform) in `mixed`. In `scan`, every
+        {SCAN_EVERY_CHUNKS * SCAN_KEYS:,} reads are followed by {SCAN_KEYS:,} reads of new keys.""",
+        text,
+        "[miss_ratio.md](miss_ratio.md) has more kinds of workload.",
+    ])
     finish("hit_ratio", options, results, all(r["passed"] for r in results))
 
 

@@ -11,7 +11,8 @@ import time
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
-from common.report import arguments, finish, in_turn, progress, spread, table, verdict
+from common.page import show_table, write_page
+from common.report import add_markdown_option, arguments, finish, in_turn, progress, spread, verdict
 from common.servers import Server
 
 MEMORY_MB = 1024
@@ -72,6 +73,7 @@ def summarize(options, runs):
 
 def main():
     parser = arguments(__doc__.splitlines()[0], pairs=3)
+    add_markdown_option(parser)
     parser.add_argument("--items", type=int, default=1_000_000)
     parser.add_argument("--rounds", type=int, nargs="*", default=[100, 60, 140, 100],
                         help="value sizes of the rounds that set every item again")
@@ -81,12 +83,19 @@ def main():
         for label in in_turn(["ours", "peer"], pair):
             runs[label].append(growth_per_round(label, getattr(options, label), options))
     results = summarize(options, runs)
-    table(
-        ["round", "value B", "ours B/item", "peer B/item", "ratio", "low", "high", "target", ""],
-        [["load" if r["round"] == 0 else f"again {r['round']}", r["value_bytes"],
+    text = show_table(
+        ["after", "value bytes", "Kiln", "memcached", "ratio", "lowest pair", "highest", "target", ""],
+        [["load" if r["round"] == 0 else f"overwrite {r['round']}", r["value_bytes"],
           f"{r['ours_bytes_per_item']:.1f}", f"{r['peer_bytes_per_item']:.1f}",
           f"{r['ratio']['median']:.3f}", f"{r['ratio']['low']:.3f}", f"{r['ratio']['high']:.3f}",
           f"<= {TARGET}", verdict(r["passed"])] for r in results])
+    write_page(options, "Memory per item", [
+        f"""Resident bytes per item, counted from the empty server. {options.items:,} items with keys of 10 bytes are
+        loaded, and then all are overwritten in each round. Both servers have one thread and `-m {MEMORY_MB}`, and
+        evict nothing. Figures are medians of {options.pairs} pairs of runs.""",
+        text,
+        "[resident.md](resident.md) has the memory of the whole process.",
+    ])
     finish("memory", options, results, all(r["passed"] for r in results))
 
 

@@ -18,7 +18,8 @@ from pathlib import Path
 from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
-from common.report import arguments, finish, progress, table, verdict
+from common.page import show_table, write_page
+from common.report import add_markdown_option, arguments, finish, progress, verdict
 from common.servers import Server
 
 MEMORY_MIB = 64
@@ -100,6 +101,16 @@ WORKLOADS: dict[str, Workload] = {
     "140kB": popular(2_000, 20_000, 140_000, 140_000),
     "100kB-to-1MB": popular(600, 10_000, 100_000, 1_000_000),
 }
+LEGEND = """\
+- `popular`: values of 1,000 bytes, with a Zipf distribution of exponent 0.9. The workloads named after sizes are the
+  same with values of those sizes.
+- `scans`: popular keys, interrupted by reads of keys that never return.
+- `moving`: popularity keeps moving on to new keys, as with news.
+- `read-later`: each key is written, and read once after 16 to 32 MB more were written, as sessions are.
+- `many-ttls`: popular keys with TTLs from ten minutes to thirty days.
+- `overwrites`: half of the requests write a value of another size.
+- `changing-sizes`: small values, then other keys with large values.
+"""
 
 
 def cpu_seconds(server: Server) -> float:
@@ -151,13 +162,14 @@ def fill(program: str, value_bytes: int, threads: int) -> float:
 def main() -> None:
     """Measures, prints both tables, and exits with 1 if a target is missed."""
     parser = arguments(__doc__.splitlines()[0])
+    add_markdown_option(parser)
     parser.add_argument("--workloads", nargs="*", choices=list(WORKLOADS), default=list(WORKLOADS))
     parser.add_argument("--sizes", nargs="*", type=int, default=FILL_SIZES, help="value sizes that fill the memory")
     parser.add_argument("--threads", type=int, default=4, help="-t of both servers")
     parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args()
     misses = [compare(name, options) for name in options.workloads]
-    table(
+    miss_table = show_table(
         [f"misses at -m {MEMORY_MIB}", "Kiln", "memcached", "CPU, Kiln / memcached", ""],
         [[r["name"], f"{r['ours']:.1%}", f"{r['peer']:.1%}", f"{r['cpu']:.2f}", verdict(r["passed"])] for r in misses],
     )
@@ -166,10 +178,22 @@ def main() -> None:
         ours, peer = (fill(program, size, options.threads) for program in (options.ours, options.peer))
         fills.append({"name": f"{size:,} bytes", "ours": ours, "peer": peer, "passed": ours >= FILL_TARGET})
     print()
-    table(
+    fill_table = show_table(
         [f"share of -m {FILL_MEMORY_MIB} filled", "Kiln", "memcached", ""],
         [[r["name"], f"{r['ours']:.0%}", f"{r['peer']:.0%}", verdict(r["passed"])] for r in fills],
     )
+    blocks = [
+        f"""`kiln bench` replays each generated workload against new servers with `-t {options.threads}`, and stores
+        each key that it misses. The first quarter is a warm-up, and is not counted. The target is at most
+        {MISS_TOLERANCE * 100:g} percentage point more misses than memcached.""",
+        miss_table,
+        LEGEND,
+        f"""The next table shows how much of the limit holds items, after more values of one size were written than
+        fit. An item counts as its key, its value and {ITEM_OVERHEAD_BYTES} bytes. The target is at least
+        {FILL_TARGET:.0%}.""",
+        fill_table,
+    ]
+    write_page(options, "Misses at equal memory", blocks)
     finish("miss_ratio", options, misses + fills, all(r["passed"] for r in misses + fills))
 
 

@@ -15,7 +15,8 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Tests/Support"))
 from blackbox.cluster import Cluster
 from common.client import Client
-from common.report import arguments, finish, table, verdict
+from common.page import show_table, write_page
+from common.report import add_markdown_option, arguments, finish, verdict
 from common.servers import Server
 
 MEMORY_MIB = 64
@@ -79,11 +80,16 @@ def measure(options: argparse.Namespace) -> list[dict[str, Any]]:
 def main() -> None:
     """Measures, prints the table, and exits with 1 if a target is missed."""
     parser = arguments(__doc__.splitlines()[0])
+    add_markdown_option(parser)
     parser.add_argument("--items", type=int, default=1_000_000)
     options = parser.parse_args()
     results = measure(options)
     rows = [[one["name"], f"{one['value']:.3f}", f"<= {one['target']}", verdict(one["passed"])] for one in results]
-    table(["resident memory", "result", "target", ""], rows)
+    text = show_table(["resident memory", "result", "target", ""], rows)
+    method = f"""Resident memory of the whole process. In the first four rows, nodes are filled with twice as many
+        values of 1,000 bytes as fit; of three nodes, the largest counts. The last row is a ratio: each server has one
+        thread, and holds {options.items:,} items with keys of 16 bytes and values of 100."""
+    write_page(options, "Resident memory", [method, text])
     finish("resident", options, results, all(one["passed"] for one in results))
 
 

@@ -28,11 +28,13 @@ from blackbox.cluster import Cluster  # noqa: E402
 from blackbox.faults import await_balance  # noqa: E402
 from blackbox.servers import Server, kiln_binary  # noqa: E402
 from blackbox.waiting import wait_until  # noqa: E402
+from common.page import write_page  # noqa: E402
 from common.report import cluster_arguments  # noqa: E402
-from common.targets import conclude, markdown, of_deaths  # noqa: E402
+from common.targets import at_most, conclude, of_deaths  # noqa: E402
 
-SECONDS = "3"
 KEYS = "20000"
+#: CPU time of a forwarded get on both nodes, divided by that of a get on the owner.
+FORWARDING_TARGET = 1.7
 
 
 def processor_seconds(pid: int) -> float:
@@ -40,19 +42,24 @@ def processor_seconds(pid: int) -> float:
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-def cost(server: str, pids: list[int], pipeline: int, keys: int = 1) -> tuple[float, float]:
+def cost(server: str, pids: list[int], seconds: float, pipeline: int, keys: int = 1) -> tuple[float, float]:
     """Microseconds of all the servers' processor time per get, and the median latency."""
     before = sum(processor_seconds(pid) for pid in pids)
-    text = subprocess.run(
+    done = subprocess.run(
         [
             kiln_binary(), "bench", "load", "--server", server, "--clients", "16" if pipeline * keys > 1 else "1",
-            "--ratio", "0:1", "--pipeline", str(pipeline), "--mget", str(keys), "--key-count", KEYS, "--time", SECONDS,
-            "--warmup", "0", "--quiet", "-o", "json",
+            "--ratio", "0:1", "--pipeline", str(pipeline), "--mget", str(keys), "--key-count", KEYS,
+            "--time", str(seconds), "--warmup", "0", "--quiet", "-o", "json",
         ],
-        check=True, capture_output=True, text=True,
-    ).stdout
+        check=False, capture_output=True, text=True,
+    )
+    # Exit code 1 with results: the generator was the bottleneck, which does not change the CPU time per get.
+    if done.returncode not in (0, 1) or not done.stdout:
+        sys.exit(f"kiln bench: exit {done.returncode}\n{done.stderr}")
     spent = sum(processor_seconds(pid) for pid in pids) - before
-    reads = next(o for o in json.loads(text)["runs"][0]["operations"] if o["operation"] in ("get", "mget"))
+    reads = next(o for o in json.loads(done.stdout)["runs"][0]["operations"] if o["operation"] in ("get", "mget"))
+    if reads["hit_ratio"] < 0.99:
+        sys.exit(f"{server}: hit ratio {reads['hit_ratio']:.3f} although all keys were stored")
     return spent / reads["requests"] * 1e6, reads["latency_ns"]["p50"] / 1000
 
 
@@ -73,8 +80,8 @@ def encrypted(folder: Path) -> list[str]:
             "--peer-tls-ca", str(authority.certificate)]
 
 
-def forwarding(rounds: int) -> tuple[list[str], dict[str, list[tuple[float, ...]]]]:
-    """The table, and each path's microseconds per get, of latency, and per get of 50 keys in each round."""
+def forwarding(rounds: int, seconds: float) -> tuple[list[str], dict[str, list[tuple[float, ...]]], float]:
+    """Returns the page's blocks, each path's three figures in each round, and the cost of forwarding as a ratio."""
     rows: dict[str, list[tuple[float, ...]]] = {}
     with (
         tempfile.TemporaryDirectory() as folder,
@@ -85,7 +92,7 @@ def forwarding(rounds: int) -> tuple[list[str], dict[str, list[tuple[float, ...]
     ):
         owner, router = pair.nodes
         setups = {
-            "a node that is alone": (alone.name, [alone.process.pid]),
+            "a standalone node": (alone.name, [alone.process.pid]),
             "the owner itself": (owner.name, [owner.process.pid]),
             "through a node that owns nothing": (router.name, [owner.process.pid, router.process.pid]),
             "the same over TLS": (secret.nodes[1].name, [node.process.pid for node in secret.nodes]),
@@ -104,9 +111,9 @@ def forwarding(rounds: int) -> tuple[list[str], dict[str, list[tuple[float, ...]
                 preload(server)
         for _ in range(rounds):
             for name, (server, pids) in setups.items():
-                deep = cost(server, pids, 16)
+                deep = cost(server, pids, seconds, 16)
                 rows.setdefault(name, []).append(
-                    (deep[0], cost(server, pids, 1)[1], cost(server, pids, 1, keys=50)[0])
+                    (deep[0], cost(server, pids, seconds, 1)[1], cost(server, pids, seconds, 1, keys=50)[0])
                 )
         if proxy:
             proxy.stop()
@@ -121,17 +128,14 @@ def forwarding(rounds: int) -> tuple[list[str], dict[str, list[tuple[float, ...]
         lines.append(f"| {name} | {cpu:.2f} us | {latency:.0f} us | {many:.0f} us |")
     local = statistics.median(f[0] for f in rows["the owner itself"])
     far = statistics.median(f[0] for f in rows["through a node that owns nothing"])
-    lines.append("")
-    lines.append(f"Both nodes together: {far / local:.2f} times the owner's own get.")
     ratios = [
         dark[0] / plain[0]
         for dark, plain in zip(rows["the same over TLS"], rows["through a node that owns nothing"], strict=True)
     ]
-    lines.append(
-        f"Over TLS: {statistics.median(ratios):.2f} times the plain forwarded get"
-        f" ({min(ratios):.2f} to {max(ratios):.2f} of {rounds} pairs)."
-    )
-    return lines, rows
+    summary = f"""A forwarded get costs {far / local:.2f} times a get on the owner. It needs a second node's work and six
+        socket calls instead of two. Over TLS it costs {statistics.median(ratios):.2f} times the plain forwarded get
+        ({min(ratios):.2f} to {max(ratios):.2f} in {rounds} pairs)."""
+    return ["\n".join(lines), summary], rows, far / local
 
 
 class Proxy:
@@ -184,7 +188,7 @@ def refused(cluster: Cluster, number: int) -> int:
 
 def deaths(count: int) -> tuple[list[str], dict[str, dict[str, list[float]]]]:
     """The table, and how long each death was felt, in seconds."""
-    lines = ["| who is killed | suspected: median / worst | every key writable: median / worst |", "|---|---:|---:|"]
+    lines = ["| killed node | suspected: median / worst | every key writable: median / worst |", "|---|---:|---:|"]
     found = {}
     for victim in ("leader", "follower"):
         known: list[float] = []
@@ -229,21 +233,30 @@ def main() -> None:
     parser = cluster_arguments(__doc__.splitlines()[0])
     parser.add_argument("--deaths", type=int, default=20, help="of a leader, and as many of a follower")
     parser.add_argument("--rounds", type=int, default=5, help="measurements of each path of a get")
+    parser.add_argument("--seconds", type=float, default=3, help="length of a measurement")
     options = parser.parse_args()
-    costs, paths = forwarding(options.rounds)
+    costs, paths, ratio = forwarding(options.rounds, options.seconds)
     felt, times = deaths(options.deaths)
     spent = idle()
-    lines = ["# Clusters of real nodes", "", "Made by `Benchmarks/Scenarios/cluster.py` on one machine.", ""]
-    lines += ["## What a forwarded get costs", "", *costs, "", "## How long a death is felt", "", *felt, ""]
     shares = ", ".join(f"{share:.1f} %" for share in spent)
-    lines += ["## Doing nothing", "", f"Idle, three nodes: {shares} of a core each.", ""]
-    text = "\n".join(lines)
-    verdicts = []
+    results = [costs[0], "\n".join(felt), f"Three idle nodes use {shares} of a core."]
+    verdicts = [at_most("CPU time of a forwarded get / a get on the owner", ratio, FORWARDING_TARGET)]
     for victim, found in times.items():
         verdicts += of_deaths(victim, found["suspected_s"], found["writable_s"])
-    print(text)
-    if options.markdown:
-        options.markdown.write_text(f"{text}{markdown(verdicts)}")
+    print("\n\n".join(results))
+    write_page(options, "The cost of forwarding, of a death, and of an idle cluster", [
+        "## What a forwarded get costs",
+        f"""Each node has one thread. The load reads {int(KEYS):,} keys with 100-byte values; depth is the pipeline
+        length. CPU time is that of all servers involved. Figures are medians of {options.rounds} runs of
+        {options.seconds:g} s.""",
+        *costs,
+        "## How long a death affects clients",
+        "Each time, one node of a new cluster of three is killed with `kill -9`.",
+        results[1],
+        "## Idle cluster",
+        results[2],
+        "## Targets",
+    ], verdicts)
     conclude("cluster", options, {"cpu_and_latency_us": paths, "deaths": times, "idle_percent": spent}, verdicts)
 
 

@@ -19,7 +19,6 @@ import json
 import os
 import subprocess
 import sys
-import time
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
@@ -28,8 +27,9 @@ sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests/Support")]
 
 from blackbox.cluster import Cluster  # noqa: E402
 from blackbox.servers import Server, kiln_binary  # noqa: E402
+from common.page import write_page  # noqa: E402
 from common.report import cluster_arguments, progress  # noqa: E402
-from common.targets import KnownMiss, Verdict, at_least, conclude, markdown  # noqa: E402
+from common.targets import KnownMiss, Verdict, at_least, conclude  # noqa: E402
 
 NODES = 5
 CLIENTS = "64"
@@ -41,9 +41,9 @@ LOADS = [
     ("Zipf 1.3 over 20,000 keys", 20_000, "zipf:1.3", (1,)),
     (UNIFORM, 20_000, "uniform", (1,)),
 ]
-#: Reached only while other work keeps the cores busy (Results/forwarding.md).
+#: Reached only while other work keeps the cores busy.
 FORWARDING = KnownMiss(
-    "a node sends four of five reads on to their owner, which costs a second node's processor time", floor=0.45
+    "four of five reads are forwarded, which costs a second node's CPU time", floor=0.45
 )
 # Load, depth, ratio, what it has to be at least, and why it is not.
 TARGETS = [
@@ -57,10 +57,10 @@ TARGETS = [
 # Kiln's way, and memcached's that it is divided by.
 RATIOS = [("sticky", "hashed"), ("any", "hashed"), ("sticky", "sticky"), ("any", "sticky"), ("any", "any")]
 LEGEND = """\
-The ratios are Kiln's rate over memcached's. `hashed` are clients that go to the one server that owns the key; `sticky`
-and `any` find a private copy on each server, which nothing keeps equal: always on the same server, or on a random one
-for each request. Clients that go anywhere are judged beside others that do the same. `owner` are clients that know
-Kiln's table (`kiln bench --routing owner`).
+- `hashed`: clients send each key to the one server that owns it.
+- `sticky`, `any`: each client stays with one server, or picks a random one per request. For memcached, every server
+  then has its own copy of each key, and nothing keeps the copies consistent.
+- `owner`: clients use Kiln's routing table (`kiln bench --routing owner`).
 """
 
 
@@ -106,7 +106,8 @@ def rate(servers: list[str], keys: int, law: str, depth: int, routing: str, seco
         "--routing", routing, "--time", str(seconds), "--warmup", "1",
     )
     reads = next(o for o in run["operations"] if o["operation"] == "get")
-    return reads["requests"] / run["seconds"]
+    # Misses are cheaper than hits, and would overstate the rate.
+    return reads["requests"] * reads["hit_ratio"] / run["seconds"]
 
 
 def preload(servers: list[str], keys: int) -> None:
@@ -198,14 +199,26 @@ def main() -> None:
     rows = measure(options)
     text, verdicts = table(rows), judge(rows)
     print(text)
-    if options.markdown:
-        flag = " --forwarding" if options.forwarding else ""
-        options.markdown.write_text(
-            f"# A crowd on few keys\n\nMade by `Benchmarks/Scenarios/crowd.py{flag}` on"
-            f" {time.strftime('%d %B %Y')}: five nodes each, {options.percent} % of a processor"
-            f" for each, {CLIENTS} clients, best of {options.rounds} rounds of"
-            f" {options.seconds} s.\n\n{text}\n{LEGEND}{markdown(verdicts)}"
-        )
+    limits = f"are each limited to {options.percent} % of a core"
+    runs = f"""Each figure is the hits per second of the best of {options.rounds} runs of {options.seconds} s. Depth is
+        the pipeline length, and the ratios are Kiln's rate divided by memcached's."""
+    if options.forwarding:
+        write_page(options, "Forwarding compared with a memcached pool", [
+            f"""Five Kiln nodes with `--hot-keys observe` and five memcached servers {limits}. {CLIENTS} clients read
+            uniform keys. memcached's clients hash each key to its server (`hashed`). Kiln's do not know the owners:
+            each stays with one node (`sticky`), or picks a random one per request (`any`). {runs}""",
+            text,
+            """Most of the cost of forwarding is in the kernel's `send`. With few requests in flight on each link,
+            [batching](../../docs/requests.md#forwarding-under-load) can save little of it. Clients that hash keys to
+            a list of the nodes [avoid forwarding](following.md).""",
+        ], verdicts)
+    else:
+        write_page(options, "Hot keys compared with a memcached pool", [
+            f"Five Kiln nodes and five memcached servers {limits}, and serve {CLIENTS} clients. {runs}",
+            LEGEND,
+            text,
+            "Uniform keys are not copied, so `sticky` and `any` clients pay for [forwarding](forwarding.md).",
+        ], verdicts)
     figures = [{"load": name, "depth": depth, "rates": best, "ratios": ratios(best)} for name, depth, best in rows]
     conclude("crowd", options, figures, verdicts)
 

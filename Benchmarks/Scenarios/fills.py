@@ -30,8 +30,9 @@ from blackbox.cluster import Cluster, Node  # noqa: E402
 from blackbox.servers import Server, kiln_binary  # noqa: E402
 from blackbox.waiting import wait_until  # noqa: E402
 from blackbox.wire import Connection  # noqa: E402
+from common.page import formatted, write_page  # noqa: E402
 from common.report import cluster_arguments  # noqa: E402
-from common.targets import Verdict, at_most, conclude, markdown  # noqa: E402
+from common.targets import Verdict, at_most, conclude  # noqa: E402
 
 CLIENTS = 200
 LOST_KEYS = 5_000
@@ -50,7 +51,7 @@ class Part(NamedTuple):
 
 
 def crowd() -> Part:
-    lines = ["| server | way to fill | reads | origin asked | at once, at most | p99 of a read |", "|---|---|---:|---:|---:|---:|"]
+    lines = ["| server | method | reads | origin requests | most at once | p99 of a read |", "|---|---|---:|---:|---:|---:|"]
     figures, verdicts = {}, []
     for kind in ("kiln", "memcached"):
         with Server(kind, "-m", "64", "-t", "1") as server:
@@ -69,7 +70,9 @@ def crowd() -> Part:
     for mode in figures["kiln"]:
         if mode["mode"] in ("leases", "waiting"):
             verdicts.append(at_most(f"{mode['mode']}: clients at the origin at once", mode["peak_origin_load"], 1))
-    return Part(lines, figures, verdicts)
+    method = f"""{CLIENTS} clients read one key with a TTL of 2 s for 11 s. The origin takes 300 ms.
+        [bench.md](../../docs/bench.md#keys-that-expire) explains the four methods."""
+    return Part([method, "\n".join(lines)], figures, verdicts)
 
 
 def ask(connection: Connection, request: bytes) -> bytes:
@@ -103,7 +106,7 @@ def origin(server: Server) -> Part:
     took = time.monotonic() - start
     for thread in threads:
         thread.join()
-    told = f"An origin of 5 s: filled after {took:.1f} s by the client let through as number {len(grants)}."
+    told = f"With an origin that takes 5 s, {len(grants)} clients got the lease until the key was filled, after {took:.1f} s."
     return Part([told], {"seconds": took, "let_through": len(grants)}, [])
 
 
@@ -126,8 +129,8 @@ def winners(server: Server) -> Part:
                 assert ask(loser, b"mg hangs%d v N30 P10000\r\n" % turn).endswith(b" W")
                 hung.append(time.monotonic() - start)
     told = (
-        f"The next client may fill {max(closed) * 1e3:.1f} ms at the latest after the winner's connection has closed"
-        f" (20 times), and {max(hung):.2f} s after a winner that hangs got its lease (5 times)."
+        f"When the lease holder's connection closed, the next client got the lease within {max(closed) * 1e3:.1f} ms"
+        f" (20 runs). When the holder hung, the next client got the lease {max(hung):.2f} s after it (5 runs)."
     )
     return Part([told], {"after_close_s": closed, "after_hanging_s": hung}, [])
 
@@ -160,8 +163,9 @@ def waiting(server: Server) -> Part:
     delays.sort()
     p99 = delays[len(delays) * 99 // 100]
     told = (
-        f"{CLIENTS} waiting clients have the value {statistics.median(delays):.1f} ms (median) and"
-        f" {p99:.1f} ms (p99) after its store was sent, 20 times, as the kernel notes arrivals."
+        f"{CLIENTS} waiting clients had the value {statistics.median(delays):.1f} ms (median) and {p99:.1f} ms (p99)"
+        " after the store was sent, by kernel timestamps (20 stores). That includes the kernel's time for"
+        f" writing to {CLIENTS} sockets."
     )
     return Part([told], {"p50_ms": statistics.median(delays), "p99_ms": p99}, [])
 
@@ -227,27 +231,23 @@ def loss(limit: int) -> tuple[int, list[int]]:
 
 
 def losses() -> Part:
-    lines, figures, verdicts = [], {}, []
+    lines = [f"| `--fill-limit` | most concurrent fills of one owner | all {LOST_KEYS:,} keys filled after |", "|---|---:|---:|"]
+    figures, verdicts = {}, []
     for limit in (64, 0):
         peak, curve = loss(limit)
-        step = max(1, len(curve) // 12)
-        lines += [
-            f"`--fill-limit {limit}`: at most {peak} fills at once of one owner; all {LOST_KEYS:,} keys filled after"
-            f" {len(curve) / 10:.1f} s. Both owners together, every {step / 10:.1f} s:"
-            f" {', '.join(str(value) for value in curve[::step])}.",
-            "",
-        ]
+        lines.append(f"| {limit} | {peak} | {len(curve) / 10:.1f} s |")
         figures[f"limit_{limit}"] = {"peak": peak, "curve": curve}
         if limit:
             verdicts.append(at_most(f"a node is lost, --fill-limit {limit}: fills at once of one owner", peak, limit))
-    return Part(lines, figures, verdicts)
+    method = f"""One of three nodes is killed. After the takeover, clients ask for {LOST_KEYS:,} of its keys at once.
+        The origin takes {LOSS_ORIGIN_SECONDS * 1000:.0f} ms. A limit of 0 means no limit."""
+    return Part([method, "\n".join(lines)], figures, verdicts)
 
 
 PARTS = {"crowd": crowd, "origin": origin, "winners": winners, "waiting": waiting, "loss": losses}
-#: Of the parts that start servers of their own.
 TITLES = {
-    "crowd": f"## {CLIENTS} clients, one key that lives 2 s, an origin of 300 ms, 11 s each",
-    "loss": "## A node is lost",
+    "crowd": "An expiring key", "origin": "A slow origin", "winners": "Dead and hung fillers",
+    "waiting": "Waiting clients", "loss": "Refilling after a node is lost",
 }
 
 
@@ -258,20 +258,16 @@ def main() -> None:
     lines: list[str] = []
     figures, verdicts = {}, []
     for name in [name for name in PARTS if name in options.parts.split(",")]:
-        if name in TITLES:
-            lines += [TITLES[name], ""]
+        if name in ("crowd", "loss"):
             found = PARTS[name]()
         else:
             with Server("kiln", "-m", "64", "-t", "1") as server:
                 found = PARTS[name](server)
-        lines += [*found.lines, ""]
+        lines += [f"## {TITLES[name]}", *found.lines]
         figures[name] = found.figures
         verdicts += found.verdicts
-    text = "\n".join(lines).rstrip() + "\n"
-    print(text)
-    if options.markdown:
-        head = "# Fill leases\n\nMade by `Benchmarks/Scenarios/fills.py` on a machine of 2 cores that others share.\n\n"
-        options.markdown.write_text(f"{head}{text}{markdown(verdicts)}")
+    print("\n\n".join(map(formatted, lines)))
+    write_page(options, "Fill leases", [*lines, "## Targets" if verdicts else ""], verdicts)
     conclude("fills", options, figures, verdicts)
 
 

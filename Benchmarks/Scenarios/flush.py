@@ -24,8 +24,9 @@ from blackbox.cluster import Cluster  # noqa: E402
 from blackbox.servers import Server, kiln_binary  # noqa: E402
 from common.client import Client  # noqa: E402
 from common.redis import RedisServer  # noqa: E402
+from common.page import write_page  # noqa: E402
 from common.report import cluster_arguments, progress, spread  # noqa: E402
-from common.targets import at_most, conclude, markdown  # noqa: E402
+from common.targets import at_most, conclude  # noqa: E402
 
 GONE, KEPT = "gone:", "kept:"
 VALUE_BYTES = 100
@@ -197,15 +198,14 @@ def main() -> None:
     verdicts = [
         at_most("one node: milliseconds", alone["ms"]["high"], 10),
         at_most("three nodes under load: milliseconds", together["ms"]["high"], 200),
-        at_most("old values afterwards", alone["old"] + together["old"], 0),
+        at_most("stale values afterwards", alone["old"] + together["old"], 0),
         at_most("other keys lost", 1 - min(alone["kept"], together["kept"]), 0.01),
     ]
-    if options.markdown:
-        head = (
-            f"# Deleting keys by their prefix\n\nMade by `Benchmarks/Scenarios/flush.py` on {time.strftime('%d %B %Y')}:"
-            f" {options.flushed:,} of {options.keys:,} keys, {options.rounds} times."
-        )
-        options.markdown.write_text("\n\n".join([head, "\n".join(lines)]) + "\n" + markdown(verdicts))
+    write_page(options, "Deleting keys by prefix", [
+        f"""Time to delete {options.flushed:,} of {options.keys:,} keys, over {options.rounds} runs. After each
+        `kiln flush`, every deleted key is read through every node, and none may be found.""",
+        "\n".join(lines),
+    ], verdicts)
     conclude("flush", options, {"one node": alone, "three nodes": together, "redis": redis}, verdicts)
 
 

@@ -18,6 +18,7 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests/Support")]
 
 from blackbox.faults import POINTS, go_through  # noqa: E402
+from common.page import write_page  # noqa: E402
 from common.report import cluster_arguments, progress  # noqa: E402
 from common.targets import conclude  # noqa: E402
 
@@ -37,13 +38,16 @@ def main() -> None:
         for point, seconds in go_through(points[start : start + DEATHS]).items():
             taken[point].append(seconds)
             progress(f"{point}: one ring again after {seconds:.1f} s")
-    lines = ["| who died, and where | deaths | ring whole again, median | longest |", "|---|---|---|---|"]
+    lines = ["| node and point | deaths | ring recovered, median | longest |", "|---|---|---|---|"]
     for point, seconds in taken.items():
         lines.append(f"| {point} | {len(seconds)} | {statistics.median(seconds):.1f} s | {max(seconds):.1f} s |")
-    lines.append("\nNothing stale was read, and every hand-off was finished or called off.")
     print("\n".join(lines))
-    if options.markdown:
-        options.markdown.write_text("\n".join(["# Deaths in the middle of hand-offs\n", *lines]) + "\n")
+    write_page(options, "Deaths during a hand-off", [
+        """One of four nodes under load is killed (`kill -9`) at each point of a hand-off. No read was stale, and every
+        hand-off finished or was cancelled without intervention. The nodes are a test build, which is optimised, has
+        assertions, and can kill itself at these points.""",
+        "\n".join(lines),
+    ])
     # All requirements were asserted during the run, so there are no verdicts.
     conclude("hand_offs", options, taken, [])
 

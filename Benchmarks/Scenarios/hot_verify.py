@@ -14,24 +14,22 @@ reads were checked, three of the first kind to one of the second:
 
 import itertools
 import json
-import os
-import platform
 import signal
 import socket
 import subprocess
 import sys
 import time
 from dataclasses import asdict, dataclass, field
-from datetime import date
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests/Support")]
 
-from blackbox.cluster import Cluster  # noqa: E402
+from blackbox.cluster import ERRORS, Cluster  # noqa: E402
 from blackbox.servers import kiln_binary  # noqa: E402
+from common.page import write_page  # noqa: E402
 from common.report import cluster_arguments, progress  # noqa: E402
-from common.targets import Verdict, at_least, at_most, conclude, markdown  # noqa: E402
+from common.targets import Verdict, at_least, at_most, conclude  # noqa: E402
 
 NODES = 5
 SPARED = 2
@@ -97,7 +95,8 @@ def disturb(cluster: Cluster, victim: int, fault: tuple[str, signal.Signals, flo
 
 def run(part: Part, spares: bool, seconds: int, seed: int) -> None:
     ports = dict(enumerate(free_ports(NODES)))
-    with Cluster([1] * NODES, client_ports=ports) as cluster:
+    # With soft answers a write can wait for a takeover, which would hide the waits for copies that the target is about.
+    with Cluster([1] * NODES, *(ERRORS if spares else ()), client_ports=ports) as cluster:
         used = cluster.nodes[:SPARED] if spares else cluster.nodes
         victims = itertools.cycle(range(SPARED, NODES) if spares else range(NODES))
         check = subprocess.Popen(
@@ -149,13 +148,6 @@ def worst(runs: list[list[float]]) -> str:
 
 def table(parts: dict[str, Part]) -> str:
     lines = [
-        "# Hot keys read while their nodes are stopped and killed",
-        "",
-        f"{date.today():%Y-%m-%d}, {os.cpu_count()} cores ({platform.machine()}), shared with others;",
-        "by `Benchmarks/Scenarios/hot_verify.py`. Five nodes, ten keys, 32 clients, 5 % of the operations write.",
-        "`spared`: the clients' two nodes are spared, the other three take turns; `anywhere`: clients and faults everywhere.",
-        "Times are milliseconds: median / p99 / p99.9 / longest, of each the worst run's.",
-        "",
         "| | " + " | ".join(parts) + " |",
         "|---|" + "---|" * len(parts),
     ]
@@ -163,22 +155,18 @@ def table(parts: dict[str, Part]) -> str:
         "values read and checked": lambda p: f"{p.reads:,}",
         "older than the last acknowledged write": lambda p: f"**{p.violations}**",
         "misses": lambda p: f"{p.misses:,}",
-        "answered from copies, by nodes that lived on": lambda p: f"{p.copy_reads:,}",
+        "answered from copies, by surviving nodes": lambda p: f"{p.copy_reads:,}",
         "writes acknowledged": lambda p: f"{p.writes:,}",
-        "they took": lambda p: worst(p.writes_took),
-        "writes refused, or broken off": lambda p: f"{p.refused:,}",
-        "that took": lambda p: worst(p.refusals_took),
-        "rounds (suspended)": lambda p: f"{p.rounds:,} ({p.suspended:,})",
+        "latency of acknowledged writes": lambda p: worst(p.writes_took),
+        "writes refused, or interrupted": lambda p: f"{p.refused:,}",
+        "latency of refused writes": lambda p: worst(p.refusals_took),
+        "invalidations (that waited for a lease)": lambda p: f"{p.rounds:,} ({p.suspended:,})",
         "faults": lambda p: ", ".join(f"{count} x {name}" for name, count in p.faults.items()),
         "seconds": lambda p: f"{p.seconds:.0f}",
     }
     for name, cell in rows.items():
         lines.append(f"| {name} | " + " | ".join(cell(part) for part in parts.values()) + " |")
-    lines += [
-        "",
-        "In `anywhere` a client's own node is stopped and killed as well: the client waits with it, so its longest",
-        "times are those of the faults, and only those of `spared` have a target.",
-    ]
+    lines += ["", "The longest times in `anywhere` are those of the faults, so only those of `spared` have a target."]
     return "\n".join(lines) + "\n"
 
 
@@ -214,8 +202,15 @@ def main() -> None:
     verdicts = judge(parts)
     text = table(parts)
     print(text)
-    if options.markdown:
-        options.markdown.write_text(f"{text}{markdown(verdicts)}")
+    write_page(options, "Hot keys while nodes are paused and killed", [
+        f"""32 clients of `kiln bench verify` use ten keys on five nodes, with 5 % writes, in runs of
+        {options.seconds} s. Times are in milliseconds (median / p99 / p99.9 / longest), each from the worst run.""",
+        """- `spared`: faults hit only the three nodes without clients. The cluster has `--outage-answers errors`, so the
+        acknowledged writes show the wait for copies. By default, a write to a dead or paused owner
+        [can also wait for the takeover](../../docs/outages.md#writes-that-were-sent).
+        - `anywhere`: faults also hit the clients' own nodes. The cluster has the default settings.""",
+        text,
+    ], verdicts)
     conclude("hot_verify", options, {name: asdict(part) for name, part in parts.items()}, verdicts)
 
 

@@ -15,15 +15,15 @@ import statistics
 import subprocess
 import sys
 from contextlib import ExitStack
-from datetime import date
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests/Support")]
 
 from blackbox.servers import kiln_binary  # noqa: E402
+from common.page import write_page  # noqa: E402
 from common.report import cluster_arguments, progress  # noqa: E402
-from common.targets import Verdict, at_most, conclude, markdown  # noqa: E402
+from common.targets import Verdict, at_most, conclude  # noqa: E402
 from crowd import CLIENTS, capped  # noqa: E402
 
 KEYS = 20_000
@@ -80,11 +80,11 @@ def table(results: dict[str, list[dict]]) -> str:
         if known:
             each = ", ".join(f"{value:.2f}" for value in known)
             lines.append(
-                f"{name}: balanced {statistics.median(known):.2f} s after the crowd began (median of"
+                f"- {name}: balanced {statistics.median(known):.2f} s after the crowd began (median of"
                 f" {len(known)} of {len(rounds)} rounds; each: {each})."
             )
         else:
-            lines.append(f"{name}: {', '.join(sorted(set(verdicts)))} in {len(rounds)} rounds.")
+            lines.append(f"- {name}: not seen to balance in {len(rounds)} rounds ({', '.join(sorted(set(verdicts)))}).")
     return "\n".join(lines) + "\n"
 
 
@@ -112,14 +112,14 @@ def main() -> None:
             progress({name: rounds[-1]["balance"] for name, rounds in results.items()})
     text, verdicts = table(results), judge(results["Kiln"])
     print(text)
-    if options.markdown:
-        options.markdown.write_text(
-            "# A crowd comes to one key\n\n"
-            f"Made by `Benchmarks/Scenarios/hotspot.py` on {date.today():%-d %B %Y}: five nodes each, "
-            f"{options.percent} % of a processor for each, {CLIENTS} clients, {KEYS:,} keys; the crowd is "
-            f"{options.share} % of all requests, for 6 s. Medians of {options.rounds} rounds.\n\n"
-            f"{text}{markdown(verdicts)}"
-        )
+    write_page(options, "A flash crowd on one key", [
+        f"""Five Kiln nodes and five memcached servers are each limited to {options.percent} % of a core. {CLIENTS}
+        clients read {KEYS:,} keys, and for 6 s one key gets {options.share} % of the requests. Each of Kiln's clients
+        stays with one node, and memcached's hash the keys. Figures are medians of {options.rounds} runs.""",
+        """The load is balanced once the busiest server answers at most 1.15 times the mean from its own memory, in
+        three consecutive windows of 100 ms.""",
+        text,
+    ], verdicts)
     conclude("hotspot", options, results, verdicts)
 
 

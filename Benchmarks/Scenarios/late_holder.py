@@ -20,6 +20,7 @@ import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from importlib.metadata import version
 from importlib.util import find_spec
 from pathlib import Path
 from typing import NamedTuple
@@ -32,8 +33,9 @@ from blackbox.network import NetworkCluster, reason_to_skip  # noqa: E402
 from blackbox.servers import kiln_binary  # noqa: E402
 from blackbox.waiting import wait_until  # noqa: E402
 from blackbox.wire import Connection  # noqa: E402
+from common.page import write_page  # noqa: E402
 from common.report import cluster_arguments, progress  # noqa: E402
-from common.targets import conclude, holds, markdown  # noqa: E402
+from common.targets import conclude, holds  # noqa: E402
 
 REDIS_SERVERS = 5
 SHORT, LONG = 2, 60  # seconds that a lock lasts
@@ -255,17 +257,27 @@ def main() -> None:
             continue
         run, name = {
             "pause": (pause, f"holder stopped beyond its {SHORT} s"),
-            "clock": (leap, "wall clocks leap an hour ahead")}[part]
+            "clock": (leap, "wall clocks jump an hour ahead")}[part]
         rows += [(name, system, run(system)) for system in present]
-    lines = ["| trouble | system | what happens | the end |", "|---|---|---|---|"]
+    lines = ["| fault | system | what happens | final state |", "|---|---|---|---|"]
     lines += [f"| {name} | {system} | {found.what} | {found.end} |" for name, system, found in rows]
     text = "\n".join(lines) + "\n"
     verdicts = [
         holds(f"{name}: only one holder's writes count", found.is_safe)
         for name, system, found in rows if system == "Kiln"]
     print(text)
-    if options.markdown:
-        options.markdown.write_text(text + markdown(verdicts), encoding="utf-8")
+    has_redlock = "RedLock" in present
+    write_page(options, "A late lock holder", [
+        """What a lock protects when its holder, the clocks or the network fail. Kiln has three nodes and guards a key
+        with fenced writes (`ms .. G<token>`).""",
+        f"""RedLock (`redlock-py` {version('redlock-py')}) has {REDIS_SERVERS} Redis servers, and guards a key on one of
+        them.""" if has_redlock else "",
+        text,
+        """- The holder is paused (SIGSTOP) after it last checked the time. No client can rule that out, so the guarded
+        resource has to detect a late writer. RedLock has no fencing token for that.
+        - Redis expires keys by the wall clock, which an operator or NTP can change. Kiln's leader uses a monotonic clock.
+        - RedLock's servers do not talk to each other, so a partition between them does not apply.""" if has_redlock else "",
+    ], verdicts)
     figures = [{"trouble": name, "system": system, **found._asdict()} for name, system, found in rows]
     conclude("late_holder", options, figures, verdicts)
 

@@ -9,6 +9,7 @@ ready bytes for etcd's own lock service, kazoo's lock for ZooKeeper. `ETCD` name
 """
 
 import os
+import re
 import shutil
 import socket
 import subprocess
@@ -19,10 +20,10 @@ import time
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
-from common.report import arguments, finish, progress, table
+from common.page import show_table, write_page
+from common.report import add_markdown_option, arguments, progress
+from common.targets import at_least, conclude
 
-ALONE_SECONDS = 8.0
-TOGETHER_SECONDS = 8.0
 TOGETHER = 16
 START_SECONDS = 60.0
 TTL = 30
@@ -32,6 +33,11 @@ def free_port() -> int:
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         return probe.getsockname()[1]
+
+
+def version_of(*words) -> str:
+    """Returns the first version number that a command prints."""
+    return re.search(r"\d+\.\d+\.\d+", subprocess.check_output(words, text=True))[0]
 
 
 class System:
@@ -155,6 +161,7 @@ class Etcd(System):
 
     def __init__(self):
         super().__init__()
+        self.name += " " + version_of(os.environ["ETCD"], "--version")
         peers = [free_port() for _ in range(3)]
         members = ",".join(f"e{n}=http://127.0.0.1:{peers[n]}" for n in range(3))
         for number in range(3):
@@ -190,6 +197,8 @@ class ZooKeeper(System):
 
     def __init__(self):
         super().__init__()
+        self.name += " " + version_of(
+            "java", "-cp", os.environ["ZOOKEEPER_CLASSPATH"], "org.apache.zookeeper.version.VersionInfoMain")
         peers = [(free_port(), free_port()) for _ in range(3)]
         servers = "".join(f"server.{n + 1}=127.0.0.1:{a}:{b}\n" for n, (a, b) in enumerate(peers))
         for number in range(3):
@@ -231,13 +240,13 @@ def work(cycle, seconds) -> list:
     return times
 
 
-def measure(system) -> list:
+def measure(system, seconds) -> list:
     system.await_ready()
-    alone = sorted(work(system.client(0), ALONE_SECONDS))
+    alone = sorted(work(system.client(0), seconds))
     cycles = [system.client(number) for number in range(TOGETHER)]
     together = []
     threads = [
-        threading.Thread(target=lambda c=c: together.append(work(c, TOGETHER_SECONDS)))
+        threading.Thread(target=lambda c=c: together.append(work(c, seconds)))
         for c in cycles
     ]
     for thread in threads:
@@ -252,12 +261,15 @@ def measure(system) -> list:
 
     return [
         system.name, milliseconds(alone, 0.5), milliseconds(alone, 0.99),
-        f"{len(alone) / ALONE_SECONDS:.0f}", milliseconds(all_times, 0.5),
-        milliseconds(all_times, 0.99), f"{len(all_times) / TOGETHER_SECONDS:.0f}"]
+        f"{len(alone) / seconds:.0f}", milliseconds(all_times, 0.5),
+        milliseconds(all_times, 0.99), f"{len(all_times) / seconds:.0f}"]
 
 
 def main():
-    options = arguments(__doc__).parse_args()
+    parser = arguments(__doc__)
+    add_markdown_option(parser)
+    parser.add_argument("--seconds", type=float, default=8, help="length of a measurement")
+    options = parser.parse_args()
     os.environ["KILN_BINARY"] = options.ours
     systems = [Kiln]
     if "ETCD" in os.environ:
@@ -269,15 +281,25 @@ def main():
         progress(f"{kind.name}: three nodes")
         system = kind()
         try:
-            rows.append(measure(system))
+            rows.append(measure(system, options.seconds))
         finally:
             system.stop()
     names = ["system", "p50 ms, 1 client", "p99 ms", "locks/s"]
     names += [f"p50 ms, {TOGETHER} clients", "p99 ms", "locks/s"]
-    table(names, rows)
+    text = show_table(names, rows)
     # At least as fast as the better one, alone and together.
-    passed = all(int(rows[0][column]) >= int(row[column]) for row in rows[1:] for column in (3, 6))
-    finish("locks", options, [dict(zip(names[:4], row)) for row in rows], passed)
+    verdicts = [
+        at_least(f"locks/s with {clients}: Kiln / {row[0]}", int(rows[0][column]) / int(row[column]), 1)
+        for row in rows[1:] for clients, column in (("1 client", 3), (f"{TOGETHER} clients", 6))]
+    write_page(options, "Locks compared with etcd and ZooKeeper", [
+        f"""Time to acquire and release a lock on three voting nodes, all on one machine and syncing to one disk. The
+        clients are in Python: a plain socket for Kiln, bare gRPC calls for etcd, and kazoo's lock for ZooKeeper. One
+        client runs alone for {options.seconds:g} s, then {TOGETHER} clients with one lock each run for as long.""",
+        text,
+        """On a machine that is short of CPU, etcd can be faster with a single client. Its leader replicates an entry
+        while it syncs it, whereas Kiln's [syncs first](../../docs/consensus.md#rules-of-the-log).""",
+    ], verdicts)
+    conclude("locks", options, [dict(zip(names[:4], row)) for row in rows], verdicts)
 
 
 if __name__ == "__main__":

@@ -31,8 +31,9 @@ from blackbox.migration import Item, Migration  # noqa: E402
 from blackbox.rollout import PoolClient, Rollout  # noqa: E402
 from blackbox.servers import Server  # noqa: E402
 from blackbox.waiting import wait_until  # noqa: E402
+from common.page import write_page  # noqa: E402
 from common.report import cluster_arguments, progress  # noqa: E402
-from common.targets import Verdict, at_least, at_most, conclude, markdown  # noqa: E402
+from common.targets import Verdict, at_least, at_most, conclude  # noqa: E402
 
 #: The load of the switch, per second.
 WRITES, READS = 1_000, 4_000
@@ -41,6 +42,9 @@ ROLLOUT_WRITES = 250
 #: The number of keys that are read from both sides before the next ones are.
 CHUNK = 1_000
 LONG_WAIT = 1_800.0
+TTL_NOTE = """memcached's clock falls behind by up to a second and then catches up, and a client cannot see how far
+behind it is. To never outlive its original, a copy gives up that second, and up to about 0.8 s for rounding and
+transit. The gap reads as 3 s if the clock falls further behind by the rest of two seconds before the comparison."""
 
 Row = dict[str, Any]
 
@@ -204,12 +208,12 @@ def memory(memcached: str, count: int) -> Row:
             }  # fmt: skip
 
 
-def table(heading: str, headings: list[str], rows: list[list[str]]) -> str:
+def section(method: str, headings: list[str], rows: list[list[str]]) -> list[str]:
     lines = [headings, ["---"] + ["---:"] * (len(headings) - 1), *rows]
-    return f"\n{heading}\n\n" + "".join(f"| {' | '.join(line)} |\n" for line in lines)
+    return [method, "\n".join(f"| {' | '.join(line)} |" for line in lines)]
 
 
-def report_switch(options: argparse.Namespace, versions: dict[str, str]) -> tuple[str, list[Verdict]]:
+def report_switch(options: argparse.Namespace, versions: dict[str, str]) -> tuple[list[str], list[Verdict]]:
     rows, verdicts = [], []
     for name, memcached in versions.items():
         row = switch(memcached, options.keys)
@@ -227,10 +231,10 @@ def report_switch(options: argparse.Namespace, versions: dict[str, str]) -> tupl
         f" {WRITES:,} writes a second\nuntil the switch. Then every key is read from both sides."
     )
     headings = ["pool", "listing and copying", "hits", "stale at first, within the lag", "memory of the command"]
-    return table(heading, headings, rows), verdicts
+    return [*section(heading, headings, rows), TTL_NOTE], verdicts
 
 
-def report_rollout(options: argparse.Namespace, versions: dict[str, str]) -> tuple[str, list[Verdict]]:
+def report_rollout(options: argparse.Namespace, versions: dict[str, str]) -> tuple[list[str], list[Verdict]]:
     rows, verdicts = [], []
     for name, memcached in versions.items():
         row = mixed(memcached, options.rollout_keys, options.seconds)
@@ -245,10 +249,10 @@ def report_rollout(options: argparse.Namespace, versions: dict[str, str]) -> tup
         " for which the other side returns the previous value (40 sets, 4 `incr`).\nA second rollout includes a flush."
     )
     headings = ["pool", "set: median lag", "longest", "`incr`: longest", "flush", "last pass deleted", "hits after"]
-    return table(heading, headings, rows), verdicts
+    return section(heading, headings, rows), verdicts
 
 
-def report_memory(options: argparse.Namespace, versions: dict[str, str]) -> tuple[str, list[Verdict]]:
+def report_memory(options: argparse.Namespace, versions: dict[str, str]) -> tuple[list[str], list[Verdict]]:
     name, memcached = next(iter(versions.items()))
     small, large = (memory(memcached, count) for count in (options.memory_keys // 10, options.memory_keys))
     rows = [
@@ -262,7 +266,7 @@ def report_memory(options: argparse.Namespace, versions: dict[str, str]) -> tupl
         at_least("% of the items copied", 100 * large["copied"] / large["keys"], 99),
     ]
     heading = f"`--once --rate 1000000` from {name}, with keys of 12 bytes and values of 8."
-    return table(heading, ["keys", "peak memory", "bytes per key", "CPU time", "time"], rows), verdicts
+    return section(heading, ["keys", "peak memory", "bytes per key", "CPU time", "time"], rows), verdicts
 
 
 def main() -> None:
@@ -277,14 +281,14 @@ def main() -> None:
     options = parser.parse_args()
     programs = [os.path.realpath(shutil.which(name) or name) for name in ("memcached", options.newer) if name]
     versions = {subprocess.check_output([name, "-V"], text=True).strip(): name for name in programs}
-    text = ""
+    blocks = ["Each part moves from three memcached servers to a cluster of three nodes."]
     verdicts: list[Verdict] = []
     for name in options.parts.split(","):
         part, found = parts[name](options, versions)
-        print(part, end="", flush=True)
-        text, verdicts = text + part, verdicts + found
-    if options.markdown:
-        options.markdown.write_text(f"# Moving from memcached\n{text}{markdown(verdicts)}")
+        print("\n\n".join(part), end="\n\n", flush=True)
+        blocks += part
+        verdicts += found
+    write_page(options, "Moving from memcached", blocks, verdicts)
     conclude("migrate", options, {}, verdicts)
 
 

@@ -23,8 +23,9 @@ from blackbox.cluster import Cluster, Node  # noqa: E402
 from blackbox.faults import add, await_balance  # noqa: E402
 from blackbox.servers import kiln_binary  # noqa: E402
 from blackbox.waiting import wait_until  # noqa: E402
+from common.page import write_page  # noqa: E402
 from common.report import cluster_arguments  # noqa: E402
-from common.targets import at_least, at_most, conclude, markdown  # noqa: E402
+from common.targets import at_least, at_most, conclude  # noqa: E402
 
 VALUE_BYTES = 1000
 #: Of a core, on either side.
@@ -106,21 +107,23 @@ def main() -> None:
     options = parser.parse_args()
     moved, written = move(options.gigabytes), write_hard()
     lines = [
-        f"{moved['moved_gb']:.2f} GB in {moved['seconds']:.1f} s, or {moved['seconds'] / moved['moved_gb']:.1f} s per GB: "
-        f"{moved['source_share']:.1%} of a core at the source, "
-        f"{moved['target_share']:.1%} at the target",
-        f"{written['writes']} writes beside hand-offs: {written['completed']} completed, {written['aborted']} called off, "
-        f"{written['errors']} errors, the longest took {written['longest_ms']:.1f} ms",
+        f"{moved['moved_gb']:.2f} GB moved in {moved['seconds']:.1f} s, or {moved['seconds'] / moved['moved_gb']:.1f} s per GB."
+        f" That took {moved['source_share']:.1%} of a core at the source and {moved['target_share']:.1%} at the target.",
+        f"During {written['writes']:,} writes, {written['completed']} hand-offs completed and {written['aborted']} were"
+        f" cancelled. {written['errors']} writes failed, and the longest took {written['longest_ms']:.1f} ms.",
     ]
     print("\n".join(lines))
     verdicts = [
-        at_most("part of a core that moving takes, at the busier side",
+        at_most("share of a core that moving takes, on the busier node",
                 max(moved["source_share"], moved["target_share"]), SHARE_LIMIT),
-        at_most("hand-offs called off beside writes", written["aborted"], 0),
-        at_least("hand-offs completed beside writes", written["completed"], 1),
+        at_most("hand-offs cancelled under writes", written["aborted"], 0),
+        at_least("hand-offs completed under writes", written["completed"], 1),
     ]
-    if options.markdown:
-        options.markdown.write_text("\n\n".join(["# What moving costs", *lines]) + "\n" + markdown(verdicts))
+    write_page(options, "The cost of moving items", [
+        f"""A second node joins an idle node that holds {moved['items']:,} values of {VALUE_BYTES:,} bytes, and takes
+        half of them. {lines[0]}""",
+        f"In another cluster, 30 clients write at full speed to two nodes while a third joins and leaves. {lines[1]}",
+    ], verdicts)
     conclude("moving", options, {"moved": moved, "written": written}, verdicts)
 
 

@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+from common.page import write_page
 from common.report import cluster_arguments, finish
 
 RUNS = (("--keys", "1000000", "--zipf", "0.99", "--machines", "5"), ("--writes",))
@@ -22,9 +23,8 @@ def main() -> None:
         is_met = is_met and done.returncode == 0
     text = "\n".join(parts)
     print(text)
-    if options.markdown:
-        about = "Nodes and clients share the machine. [bench.md](../../docs/bench.md#near-nodes) has the method.\n"
-        options.markdown.write_text(f"# Local reads and the cost to writes with near nodes\n\n{text}\n{about}")
+    method = "Nodes and clients share the machine. [bench.md](../../docs/bench.md#near-nodes) has the method."
+    write_page(options, "Local reads and the cost to writes with near nodes", [method, *parts])
     finish("near_share", options, {}, is_met)
 
 

@@ -16,7 +16,6 @@ keys of their own, each of which is lost (the dead node owned it) or kept:
 
 import json
 import os
-import platform
 import statistics
 import subprocess
 import sys
@@ -24,7 +23,6 @@ import tempfile
 import threading
 import time
 from dataclasses import asdict, dataclass, field
-from datetime import date
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -34,8 +32,9 @@ from blackbox.cluster import Cluster, Node  # noqa: E402
 from blackbox.servers import kiln_binary  # noqa: E402
 from blackbox.waiting import wait_until  # noqa: E402
 from blackbox.wire import Connection, ServerClosed  # noqa: E402
+from common.page import write_page  # noqa: E402
 from common.report import cluster_arguments, progress  # noqa: E402
-from common.targets import Verdict, at_most, conclude, markdown, of_deaths  # noqa: E402
+from common.targets import Verdict, at_most, conclude, of_deaths  # noqa: E402
 
 NODES = 5
 #: Keys of each client; a fifth of them is lost.
@@ -327,7 +326,7 @@ def judge(role: str, kills: list[Kill]) -> list[Verdict]:
     """Keys whose owner lives are not touched, the others are back in time, and nothing is stale."""
     return [
         *of_deaths(role, [kill.suspected for kill in kills], [kill.written for kill in kills]),
-        at_most(f"{role} killed: kept keys refused, missed or other than written",
+        at_most(f"{role} killed: operations on kept keys that were refused, missed or wrong",
                 sum(kill.kept_refused + kill.kept_missed for kill in kills), 0),
         at_most(f"{role} killed: lost keys that failed after they were written again",
                 sum(kill.lost_late for kill in kills), 0),
@@ -339,14 +338,6 @@ def figures(kill: Kill) -> dict:
     """One kill for the JSON."""
     answers = {answer.decode(): count for answer, count in kill.answers.items()}
     return {**asdict(kill), "answers": answers, "late": kill.late[:8]}
-
-
-def machine() -> str:
-    model = next(
-        (line.split(":")[1].strip() for line in Path("/proc/cpuinfo").read_text().splitlines()
-         if line.startswith("model name")), platform.machine(),
-    )
-    return f"{os.cpu_count()} cores ({model}), {platform.system()} {platform.release()}"
 
 
 def main() -> None:
@@ -371,27 +362,25 @@ def main() -> None:
     told = ", ".join(sorted(f"`{answer.decode()}` {count:,} times" for answer, count in answers.items()))
     text = "\n".join(
         [
-            "# When a node is killed",
-            "",
-            f"`Benchmarks/Scenarios/node_loss.py --kills {options.kills}`, {date.today()},",
-            f"{machine()}, shared with other work. Five nodes with disks and a",
-            "cluster key, each kill in a cluster of its own; `follower` is a voter, `owner` one",
-            "without a vote, under 8,000 operations a second. Times are median / worst.",
-            "",
             "| killed | times | suspected by all | lost keys written again | coordinator writes"
             " | kept keys: refused | missed or other value | of operations"
             " | lost keys: failed after that | stale (`bench verify`) |",
             "|---|---:|---:|---:|---:|---:|---:|---:|---:|---:|",
             *(row(role, kills) for role, kills in killed.items()),
-            "",
-            f"Writes of lost keys were told until then: {told}.",
-            "",
         ]
     )
     verdicts = [verdict for role, kills in killed.items() for verdict in judge(role, kills)]
     print(text)
-    if options.markdown:
-        options.markdown.write_text(text + markdown(verdicts))
+    write_page(options, "When a node is killed", [
+        """Each `kill -9` is in a new cluster of five nodes with data directories and a cluster key. `follower` is a
+        voter, and `owner` is a node without a vote. A client on each survivor writes and reads its own keys, while
+        `kiln bench verify` checks for stale values. The `owner` runs have another 8,000 operations a second.""",
+        """Times are median / worst. "Lost keys" belonged to the killed node, and "kept keys" to the others.
+        "Coordinator writes" is the time until a change to the cluster commits.""",
+        text,
+        f"""Until the takeover, writes to lost keys [waited or were refused](../../docs/outages.md).
+        Refusals: {told or 'none'}.""",
+    ], verdicts)
     found = {role: [figures(kill) for kill in kills] for role, kills in killed.items()}
     conclude("node_loss", options, found, verdicts)
 

@@ -21,8 +21,9 @@ from blackbox.cluster import Cluster, Node  # noqa: E402
 from blackbox.faults import add, await_balance  # noqa: E402
 from blackbox.servers import kiln_binary  # noqa: E402
 from blackbox.waiting import wait_until  # noqa: E402
+from common.page import write_page  # noqa: E402
 from common.report import cluster_arguments, progress  # noqa: E402
-from common.targets import at_most, conclude, markdown  # noqa: E402
+from common.targets import at_most, conclude  # noqa: E402
 
 KEYS = "100000"
 #: The longest that a request may wait.
@@ -83,7 +84,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3, help="times that a node comes and goes")
     parser.add_argument("--rate", type=int, default=4000, help="requests a second")
     options = parser.parse_args()
-    lines = ["| nodes | sent again | longest wait |", "|---|---:|---:|"]
+    lines = ["| nodes | requests that waited | longest wait |", "|---|---:|---:|"]
     rows = []
     for _ in range(options.rounds):
         for row in go_through(options.rate):
@@ -92,10 +93,11 @@ def main() -> None:
             progress(lines[-1])
     print("\n".join(lines))
     verdicts = [at_most("longest wait of a request, in ms", max(row["longest_ms"] for row in rows), LIMIT_MS)]
-    if options.markdown:
-        options.markdown.write_text(
-            "\n".join(["# Requests that wait for arcs to change hands\n", *lines]) + "\n" + markdown(verdicts)
-        )
+    write_page(options, "Requests that wait during a hand-off", [
+        f"""Requests that had to wait between the old and the new owner, while a fourth node joins and leaves. Each of
+        the {options.rounds} runs has a new cluster and {options.rate:,} requests a second, of which 30 % are writes.""",
+        "\n".join(lines),
+    ], verdicts)
     conclude("parked", options, rows, verdicts)
 
 

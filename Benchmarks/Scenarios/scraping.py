@@ -17,7 +17,8 @@ import time
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
-from common.report import arguments, finish, progress, spread, table, verdict
+from common.page import show_table, write_page
+from common.report import add_markdown_option, arguments, finish, progress, spread, verdict
 from common.servers import Server, command_words
 
 # The thread of the admin pages, as the event loop's library names it.
@@ -108,6 +109,7 @@ def idle(options, flags):
 
 def main():
     parser = arguments(__doc__.splitlines()[0], pairs=5)
+    add_markdown_option(parser)
     parser.add_argument("--rate", type=int, default=20_000, help="requests a second")
     parser.add_argument("--seconds", type=int, default=10, help="length of a run")
     options = parser.parse_args()
@@ -123,19 +125,29 @@ def main():
     share = figures["scraped"]["core_share"]["median"]
     factor = figures["scraped"]["p99_9"]["median"] / figures["left_alone"]["p99_9"]["median"]
     checks = {"core_share": share < CORE_SHARE_TARGET, "p99_9": factor < P999_FACTOR_TARGET}
-    table(["", "p50 us", "p99 us", "p99.9 us"], [
-        [name, *(f"{figures[name][key]['median']:.0f}" for key in ("p50", "p99", "p99_9"))]
-        for name in figures])
-    print(f"\none scrape: {figures['scraped']['scrape_ms']['median']:.1f} ms,"
-          f" {figures['scraped']['bytes']['median'] / 1024:.0f} KiB")
-    print(f"1 Hz: {100 * share:.2f} % of a core  {verdict(checks['core_share'])}")
-    print(f"p99.9 with / without: {factor:.2f}  {verdict(checks['p99_9'])}\n")
+    latencies = show_table(["", "p50 us", "p99 us", "p99.9 us"], [
+        [label, *(f"{figures[name][key]['median']:.0f}" for key in ("p50", "p99", "p99_9"))]
+        for name, label in [("scraped", "scraped"), ("left_alone", "not scraped")]])
+    scrape = (f"One scrape takes {figures['scraped']['scrape_ms']['median']:.1f} ms and returns"
+              f" {figures['scraped']['bytes']['median'] / 1024:.0f} KiB.")
+    print(f"\n{scrape}\n")
     progress("idle nodes")
     figures["idle"] = {"with_pages": idle(options, ()), "without": idle(options, ("--http-listen", "off"))}
-    table(["idle node", "resident MiB", "% of a core", "starts in ms", "threads"], [
-        [name, f"{one['resident_mib']:.1f}", f"{100 * one['core_share']:.2f}",
+    idle_nodes = show_table(["idle node", "resident MiB", "% of a core", "starts in ms", "threads"], [
+        [label, f"{one['resident_mib']:.1f}", f"{100 * one['core_share']:.2f}",
          f"{1000 * one['start_seconds']:.0f}", one["threads"]]
-        for name, one in figures["idle"].items()])
+        for label, one in zip(("with the admin port", "`--http-listen off`"), figures["idle"].values())])
+    print()
+    targets = show_table(["target", "wanted", "measured", ""], [
+        ["% of a core that scraping costs", f"< {100 * CORE_SHARE_TARGET:g}", f"{100 * share:.2f}",
+         verdict(checks["core_share"])],
+        ["p99.9, scraped / not scraped", f"< {P999_FACTOR_TARGET}", f"{factor:.2f}", verdict(checks["p99_9"])]])
+    write_page(options, "The cost of a scrape", [
+        f"""One node with one thread serves {options.rate:,} requests a second, with and without a scrape of `/metrics`
+        every second. Figures are medians of {options.pairs} alternating pairs of {options.seconds} s. Latency counts
+        from the time at which a request was due.""",
+        latencies, scrape, idle_nodes, targets,
+    ])
     finish("scraping", options, figures, all(checks.values()))
 
 

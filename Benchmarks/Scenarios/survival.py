@@ -22,8 +22,9 @@ sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests/Support")]
 
 from blackbox.servers import kiln_binary  # noqa: E402
 from common.client import Client  # noqa: E402
+from common.page import write_page  # noqa: E402
 from common.report import cluster_arguments, progress, spread  # noqa: E402
-from common.targets import at_most, conclude, markdown  # noqa: E402
+from common.targets import at_most, conclude  # noqa: E402
 
 VALUE_BYTES = 100
 #: Keys in one request, and how long hits are waited for.
@@ -135,7 +136,7 @@ def main() -> None:
                 results[f"{name}, {signal.Signals(number).name}"] = measure(keeper, number, options.rounds)
         finally:
             keeper.stop()
-    lines = ["| server, and what ended it | first hit | 99 % of hits |", "|---|---:|---:|"]
+    lines = ["| server and signal | first hit | 99 % of hits |", "|---|---:|---:|"]
     lines += [f"| {name} | {text(one['first']['high'])} | {text(one['all']['high'])} |" for name, one in results.items()]
     print("\n".join(lines))
     ours = [one for name, one in results.items() if name.startswith("Kiln")]
@@ -143,12 +144,11 @@ def main() -> None:
         at_most("first hit: seconds", max(one["first"]["high"] for one in ours), 0.3),
         at_most("99 % of hits: seconds", max(one["all"]["high"] for one in ours), 1),
     ]
-    if options.markdown:
-        head = (
-            f"# Items that survive the process\n\nMade by `Benchmarks/Scenarios/survival.py` on {time.strftime('%d %B %Y')}:"
-            f" {options.keys:,} items, {options.rounds} times each; the slowest counts, from the start of the process on."
-        )
-        options.markdown.write_text("\n\n".join([head, "\n".join(lines)]) + "\n" + markdown(verdicts))
+    write_page(options, "Items that survive a restart", [
+        f"""Time from the start of the new process, with {options.keys:,} items of {VALUE_BYTES} bytes in a memory file
+        (`-e`). Each figure is the slowest of {options.rounds} runs.""",
+        "\n".join(lines),
+    ], verdicts)
     conclude("survival", options, results, verdicts)
 
 

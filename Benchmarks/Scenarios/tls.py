@@ -13,7 +13,8 @@ import time
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
-from common.report import arguments, finish, in_turn, progress, spread, table, verdict
+from common.page import show_table, write_page
+from common.report import add_markdown_option, arguments, finish, in_turn, progress, spread, verdict
 from common.servers import START_SECONDS, Server, command_words
 
 # Kiln's own plain requests cost so little that a record's fixed price shows.
@@ -61,6 +62,7 @@ def measure(options, server, flags):
 
 def main():
     parser = arguments(__doc__.splitlines()[0], pairs=5)
+    add_markdown_option(parser)
     parser.add_argument("--clients", type=int, default=50)
     parser.add_argument("--pipeline", type=int, default=16)
     parser.add_argument("--ratio", default="1:9", help="writes to reads")
@@ -85,12 +87,18 @@ def main():
         for other in ("plain", "memcached_tls")}
     checks = {"plain": ratios["plain"]["median"] <= PLAIN_FACTOR_TARGET,
               "memcached_tls": ratios["memcached_tls"]["median"] <= 1}
-    table(["server", "CPU/request us", "Kiln over TLS / it", "target"], [
+    text = show_table(["server", "CPU time per request, us", "Kiln over TLS / this row", "target"], [
         ["Kiln over TLS", f"{figures['tls']['median']:.2f}", "-", "-"],
         ["Kiln, plain", f"{figures['plain']['median']:.2f}", f"{ratios['plain']['median']:.2f}",
          f"<= {PLAIN_FACTOR_TARGET}: {verdict(checks['plain'])}"],
         ["memcached -Z", f"{figures['memcached_tls']['median']:.2f}", f"{ratios['memcached_tls']['median']:.2f}",
          f"<= 1: {verdict(checks['memcached_tls'])}"]])
+    write_page(options, "The cost of TLS", [
+        f"""Each server has one thread. {options.clients} connections with pipelines of {options.pipeline} send writes
+        and reads in the ratio {options.ratio}, on 100,000 values of 100 bytes. Figures are medians of {options.pairs}
+        alternating runs of {options.seconds:g} s.""",
+        text,
+    ])
     finish("tls", options, {"cpu_us": figures, "ratios": ratios}, all(checks.values()))
 
 

@@ -23,8 +23,9 @@ sys.path[:0] = [str(ROOT / "Benchmarks"), str(ROOT / "Tests/Support")]
 
 from blackbox.cluster import Cluster  # noqa: E402
 from blackbox.servers import kiln_binary  # noqa: E402
+from common.page import write_page  # noqa: E402
 from common.report import cluster_arguments, progress  # noqa: E402
-from common.targets import Verdict, at_most, conclude, holds, markdown  # noqa: E402
+from common.targets import Verdict, at_most, conclude, holds  # noqa: E402
 from crowd import CLIENTS, Cap  # noqa: E402
 
 WARM = 200
@@ -84,25 +85,25 @@ def judge(smooth: list[tuple[float, float]]) -> list[Verdict]:
     first, later = settled(smooth)
     return [
         holds(f"the busiest node gets down to {LIMIT} of the mean", first is not None),
-        at_most("busiest over mean from then on", None if first is None else later, LIMIT),
+        at_most("busiest / mean from then on", None if first is None else later, LIMIT),
     ]
 
 
 def report(smooth: list[tuple[float, float]], moves: list[tuple[float, dict]]) -> str:
     """Describes when the load became even, whether it stayed so, the curve, and the moves."""
     first, later = settled(smooth)
-    text = f"Busiest over mean at first {smooth[0][1]:.2f}"
+    text = f"The busiest node started at {smooth[0][1]:.2f} times the mean load"
     if first is None:
-        text += f", never at most {LIMIT}.\n"
+        text += f", and never got down to {LIMIT}.\n"
     else:
         count = sum(seconds > first for seconds, _ in moves)
         text += (
-            f"; at most {LIMIT} after {first:.0f} s, later at most {later:.2f}."
-            f" Hand-offs until then {len(moves) - count}, later {count}.\n"
+            f", was at most {LIMIT} after {first:.0f} s, and later at most {later:.2f}."
+            f" That took {len(moves) - count} hand-offs, and {count} followed.\n"
         )
-    text += "\n| after | busiest over mean |\n|---|---|\n"
+    text += "\n| after | busiest / mean |\n|---|---|\n"
     text += "".join(f"| {seconds:.0f} s | {ratio:.2f} |\n" for seconds, ratio in smooth[::5])
-    text += "\n| seen after | from | to | arcs | of the ring | why |\n|---|---|---|---|---|---|\n"
+    text += "\n| seen after | from | to | arcs | share of the ring | reason |\n|---|---|---|---|---|---|\n"
     for seconds, move in moves:
         text += f"| {seconds:.0f} s | {move['from']} | {move['to']} | {move['arcs']} | {move['share']:.2%} |"
         text += f" {move['because']} |\n"
@@ -150,12 +151,12 @@ def main() -> None:
     smooth = smoothed(rows)
     text, verdicts = report(smooth, moves), judge(smooth)
     print(text)
-    if options.markdown:
-        options.markdown.write_text(
-            f"# Warm keys on one node\n\nMade by `Benchmarks/Scenarios/warm_arc.py` on {time.strftime('%d %B %Y')}:"
-            f" five nodes, {options.percent} % of a processor for each, {options.writes} % writes. Means of ten"
-            f" seconds.\n\n{text}{markdown(verdicts)}"
-        )
+    write_page(options, "Many warm keys on one node", [
+        f"""Five nodes are each limited to {options.percent} % of a core, and serve {CLIENTS} clients for
+        {options.seconds} s. Half of all requests go to {WARM} keys of one arc, and {options.writes} % are writes, so
+        copies do not help. Loads are means over ten seconds.""",
+        *text.split("\n\n"),
+    ], verdicts)
     conclude("warm_arc", options, {"busiest_over_mean": rows, "hand_offs": moves}, verdicts)
 
 

@@ -44,6 +44,13 @@ def add_markdown_option(parser: argparse.ArgumentParser) -> None:
                         help="write the tables there as well (env BENCH_MARKDOWN)")
 
 
+def arguments_without_servers(description) -> argparse.ArgumentParser:
+    """Creates a parser for a script that starts no server."""
+    parser = _parser(description)
+    add_markdown_option(parser)
+    return parser
+
+
 class _NameBinary(argparse.Action):
     """Clusters are started by the modules of the test suites, which find Kiln by its variable."""
 

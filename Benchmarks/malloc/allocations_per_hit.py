@@ -21,7 +21,8 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent))
-from common.report import arguments, finish, table, verdict
+from common.page import show_table, write_page
+from common.report import add_markdown_option, arguments, finish, verdict
 from common.servers import Server
 
 FIELDS = ("malloc", "calloc", "realloc", "aligned", "free", "bytes")
@@ -235,6 +236,7 @@ def check_planted_in_server(label, name, options, libraries, path):
 
 def main():
     parser = arguments(__doc__.splitlines()[0])
+    add_markdown_option(parser)
     parser.add_argument("--hits", type=int, default=20_000, help="requests counted per case")
     parser.add_argument("--warm-up", type=int, default=5_000, help="requests before them")
     parser.add_argument("--threads", type=int, default=1, help="-t of the server")
@@ -254,13 +256,24 @@ def main():
     for r in results:
         print(f"{r['server']}: " + ", ".join(
             f"{k.replace('_', ' ')} {v}" for k, v in r.items() if k.startswith("allocations")))
-    table(["case", "server", "requests", "allocations", "idle", "per request", ""], [
-        [c["case"], r["server"], c["hits"], c["allocations"], c["idle"], f"{c['per_hit']:.4f}",
+    text = show_table(["case", "server", "requests", "allocations", "idle", "per request", ""], [
+        [c["case"], {"ours": "Kiln", "peer": "memcached"}[r["server"]],
+         c["hits"], c["allocations"], c["idle"], f"{c['per_hit']:.4f}",
          verdict(c["passed"])] for r in results for c in r["cases"]])
     looks = slope["per_request"] < NOISE_PER_HIT
-    print(f"with hot keys looked for: {slope['allocations'][0]} allocations in {slope['requests'][0]} requests, "
-          f"{slope['allocations'][1]} in {slope['requests'][1]} in the same time: "
-          f"{slope['per_request']:.4f} per further request, {verdict(looks)}")
+    detection = (f"With hot-key detection, {slope['requests'][0]:,} requests caused {slope['allocations'][0]:,} allocations, "
+                 f"and {slope['requests'][1]:,} requests in the same time caused {slope['allocations'][1]:,}. "
+                 f"That is {slope['per_request']:.4f} per additional request: {verdict(looks)}.")
+    print(detection)
+    write_page(options, "Heap allocations per hit", [
+        f"""A preloaded library counts the allocations of a server with `-t {options.threads}`. It first has to count
+        allocations that were planted in a helper program and in the server. Those of an idle period of equal length
+        are subtracted. Depth is the pipeline length. Hits must cause fewer than {NOISE_PER_HIT} allocations each;
+        sets and misses have no target.""",
+        text,
+        f"""The table is for `--hot-keys off`, because hot-key reports allocate four times a second, whatever the load.
+        {detection}""",
+    ])
     finish("allocations_per_hit", options, [*results, slope],
            looks and all(c["passed"] is not False for c in results[0]["cases"]))
 
