@@ -38,6 +38,7 @@ CONNECTIONS = 8
 PLANTED_CONNECTIONS = 200
 PLANTED_CASE = "get depth 1"
 NOISE_PER_HIT = 0.001  # Background work that falls into a case, but not into the idle stretch.
+RUNS = 3  # The median counts: even an idle server allocates in a burst every few seconds.
 SLOPE_SECONDS, SLOPE_STEP = 4.0, 1600
 
 
@@ -146,6 +147,17 @@ def drive(clients, case, hits):
             sys.exit(f"expected {expected[:100]!r}, got {reply[:100]!r}")
 
 
+def count(clients, counters, case, hits):
+    """Returns the allocations of one run, those of an idle period as long, and the run's calls by kind."""
+    before, start = counters.read(), time.monotonic()
+    drive(clients, case, hits)
+    after, seconds = counters.read(), time.monotonic() - start
+    time.sleep(seconds)
+    idle = counters.allocations() - sum(after[field] for field in ALLOCATIONS)
+    kinds = {field: after[field] - before[field] for field in FIELDS}
+    return sum(kinds[field] for field in ALLOCATIONS), idle, kinds
+
+
 def measure(server, counters, cases, options):
     """One row per case: allocations in `hits` requests, less an idle stretch as long."""
     rows = []
@@ -158,13 +170,9 @@ def measure(server, counters, cases, options):
         for name, case in cases.items():
             drive(clients, case, options.warm_up)
             time.sleep(0.2)
-            before, start = counters.read(), time.monotonic()
-            drive(clients, case, options.hits)
-            after, seconds = counters.read(), time.monotonic() - start
-            time.sleep(seconds)
-            idle = counters.allocations() - sum(after[field] for field in ALLOCATIONS)
-            kinds = {field: after[field] - before[field] for field in FIELDS}
-            total = sum(kinds[field] for field in ALLOCATIONS)
+            runs = sorted((count(clients, counters, case, options.hits) for _ in range(RUNS)),
+                          key=lambda run: run[0] - run[1])
+            total, idle, kinds = runs[RUNS // 2]
             per_hit = max(0, total - idle) / options.hits
             rows.append({"case": name, "hits": options.hits, "allocations": total, "idle": idle,
                          "per_hit": per_hit, "kinds": kinds,
@@ -268,8 +276,8 @@ def main():
     write_page(options, "Heap allocations per hit", [
         f"""A preloaded library counts the allocations of a server with `-t {options.threads}`. It first has to count
         allocations that were planted in a helper program and in the server. Those of an idle period of equal length
-        are subtracted. Depth is the pipeline length. Hits must cause fewer than {NOISE_PER_HIT} allocations each;
-        sets and misses have no target.""",
+        are subtracted, and each row is the median of {RUNS} runs. Depth is the pipeline length. Hits must cause fewer
+        than {NOISE_PER_HIT} allocations each; sets and misses have no target.""",
         text,
         f"""The table is for `--hot-keys off`, because hot-key reports allocate four times a second, whatever the load.
         {detection}""",
